@@ -19,8 +19,11 @@ use crate::range::KeyRange;
 use crate::rocks::Database;
 use crate::tier::identity;
 
-/// Samples kept between two drains: at one in eight, a quarter million accesses.
-const RING: usize = 32 << 10;
+/// A thread's ring has room for the samples of so many accesses. Sampling thins out from a sixteenth of them between two drains on,
+/// 40,000 accesses a second: taking in a sample costs what ten hits of the row cache cost.
+const RING_ACCESSES: usize = 32 << 10;
+/// However sparse the samples are to be.
+const SMALLEST_RING: usize = 1 << 10;
 /// Assumed bytes of a key with its value when the tracker is sized.
 const ASSUMED_RECORD: u64 = 256;
 /// The tracker takes at most this part of the process's memory, however large the fastest tier is: the coldest of many
@@ -63,8 +66,9 @@ impl Temperature {
                 HeatTracker::new(&config, random, now)
             }),
         };
+        let ring = (RING_ACCESSES / config.sample_every as usize).max(SMALLEST_RING);
         Ok(Self {
-            recorder: HeatRecorder::new(config.sample_every, RING, environment.seed),
+            recorder: HeatRecorder::new(config.sample_every, ring, environment.seed),
             tracker: Mutex::new(tracker),
             config,
             file,

@@ -42,8 +42,6 @@ pub struct HeatRecorder {
 impl HeatRecorder {
     /// The default sampling: one access in so many.
     pub const DEFAULT_SAMPLE_EVERY: u32 = 8;
-    /// Samples a ring holds between two drains.
-    pub const DEFAULT_RING_CAPACITY: usize = 8192;
 
     /// Samples one access in `sample_every` (1: all, always), fewer while a ring fills; each ring holds `ring_capacity`
     /// samples. The same seed samples a single thread's accesses at the same places.
