@@ -126,15 +126,15 @@ pub trait Replica: Send + Sync + 'static {
     /// When another replica leads, the members do not allow it, or this one has stopped.
     fn add_learner(&self, replica: ReplicaId, member: Member) -> impl Future<Output = Result<(), ProposeError>> + Send;
 
-    /// Makes these the voters; others stay as learners if `keep` is said. Where it was begun and not ended, whoever leads then asks
-    /// for the same voters again.
+    /// Makes these the voters, if the members are still those that it was decided by ([`GroupView::members_changed_at`]); other
+    /// voters leave. Where it was begun and not ended, whoever leads then asks for the same voters again.
     ///
     /// # Errors
-    /// When another replica leads, one of them is no learner yet, or this one has stopped.
+    /// When another replica leads, the members have changed since, one of these is no learner yet, or this one has stopped.
     fn change_voters(
         &self,
         voters: Vec<ReplicaId>,
-        keep: bool,
+        members_changed_at: u64,
     ) -> impl Future<Output = Result<(), ProposeError>> + Send;
 
     /// Takes a replica that does not vote out of the group.

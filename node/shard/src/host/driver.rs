@@ -106,7 +106,8 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
                 continue;
             }
             busy.insert(replica);
-            let taking = Taking { now: host.now_millis(), asks: Arc::clone(&asks), resident, job: *job, done };
+            let (now, members_changed_at) = (host.now_millis(), group.members_changed_at);
+            let taking = Taking { now, members_changed_at, asks: Arc::clone(&asks), resident, job: *job, done };
             under_way.spawn(taking.take(step));
         }
         if busy.is_empty() && since.is_empty() {
@@ -122,7 +123,7 @@ async fn finish_joint<S: ShardStore, R: Replica>(
 ) -> (ReplicaId, u64, Progress) {
     let replica = resident.replica().id();
     let voters = group.wanted_voters().into_iter().collect();
-    if let Err(error) = resident.replica().change_voters(voters, false).await {
+    if let Err(error) = resident.replica().change_voters(voters, group.members_changed_at).await {
         tracing::debug!(replica = replica.0, %error, "the members are still changing");
         tokio::time::sleep(PAUSE).await;
     }
@@ -135,6 +136,8 @@ struct Taking<S: ShardStore, R: Replica, A> {
     asks: Arc<A>,
     job: Job,
     done: Progress,
+    /// The members that it was decided by.
+    members_changed_at: u64,
     now: u64,
 }
 
@@ -177,7 +180,9 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
                 Ok(())
             }
             Step::CutOver => self.say(JobChange::CutOver(self.job.id)).await,
-            Step::Voters(voters) => Ok(raft.change_voters(voters.iter().copied().collect(), false).await?),
+            Step::Voters(voters) => {
+                Ok(raft.change_voters(voters.iter().copied().collect(), self.members_changed_at).await?)
+            }
             Step::Forget(learner) => Ok(raft.forget_learner(*learner).await?),
             Step::HandOver(to) => {
                 raft.transfer_to(*to).await?;

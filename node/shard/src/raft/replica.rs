@@ -224,13 +224,19 @@ impl<S: ShardStore> RaftReplica<S> {
         self.raft.add_learner(replica, member, false).await.map(drop).map_err(|error| self.refused(error))
     }
 
-    /// Makes these the voters; others stay as learners if `keep` is said.
+    /// Makes these the voters, if the members are still those of the entry `members_changed_at`; other voters leave.
     ///
     /// # Errors
-    /// When another replica leads, one of them is no learner yet, or this one has stopped.
-    pub async fn change_voters(&self, voters: Vec<ReplicaId>, keep: bool) -> Result<(), ProposeError> {
+    /// When another replica leads, the members have changed since, one of these is no learner yet, or this one has stopped.
+    pub async fn change_voters(&self, voters: Vec<ReplicaId>, members_changed_at: u64) -> Result<(), ProposeError> {
+        use openraft::async_runtime::WatchReceiver;
         let voters: std::collections::BTreeSet<ReplicaId> = voters.into_iter().collect();
-        self.raft.change_membership(voters, keep).await.map(drop).map_err(|error| self.refused(error))
+        // openraft compares whole ids. Where the index is not that of the last change, no term makes them equal.
+        let last = *self.raft.metrics().borrow_watched().membership_config.log_id();
+        let last_membership_log_id = last.map(|last| openraft::LogId::new(last.leader_id, members_changed_at));
+        let unchanged = openraft::raft::Precondition::LastMembershipLogId { last_membership_log_id };
+        let changed = self.raft.change_membership_if(voters, false, [unchanged]).await;
+        changed.map(drop).map_err(|error| self.refused(error))
     }
 
     fn refused(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {

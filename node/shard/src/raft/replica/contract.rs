@@ -99,8 +99,8 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
         self.add_learner(replica, member).await
     }
 
-    async fn change_voters(&self, voters: Vec<ReplicaId>, keep: bool) -> Result<(), ProposeError> {
-        self.change_voters(voters, keep).await
+    async fn change_voters(&self, voters: Vec<ReplicaId>, members_changed_at: u64) -> Result<(), ProposeError> {
+        self.change_voters(voters, members_changed_at).await
     }
 
     async fn forget_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {

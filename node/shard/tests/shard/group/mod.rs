@@ -232,7 +232,8 @@ async fn a_replica_that_joins_gets_a_snapshot_when_the_log_no_longer_begins_at_t
     assert_eq!(group.hash(new), group.hash(leader));
     // What it did not see logged it remembers all the same: a retry is told what came of the first sending.
     let other = if leader == ONE { TWO } else { ONE };
-    group.replica(leader).change_voters(vec![leader, new, WITNESS], false).await.unwrap();
+    let members = group.replica(leader).group().members_changed_at;
+    group.replica(leader).change_voters(vec![leader, new, WITNESS], members).await.unwrap();
     group.replica(leader).transfer_to(new).await.unwrap();
     group.until("the new one leads", async || (group.leader().await == new).then_some(())).await;
     group.kill(other).await;
@@ -255,5 +256,20 @@ async fn a_witness_that_has_the_end_of_the_log_alone_gives_no_data_replica_its_e
     group.put("still").await;
     group.settled(&[ONE, TWO]).await;
     assert_eq!(group.hash(ONE).records, 2);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_voters_that_was_decided_by_other_members_is_refused() {
+    let mut group = group().await;
+    group.put("key").await;
+    let new = ReplicaId(4);
+    group.add(new, Role::Data).await;
+    let leader = group.leader().await;
+    let before = group.replica(leader).group();
+    group.replica(leader).add_learner(new, Group::member(new, Role::Data)).await.unwrap();
+    let stale = group.replica(leader).change_voters(vec![leader, WITNESS], before.members_changed_at).await;
+    assert!(stale.is_err(), "it was taken");
+    assert_eq!(group.replica(leader).group().voters, before.voters);
     group.stop().await;
 }

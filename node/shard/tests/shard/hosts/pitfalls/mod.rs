@@ -37,7 +37,8 @@ async fn a_change_of_voters_that_nobody_goes_on_with_is_brought_to_its_end_by_wh
     // The first of its two entries reaches nobody before the one who asked for it is gone.
     [TWO, THREE, ONE].into_iter().filter(|node| *node != leader).for_each(|node| fleet.stick(node, true));
     let voters = BTreeSet::from([leading, ReplicaId(12)]);
-    let change = resident.replica().change_voters(voters.iter().copied().collect(), false);
+    let members = resident.replica().group().members_changed_at;
+    let change = resident.replica().change_voters(voters.iter().copied().collect(), members);
     let asked = tokio::time::timeout(Duration::from_millis(300), change).await;
     assert!(asked.is_err(), "{asked:?}");
     assert!(resident.replica().group().is_joint());
