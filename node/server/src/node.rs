@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
-use crate::cluster::{Cluster, ClusterError, ClusterSettings, NodeEntry};
+use crate::cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
 use crate::config::Settings;
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
@@ -260,6 +260,10 @@ async fn open(settings: Settings, memory: u64, environment: Environment) -> Resu
     tokio::task::spawn_blocking(move || {
         let owner = Owner { cluster: settings.cluster.clone(), node: settings.node.clone() };
         let marked = identity::check(&settings.root, &owner)?;
+        // Before the store is opened: that replays its log and moves its data.
+        if let Some(shards) = &settings.shards {
+            Book::check(&settings.root, &shards.id).map_err(ClusterError::from)?;
+        }
         let engine = Engine::open(settings.engine_options(memory), environment)
             .map_err(|error| NodeError::Open(Box::new(error)))?;
         if !marked {

@@ -90,6 +90,20 @@ pub struct Book {
     writing: Mutex<()>,
 }
 
+/// What is kept there, if anything, and if it is this cluster's.
+fn read(path: PathBuf, cluster: &str) -> Result<Option<Kept>, BookError> {
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(BookError::Io { attempt: "read", path, source }),
+    };
+    match serde_json::from_slice::<Kept>(&bytes) {
+        Ok(kept) if kept.cluster == cluster => Ok(Some(kept)),
+        Ok(kept) => Err(BookError::Foreign { path, found: kept.cluster, expected: cluster.to_owned() }),
+        Err(source) => Err(BookError::Damaged { path, source }),
+    }
+}
+
 impl Book {
     /// Opens the book in a node's root folder, or begins one: `number` is the node's then.
     ///
@@ -97,19 +111,18 @@ impl Book {
     /// When it cannot be read or written, or is another cluster's.
     pub fn open(root: &Path, cluster: &str, number: u64) -> Result<Self, BookError> {
         let path = root.join(FILE);
-        let kept = match std::fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice::<Kept>(&bytes)
-                .map_err(|source| BookError::Damaged { path: path.clone(), source })?,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                Kept { cluster: cluster.to_owned(), node: number, ..Kept::default() }
-            }
-            Err(source) => return Err(BookError::Io { attempt: "read", path, source }),
-        };
-        if kept.cluster != cluster {
-            return Err(BookError::Foreign { path, found: kept.cluster, expected: cluster.to_owned() });
-        }
+        let new = || Kept { cluster: cluster.to_owned(), node: number, ..Kept::default() };
+        let kept = read(path.clone(), cluster)?.unwrap_or_else(new);
         write(&path, &kept)?;
         Ok(Self { path, kept: RwLock::new(kept), writing: Mutex::default() })
+    }
+
+    /// Looks whether a root folder may be used by a node of this cluster, and writes nothing.
+    ///
+    /// # Errors
+    /// When its book cannot be read, or is another cluster's.
+    pub fn check(root: &Path, cluster: &str) -> Result<(), BookError> {
+        read(root.join(FILE), cluster).map(drop)
     }
 
     /// This node's number.

@@ -115,6 +115,11 @@ async fn a_node_on_the_disks_of_another_cluster_does_not_serve_and_leaves_them_a
     }
     assert!(!members(&client).await.0.contains(name));
     assert_filled(&client).await;
+    for disk in ["root", "tiers"] {
+        let mut diff = std::process::Command::new("diff");
+        let compared = diff.arg("-rq").arg(theirs.join(disk)).arg(mine.join(disk)).output().unwrap();
+        assert!(compared.status.success(), "{}{}", text(&compared.stdout), text(&compared.stderr));
+    }
     drop(elsewhere);
 }
 
