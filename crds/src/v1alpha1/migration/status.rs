@@ -97,7 +97,7 @@ pub struct EffectOutcome {
     pub node: Option<String>,
     /// What was forecast.
     pub predicted: f64,
-    /// What was measured; absent where it cannot be told any more.
+    /// What was measured; absent where it cannot be told any more. CpuPercent and IoPercent are averages, and come a minute after the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actual: Option<f64>,
 }

@@ -7,7 +7,7 @@ use thermocline_planner::{self as planner, Figure, FleetState, NodeId, Outcome, 
 
 use super::proposals::name_of;
 use super::words::number;
-use crate::rebalance::{Known, named};
+use crate::rebalance::{Known, LoadAverage, named};
 
 /// A forecast as objects say it.
 #[must_use]
@@ -23,6 +23,41 @@ pub fn told(forecast: &planner::Forecast, known: &Known) -> Forecast {
         milliseconds: milliseconds(forecast.duration),
         effects: forecast.effects.iter().map(effect).collect(),
     }
+}
+
+/// So long after a move the averages of load have forgotten all but a seventh of what was before it.
+const SETTLED: Duration = LoadAverage::OVER.saturating_mul(2);
+/// Later than this they tell of other things than the move.
+const OUTDATED: Duration = SETTLED.saturating_mul(3);
+
+/// Whether a figure is an average over time: at the end of a move it still tells how things were before.
+fn is_averaged(effect: &EffectOutcome) -> bool {
+    matches!(figure(&effect.figure), Some(Figure::CpuPercent | Figure::IoPercent))
+}
+
+/// A result as it is told at the end of its move: without the averages.
+#[must_use]
+pub fn unsettled(mut result: MigrationResult) -> MigrationResult {
+    result.effects.iter_mut().filter(|effect| is_averaged(effect)).for_each(|effect| effect.actual = None);
+    result
+}
+
+/// The same with its averages, taken from `measure`, where they are missing and its move ended long enough `ago`.
+pub fn settled(
+    told: &MigrationResult,
+    ago: Duration,
+    measure: impl FnOnce() -> MigrationResult,
+) -> Option<MigrationResult> {
+    let is_missing = |effect: &EffectOutcome| is_averaged(effect) && effect.actual.is_none();
+    if !(SETTLED..OUTDATED).contains(&ago) || !told.effects.iter().any(is_missing) {
+        return None;
+    }
+    let (mut result, now) = (told.clone(), measure());
+    for effect in result.effects.iter_mut().filter(|effect| is_missing(effect)) {
+        let same = now.effects.iter().find(|now| (&now.figure, &now.node) == (&effect.figure, &effect.node));
+        effect.actual = same.and_then(|now| now.actual);
+    }
+    Some(result)
 }
 
 /// What came of a forecast, by the fleet as it is after the move.
@@ -87,4 +122,28 @@ fn figure(told: &str) -> Option<Figure> {
     let plain = || FIGURES.iter().find(|(name, _)| *name == told).map(|(_, figure)| *figure);
     let tier = told.strip_prefix(TIER).and_then(|rank| rank.parse().ok());
     tier.map(|rank| Figure::TierPercent(TierRank(rank))).or_else(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn measured(disk: f64, processor: Option<f64>) -> MigrationResult {
+        let effect =
+            |figure: &str, actual| EffectOutcome { figure: figure.to_owned(), node: None, predicted: 40.0, actual };
+        let effects = vec![effect("DiskPercent", Some(disk)), effect("CpuPercent", processor)];
+        MigrationResult { effects, ..MigrationResult::default() }
+    }
+
+    #[test]
+    fn what_a_move_did_to_the_load_is_told_once_when_the_averages_have_settled() {
+        let at_the_end = unsettled(measured(41.0, Some(90.0)));
+        assert_eq!(at_the_end, measured(41.0, None));
+        let after = |told: &MigrationResult, seconds| {
+            settled(told, Duration::from_secs(seconds), || measured(55.0, Some(45.0)))
+        };
+        let whole = measured(41.0, Some(45.0));
+        assert_eq!([59, 60, 180].map(|seconds| after(&at_the_end, seconds)), [None, Some(whole.clone()), None]);
+        assert_eq!(after(&whole, 61), None);
+    }
 }

@@ -24,8 +24,8 @@ mod words;
 
 pub use again::{EndedMigration, comes_again, remember};
 pub use following::{AskState, Following, Step};
-pub use forecast::result;
 pub use forecast::told as forecast_told;
+pub use forecast::{result, settled, unsettled};
 pub use identity::job_of;
 pub use intent::{apart, change};
 pub use item::{Item, items};

@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use thermocline_proto::v1::DeviceLoad;
 
-/// What was so for this long counts for two thirds of the average.
-const OVER: Duration = Duration::from_secs(30);
-
 /// The averages of one node.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LoadAverage {
@@ -16,6 +13,9 @@ pub struct LoadAverage {
 }
 
 impl LoadAverage {
+    /// What was so for this long counts for two thirds of the average.
+    pub const OVER: Duration = Duration::from_secs(30);
+
     /// Begins with what a node told first.
     #[must_use]
     pub const fn beginning(load: &DeviceLoad) -> Self {
@@ -25,7 +25,7 @@ impl LoadAverage {
     /// Takes in what it told `since` later.
     #[must_use]
     pub fn and(self, load: &DeviceLoad, since: Duration) -> Self {
-        let weight = 1.0 - (-since.as_secs_f64() / OVER.as_secs_f64()).exp();
+        let weight = 1.0 - (-since.as_secs_f64() / Self::OVER.as_secs_f64()).exp();
         let average = |before: f64, now: f64| if now.is_finite() { before + (now - before) * weight } else { before };
         Self {
             cpu_percent: average(self.cpu_percent, load.cpu_percent),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thermocline_crds::Kind;
-use thermocline_crds::v1alpha1::{MigrationPhase, MigrationStatus};
+use thermocline_crds::v1alpha1::{MigrationPhase, MigrationResult, MigrationStatus};
 use thermocline_planner::{Epoch, Forecast, LogId, PoolName, Precondition, Proposal};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change as Ask;
@@ -30,6 +30,7 @@ impl<H: Home> Controller<H> {
                 self.ask_leader(scene, &item.uid, request);
             }
         }
+        told.extend(scene.items.iter().filter_map(|item| Some((item.name.clone(), scene.settled(item)?))));
     }
 
     fn step_of_shard(&self, item: &Item, scene: &Scene<'_>) -> Step {
@@ -103,14 +104,23 @@ impl Scene<'_> {
         }
         if step.phase == MigrationPhase::Completed {
             let bytes = status.bytes_moved.unwrap_or(0).unsigned_abs();
-            let took = self.age(item);
-            let after = self.fleet().ok();
-            let proposal = self.proposal(item);
-            let forecast = item.status.forecast.as_deref();
-            let result = migrations::result(&proposal, forecast, (bytes, took), after.as_ref(), &self.known);
-            status.result = Some(Box::new(result));
+            status.result = Some(Box::new(migrations::unsettled(self.result(item, bytes))));
         }
         status
+    }
+
+    /// What came of a move, by the fleet as it is now.
+    fn result(&self, item: &Item, bytes: u64) -> MigrationResult {
+        let (forecast, after) = (item.status.forecast.as_deref(), self.fleet().ok());
+        migrations::result(&self.proposal(item), forecast, (bytes, self.age(item)), after.as_ref(), &self.known)
+    }
+
+    /// The status of a completed move, where it is time to tell what it did to the load.
+    fn settled(&self, item: &Item) -> Option<MigrationStatus> {
+        let ago = Duration::try_from(self.now.duration_since(item.status.ended_at.as_ref()?.0)).ok()?;
+        let told = item.status.result.as_deref()?;
+        let result = migrations::settled(told, ago, || self.result(item, told.bytes.unsigned_abs()))?;
+        Some(MigrationStatus { result: Some(Box::new(result)), ..item.status.clone() })
     }
 
     /// A move as a proposal: on the shard as it was planned by, or as it is.
