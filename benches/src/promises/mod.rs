@@ -24,8 +24,6 @@ use crate::report::Report;
 const SHARDS: usize = 2;
 /// Writes before and after what is measured.
 const CALM: Duration = Duration::from_secs(1);
-/// About as long as a drain takes: the longest of many gaps grows with their number.
-const CALM_BEFORE_DRAIN: Duration = Duration::from_secs(30);
 const RECORD_BYTES: usize = 4096;
 
 /// What is started and how much is measured.
@@ -250,16 +248,21 @@ impl Measured<'_> {
 
     /// The leader's node gives away what it has, and another one takes its place. Who the nodes are has changed before.
     async fn drained(&self, report: &mut Report) -> anyhow::Result<()> {
-        let cluster = Cluster::new(self.fleet.client(Options::default()).await?);
-        let led = cluster.led(FIRST_SHARD).await?;
-        let calm = self.during(0, wait(CALM_BEFORE_DRAIN)).await?;
-        let drained = self.during(0, async { self.fleet.drain(&led.node) }).await?;
-        eprintln!("drained: {drained:?}; calm: {calm:?}");
-        let beyond = seconds(drained.gap.saturating_sub(calm.gap)) * 1e3;
+        let (mut beyond, mut noticed) = (Vec::new(), 0);
+        for round in 0..self.bench.rounds {
+            let cluster = Cluster::new(self.fleet.client(Options::default()).await?);
+            let (led, begun) = (cluster.led(FIRST_SHARD).await?, Instant::now());
+            let drained = self.during(round, async { self.fleet.drain(&led.node) }).await?;
+            // As long: the longest of many gaps grows with their number.
+            let calm = self.during(round, wait(begun.elapsed().saturating_sub(2 * CALM))).await?;
+            eprintln!("drained: {drained:?}; calm: {calm:?}");
+            beyond.push(seconds(drained.gap.saturating_sub(calm.gap)) * 1e3);
+            noticed += drained.failed + drained.long;
+        }
         let name =
             "longest time without an answered write while the leader's node is drained, beyond that of a calm run";
-        report.single(name, "ms", &[beyond], "<= 50 ms", |beyond| beyond <= 50.0);
-        let noticed = (drained.failed + drained.long) as f64;
+        report.single(name, "ms", &beyond, "<= 50 ms", |beyond| beyond <= 50.0);
+        let noticed = noticed as f64;
         report.single("requests then that failed or took over 500 ms", "", &[noticed], "0", |noticed| noticed == 0.0);
         Ok(())
     }
@@ -285,7 +288,8 @@ impl Measured<'_> {
         let met = writers.end().await?;
         eprintln!("disks lost: {met:?}");
         let name = format!("from the loss of a node with its disks to all copies again, {mebibytes} MiB");
-        report.single(&name, "s", &[took], "<= 300 s for 10 GiB", |took| took <= 300.0);
+        let allowed = 300.0 * mebibytes as f64 / 10_240.0;
+        report.single(&name, "s", &[took], &format!("<= {allowed:.0} s (300 s for 10 GiB)"), |took| took <= allowed);
         Ok(())
     }
 }

@@ -54,7 +54,7 @@ pub struct Palette {
 
 impl Palette {
     /// One of each fault that a round has: as many of a kind as its weight.
-    fn round(&self, random: &mut ChaCha8Rng) -> Vec<Fault> {
+    fn round(&self, rules: &mut Vec<Rule>, random: &mut ChaCha8Rng) -> Vec<Fault> {
         let weight = |weight: u32, there: usize, least: usize| if there < least { 0 } else { weight };
         let processes = self.processes;
         let on_devices = |share: u32| if self.devices == 0 { 0 } else { weight(share, processes, 1) };
@@ -66,15 +66,15 @@ impl Palette {
             faults.push(Fault::Pause { process: random.random_range(0..processes) });
         }
         for _ in 0..weight(self.network, self.links, 1) {
-            faults.push(Fault::Link { link: random.random_range(0..self.links), rule: draw_rule(random) });
+            faults.push(Fault::Link { link: random.random_range(0..self.links), rule: draw_rule(rules, random) });
         }
         for _ in 0..weight(self.pairs, processes, 2) {
             let one = random.random_range(0..processes);
             let other = (one + random.random_range(1..processes)) % processes;
-            faults.push(Fault::Between { one, other, rule: draw_rule(random) });
+            faults.push(Fault::Between { one, other, rule: draw_rule(rules, random) });
         }
         for _ in 0..weight(self.islands, processes, 2) {
-            faults.push(Fault::Around { process: random.random_range(0..processes), rule: draw_rule(random) });
+            faults.push(Fault::Around { process: random.random_range(0..processes), rule: draw_rule(rules, random) });
         }
         for _ in 0..weight(self.clocks, processes, 1) {
             let (seconds, back) = (random.random_range(1..=3600), random.random_bool(0.5));
@@ -99,11 +99,11 @@ impl Palette {
 #[must_use]
 pub fn schedule(seed: u64, length: Duration, palette: &Palette) -> Vec<Step> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let (mut steps, mut round) = (Vec::new(), Vec::new());
+    let (mut steps, mut round, mut rules) = (Vec::new(), Vec::new(), Vec::new());
     let mut now = Duration::ZERO;
     loop {
         if round.is_empty() {
-            round = palette.round(&mut random);
+            round = palette.round(&mut rules, &mut random);
         }
         let begins = now + between(&mut random, palette.quiet, 1);
         let lasts = between(&mut random, palette.lasting, 3);
@@ -124,15 +124,14 @@ fn between(random: &mut ChaCha8Rng, (least, most): (Duration, Duration), bend: i
     Duration::from_millis(drawn.as_millis() as u64)
 }
 
-fn draw_rule(random: &mut ChaCha8Rng) -> Rule {
-    match random.random_range(0..6) {
-        0 => Rule::CUT,
-        1 => Rule::FORWARD_LOST,
-        2 => Rule::BACK_LOST,
-        3 => Rule::both(Flow::Delay(Duration::from_millis(random.random_range(20..=400)))),
-        4 => Rule::both(Flow::Slow { bytes: random.random_range(2_000..=50_000) }),
-        _ => Rule::Refuse,
+/// One of the rules that are left, as from a deck: none comes again before each has come.
+fn draw_rule(left: &mut Vec<Rule>, random: &mut ChaCha8Rng) -> Rule {
+    if left.is_empty() {
+        let delay = Rule::both(Flow::Delay(Duration::from_millis(random.random_range(20..=400))));
+        let slow = Rule::both(Flow::Slow { bytes: random.random_range(2_000..=50_000) });
+        left.extend([Rule::CUT, Rule::FORWARD_LOST, Rule::BACK_LOST, delay, slow, Rule::Refuse]);
     }
+    left.swap_remove(random.random_range(0..left.len()))
 }
 
 /// What brings faults about, around the processes of one test.

@@ -104,3 +104,19 @@ fn each_fault_is_begun_then_ended_and_told_in_words() {
     assert!(said[0].ends_with("s: kill of process 1, for 0.005 s"), "{said:?}");
     assert!(said[2].contains("holding both ways on link 2"), "{said:?}");
 }
+
+#[test]
+fn six_faults_of_the_network_are_one_of_each_kind() {
+    let second = Duration::from_secs(1);
+    let palette =
+        Palette { links: 1, network: 1, lasting: (second, second), quiet: (second, second), ..Palette::default() };
+    for seed in 0..20 {
+        let faults: Vec<Fault> = schedule(seed, second * 12, &palette).iter().map(|step| step.fault).collect();
+        for rule in [Rule::CUT, Rule::FORWARD_LOST, Rule::BACK_LOST, Rule::Refuse] {
+            assert!(faults.contains(&Fault::Link { link: 0, rule }), "seed {seed}: {faults:?}");
+        }
+        let delays =
+            |fault: &Fault| matches!(fault, Fault::Link { rule: Rule::Carry { forward: Flow::Delay(_), .. }, .. });
+        assert!(faults.iter().any(delays), "seed {seed}: {faults:?}");
+    }
+}

@@ -31,7 +31,7 @@ pub fn seed() -> u64 {
 pub struct Run {
     /// What it is called in what is printed.
     pub name: &'static str,
-    /// How long it is, unless `HISTORY_SECONDS` says so.
+    /// How long it is; `HISTORY_SECONDS` lengthens those that must be linearizable.
     pub seconds: u64,
     /// What goes wrong.
     pub palette: Palette,
@@ -65,7 +65,7 @@ impl Run {
         A: Surroundings + Send + 'static,
     {
         let Self { name, seconds, palette, prefixes } = self;
-        let (seed, seconds) = (seed(), setting("HISTORY_SECONDS", seconds));
+        let seed = seed();
         println!("{name}: HISTORY_SEED={seed} HISTORY_SECONDS={seconds}");
         let length = Duration::from_secs(seconds);
         let steps = schedule(seed, length.saturating_sub(CALM), &palette);
@@ -104,7 +104,8 @@ impl Run {
         S: Store,
         A: Surroundings + Send + 'static,
     {
-        let Ran { verdict, counts, longest_silence, around, folder } = self.judged(clients, around).await;
+        let run = Self { seconds: setting("HISTORY_SECONDS", self.seconds), ..self };
+        let Ran { verdict, counts, longest_silence, around, folder } = run.judged(clients, around).await;
         if !matches!(verdict, Verdict::Linearizable { .. }) {
             // It outlives the test.
             panic!("{verdict:?}; the folder {} is kept", folder.keep().display());
