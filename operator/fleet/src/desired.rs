@@ -251,6 +251,7 @@ fn setting(tier: &ValidatedTier) -> v1::TierSetting {
         high_watermark: f64::from(tier.high_percent) / 100.0,
         low_watermark: f64::from(tier.low_percent) / 100.0,
         throttle_bytes_per_second: tier.throttle.map_or(0, |throttle| throttle.bytes()),
+        profile: serde_json::to_string(&render::profile_config(&tier.profile)).unwrap_or_default(),
     }
 }
 

@@ -76,7 +76,7 @@ fn tier_config(tier: &ValidatedTier, tiers: &Path) -> TierConfig {
     }
 }
 
-fn profile_config(profile: &ValidatedProfile) -> ProfileConfig {
+pub(crate) fn profile_config(profile: &ValidatedProfile) -> ProfileConfig {
     let levels = profile.compression_per_level.iter();
     let levels: BTreeMap<String, String> =
         levels.map(|one| (one.level.to_string(), one.compression.as_config().to_owned())).collect();
@@ -144,6 +144,9 @@ pub fn fixed_part(config: &NodeConfig) -> NodeConfig {
         tier.high_watermark_percent = None;
         tier.low_watermark_percent = None;
         tier.throttle = None;
+        // These two are the whole database's.
+        let (cache, open_files) = (tier.profile.cache.take(), tier.profile.open_files);
+        tier.profile = ProfileConfig { cache, open_files, ..ProfileConfig::default() };
     }
     fixed
 }

@@ -11,6 +11,7 @@ mod lost;
 mod open;
 mod open_error;
 mod plan;
+mod profiles;
 mod replica_api;
 mod report;
 
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) move_budget: Bucket,
     pub(crate) mover: MoverControl,
     pub(crate) environment: Environment,
+    profiles: Mutex<profiles::Profiles>,
     file_number: AtomicU64,
     synced_version: AtomicU64,
     classified_at: Mutex<Option<Duration>>,

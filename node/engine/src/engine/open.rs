@@ -11,6 +11,7 @@ use super::background::Background;
 use super::lost;
 use super::open_error::OpenError;
 use super::plan::{self, Plan};
+use super::profiles::Profiles;
 use super::{Engine, Inner};
 use crate::classify::{Policy, ValidPolicy};
 use crate::environment::Environment;
@@ -89,14 +90,13 @@ fn open_inner(
         let layout = TierLayout(identity.path.clone());
         identity::create_folder(&layout.data())?;
     }
-    let profiles: Vec<Profile> = tiers.iter().map(|(_, spec)| spec.fitted_profile()).collect();
-    let profiles = Profile::scaled(&profiles, options.memory_bytes);
+    let profiles = Profiles::of(tiers.iter().map(|(_, spec)| spec), options.memory_bytes);
     let handle = |identity: &TierIdentity, profile: &Profile| TierHandle {
         column_family: identity.column_family(),
         data: TierLayout(identity.path.clone()).data(),
         profile: profile.clone(),
     };
-    let handles: Vec<_> = tiers.iter().zip(&profiles).map(|((i, _), p)| handle(i, p)).collect();
+    let handles: Vec<_> = tiers.iter().zip(&profiles.in_force).map(|((i, _), p)| handle(i, p)).collect();
     let leaving_handles: Vec<_> = leaving
         .iter()
         .filter(|i| on_disk.contains(&i.column_family()))
@@ -190,6 +190,7 @@ fn open_inner(
         policy: ArcSwap::from_pointee(policy),
         move_budget: Bucket::default(),
         mover: MoverControl::default(),
+        profiles: profiles.into(),
         file_number: AtomicU64::new(0),
         synced_version: AtomicU64::new(0),
         classified_at: Mutex::new(None),

@@ -72,7 +72,8 @@ impl Inner {
     }
 
     fn copy_by_file_at(&self, file: &Path, lease: &RangeLease, to: usize, copies: &[Copy<'_>]) -> Result<()> {
-        let mut writer = SstFileWriter::create(self.database.tier_options(to));
+        let options = self.database.tier_options(to);
+        let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut buffer = Vec::new();
         for (candidate, copy_as) in copies {

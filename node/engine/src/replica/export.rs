@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use rocksdb::SstFileWriter;
+use rocksdb::{Options, SstFileWriter};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::hash::RangeHasher;
@@ -38,6 +38,7 @@ impl Inner {
         fs::create_dir(folder).on("create the export folder", folder)?;
         let mut merge = snapshot.merge(range, false, Reach::Whole);
         let tiers = self.database.tier_count();
+        let options: Vec<_> = (0..tiers).map(|tier| self.database.tier_options(tier)).collect();
         let mut open: Vec<Option<Open<'_>>> = (0..tiers).map(|_| None).collect();
         let (mut files, mut hasher) = (Vec::new(), RangeHasher::default());
         let (mut records, mut highest_version) = (0, 0);
@@ -55,7 +56,12 @@ impl Inner {
             let slot = &mut open[merged.tier];
             let file = match slot {
                 Some(file) => file,
-                None => slot.insert(self.begin_file(folder, merged.tier, files.len() + records as usize)?),
+                None => slot.insert(self.begin_file(
+                    folder,
+                    merged.tier,
+                    &options[merged.tier],
+                    files.len() + records as usize,
+                )?),
             };
             file.writer.put(&merged.data_key, &buffer).attempting("write an export file")?;
             file.records += 1;
@@ -84,9 +90,9 @@ impl Inner {
         Ok(manifest)
     }
 
-    fn begin_file(&self, folder: &Path, tier: usize, number: usize) -> Result<Open<'_>> {
+    fn begin_file<'a>(&self, folder: &Path, tier: usize, options: &'a Options, number: usize) -> Result<Open<'a>> {
         let name = format!("{:04}-{number:012}.sst", self.tiers[tier].identity.rank);
-        let mut writer = SstFileWriter::create(self.database.tier_options(tier));
+        let mut writer = SstFileWriter::create(options);
         writer.open(folder.join(&name)).attempting("create an export file")?;
         Ok(Open { writer, name, records: 0, bytes: 0 })
     }

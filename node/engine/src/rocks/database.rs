@@ -1,9 +1,10 @@
 //! The open database and its column families.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use arc_swap::ArcSwap;
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, WriteBatch,
     WriteOptions,
@@ -14,7 +15,7 @@ use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::listener::{BackgroundEvents, Listener};
 use super::synced::{Lost, Synced};
-use super::tuning;
+use super::{retuning, tuning};
 use crate::error::{EngineError, Result, RocksContext};
 use crate::format::record::{self, RecordKind};
 use crate::options::EngineOptions;
@@ -58,7 +59,7 @@ pub(crate) struct Opened {
 pub(crate) struct Database {
     open: OpenDatabase,
     names: Vec<String>,
-    tier_options: Vec<Options>,
+    tier_options: Vec<ArcSwap<Options>>,
     options: Options,
     cache: Cache,
     cache_bytes: u64,
@@ -97,7 +98,7 @@ impl Database {
             let column = tuning::tier(&tier.profile, index == 0, &tier.data, &cache)?;
             families.push(ColumnFamilyDescriptor::new(&tier.column_family, column.clone()));
             if index < tiers.len() {
-                tier_options.push(column);
+                tier_options.push(ArcSwap::from_pointee(column));
             }
         }
         let mut db = DB::open_cf_descriptors(&rocks, &database, families).attempting("open the database")?;
@@ -141,7 +142,7 @@ impl Database {
     }
 
     /// The column families that a database on disk has; empty where there is none.
-    pub(crate) fn column_families(database: &std::path::Path) -> Result<Vec<String>> {
+    pub(crate) fn column_families(database: &Path) -> Result<Vec<String>> {
         if !database.join("CURRENT").exists() {
             return Ok(Vec::new());
         }
@@ -169,8 +170,18 @@ impl Database {
     }
 
     /// The options of a tier's files, for writers of files to ingest.
-    pub(crate) fn tier_options(&self, index: usize) -> &Options {
-        &self.tier_options[index]
+    pub(crate) fn tier_options(&self, index: usize) -> Arc<Options> {
+        self.tier_options[index].load_full()
+    }
+
+    /// Has a tier, whose files are in `data`, make its next write buffers and files by another profile.
+    pub(crate) fn retune(&self, index: usize, profile: &Profile, data: &Path) -> Result<()> {
+        let of_files = tuning::tier(profile, index == 0, data, &self.cache)?;
+        let named = retuning::options(profile);
+        let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
+        self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
+        self.tier_options[index].store(Arc::new(of_files));
+        Ok(())
     }
 
     pub(crate) const fn options(&self) -> &Options {

@@ -9,6 +9,7 @@ mod damage;
 mod database;
 mod families;
 mod listener;
+mod retuning;
 mod synced;
 mod table_file;
 mod tuning;

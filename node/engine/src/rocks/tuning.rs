@@ -43,7 +43,7 @@ pub(super) fn affordable(wanted: u32, limit: Option<u64>) -> u32 {
 }
 
 /// Blocks of this size and over are those of spinning disks.
-const SPINNING_BLOCK: u64 = 64 << 10;
+pub(super) const SPINNING_BLOCK: u64 = 64 << 10;
 
 /// Options of the whole database.
 pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32) -> Options {
@@ -111,17 +111,27 @@ pub(crate) fn tier(profile: &Profile, fastest: bool, data: &Path, cache: &Cache)
     // itself must never slow user writes for a slow tier. The fastest one gets its triggers when the store is open.
     never_stall(&mut rocks);
     rocks.set_level_compaction_dynamic_level_bytes(true);
-    let file = (profile.write_buffer_bytes / 2).clamp(2 << 20, 64 << 20);
+    let file = file_bytes(profile);
     rocks.set_target_file_size_base(file);
-    rocks.set_max_bytes_for_level_base(profile.write_buffer_bytes.saturating_mul(4));
-    compression(&mut rocks, profile, file);
+    rocks.set_max_bytes_for_level_base(base_level_bytes(profile));
+    compression(&mut rocks, profile);
     rocks.set_block_based_table_factory(&table(profile, cache));
     Ok(rocks)
 }
 
+/// The size of a full table file.
+pub(super) fn file_bytes(profile: &Profile) -> u64 {
+    (profile.write_buffer_bytes / 2).clamp(2 << 20, 64 << 20)
+}
+
+/// The size of the first level below level 0.
+pub(super) const fn base_level_bytes(profile: &Profile) -> u64 {
+    profile.write_buffer_bytes.saturating_mul(4)
+}
+
 /// Records between two whole keys in a block; RocksDB's default is 16. A block with more than 253 restart points has no hash
 /// index: at 8 KiB that takes records of 8 bytes.
-const RESTART_INTERVAL: i32 = 4;
+pub(super) const RESTART_INTERVAL: i32 = 4;
 
 fn table(profile: &Profile, cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
@@ -156,29 +166,41 @@ fn table(profile: &Profile, cache: &Cache) -> BlockBasedOptions {
 /// A dictionary is trained on at most this part of a full file.
 const TRAINED_PART: u64 = 10;
 
-/// `file`: the size of a full file, in bytes.
-fn compression(rocks: &mut Options, profile: &Profile, file: u64) {
+/// How Zstandard compresses, in all levels that use it.
+pub(super) struct Zstandard {
+    pub(super) level: i32,
+    pub(super) dictionary_bytes: i32,
+    pub(super) trained_bytes: i32,
+}
+
+impl Zstandard {
+    /// `None` where no level uses it.
+    pub(super) fn of(profile: &Profile) -> Option<Self> {
+        let level = profile.compression_per_level.iter().chain([&profile.compression]).find_map(|c| match c {
+            Compression::Zstd(level) => Some(*level),
+            Compression::None | Compression::Lz4 => None,
+        })?;
+        let dictionary_bytes = i32::try_from(profile.dictionary_bytes).unwrap_or(i32::MAX);
+        // RocksDB's advice: train on a hundred times the dictionary. It takes eight times as long as to compress as many
+        // bytes, so small files do with less: those of 2 MiB were written at 6 MiB/s.
+        let part_of_file = i32::try_from(file_bytes(profile) / TRAINED_PART).unwrap_or(i32::MAX);
+        Some(Self { level, dictionary_bytes, trained_bytes: dictionary_bytes.saturating_mul(100).min(part_of_file) })
+    }
+}
+
+/// The compression of each of RocksDB's levels; none where all have the same.
+pub(super) fn levels(profile: &Profile) -> impl Iterator<Item = Compression> {
+    let named = &profile.compression_per_level;
+    (0..7).filter_map(|level| named.get(level).or_else(|| named.last()).copied())
+}
+
+fn compression(rocks: &mut Options, profile: &Profile) {
     rocks.set_compression_type(kind(profile.compression));
-    let level = profile.compression_per_level.iter().chain([&profile.compression]).find_map(|c| match c {
-        Compression::Zstd(level) => Some(*level),
-        Compression::None | Compression::Lz4 => None,
-    });
-    if let Some(level) = level {
-        let dictionary = i32::try_from(profile.dictionary_bytes).unwrap_or(i32::MAX);
-        rocks.set_compression_options(-14, level, 0, dictionary);
-        if dictionary > 0 {
-            // RocksDB's advice: train on a hundred times the dictionary. It takes eight times as long as to compress as many
-            // bytes, so small files do with less: those of 2 MiB were written at 6 MiB/s.
-            let part_of_file = i32::try_from(file / TRAINED_PART).unwrap_or(i32::MAX);
-            rocks.set_zstd_max_train_bytes(dictionary.saturating_mul(100).min(part_of_file));
-        }
+    if let Some(Zstandard { level, dictionary_bytes, trained_bytes }) = Zstandard::of(profile) {
+        rocks.set_compression_options(-14, level, 0, dictionary_bytes);
+        rocks.set_zstd_max_train_bytes(trained_bytes);
     }
-    if !profile.compression_per_level.is_empty() {
-        let last = profile.compression_per_level.last().copied();
-        let levels: Vec<_> =
-            (0..7).filter_map(|i| profile.compression_per_level.get(i).copied().or(last)).map(kind).collect();
-        rocks.set_compression_per_level(&levels);
-    }
+    rocks.set_compression_per_level(&levels(profile).map(kind).collect::<Vec<_>>());
 }
 
 const fn kind(compression: Compression) -> DBCompressionType {

@@ -192,7 +192,8 @@ impl Inner {
     }
 
     fn write_sorted_to(&self, file: &std::path::Path, records: &[(Bytes, Bytes)], version: u64) -> Result<()> {
-        let mut writer = SstFileWriter::create(self.database.tier_options(0));
+        let options = self.database.tier_options(0);
+        let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a bulk load file")?;
         let mut buffer = Vec::new();
         for (key, value) in records {

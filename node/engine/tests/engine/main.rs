@@ -15,6 +15,7 @@ mod model;
 mod moves;
 mod multi_gets;
 mod opening;
+mod profiles;
 mod races;
 mod range_sizes;
 mod ranges;

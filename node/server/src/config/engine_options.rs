@@ -62,7 +62,8 @@ impl TierSettings {
 }
 
 impl ProfileSettings {
-    fn over(&self, medium: Profile) -> Profile {
+    /// The profile of a medium, with what is stated here in its place.
+    pub(crate) fn over(&self, medium: Profile) -> Profile {
         let level = self.compression_level.unwrap_or(match medium.compression {
             EngineCompression::Zstd(level) => level,
             EngineCompression::None | EngineCompression::Lz4 => DEFAULT_ZSTD_LEVEL,

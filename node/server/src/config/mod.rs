@@ -52,3 +52,12 @@ pub fn parse(text: &str, origin: &str, overrides: &[Override]) -> Result<Setting
     };
     check(&config)
 }
+
+/// The profile of one tier, as it would stand in the file; `field` names it in errors.
+pub fn parse_profile(text: &str, field: &str) -> Result<ProfileSettings, ConfigError> {
+    let stated =
+        serde_yaml::from_str(text).map_err(|problem| ConfigError::Syntax { origin: field.to_owned(), problem })?;
+    let mut problems = error::Problems::default();
+    let profile = tier::profile(&mut problems, field, &stated);
+    problems.into_result(Some(profile))
+}

@@ -124,7 +124,7 @@ fn watermarks(problems: &mut Problems, field: &str, tier: &TierConfig) -> (f64, 
     (f64::from(high) / 100.0, f64::from(low) / 100.0)
 }
 
-fn profile(problems: &mut Problems, field: &str, profile: &ProfileConfig) -> ProfileSettings {
+pub(super) fn profile(problems: &mut Problems, field: &str, profile: &ProfileConfig) -> ProfileSettings {
     let mut sized = |name: &str, text: &Option<String>, least: u64, most: u64| {
         let path = format!("{field}.{name}");
         let parsed = size(problems, &path, text.as_deref()?, ByteSize::new(least))?;

@@ -198,6 +198,7 @@ async fn a_running_tier_takes_a_new_size_and_watermarks() {
         high_watermark: 0.7,
         low_watermark: 0.5,
         throttle_bytes_per_second: 1 << 20,
+        profile: String::new(),
     };
     let mut set = async |generation, tiers| admin.set_tiers(v1::SetTiersRequest { generation, tiers }).await;
     let answer = set(4, vec![setting("warm"), setting("archive")]).await.unwrap().into_inner();
@@ -238,6 +239,7 @@ async fn reclassifying_moves_what_the_policy_wants_elsewhere() {
         high_watermark: 0.5,
         low_watermark: 0.3,
         throttle_bytes_per_second: 0,
+        profile: String::new(),
     };
     admin.set_tiers(v1::SetTiersRequest { generation: 1, tiers: vec![small] }).await.unwrap();
     admin.set_policy(v1::SetPolicyRequest { policy: Some(policy(1)) }).await.unwrap();

@@ -239,7 +239,7 @@ async fn supervisors_that_are_killed_while_a_cluster_begins_splits_merges_and_re
     assert_filled(&client).await;
 
     let before = fleet.pids();
-    fleet.ok(&["apply", "-f", &fleet.edited("tiers.yaml", "size: 1Gi", "size: 1Gi\n  profile: {filterBits: 12}")]);
+    fleet.ok(&["apply", "-f", &fleet.edited("tiers.yaml", "size: 1Gi", "size: 1Gi\n  profile: {openFiles: 900}")]);
     supervisors_that_are_killed(&fleet).await;
     let begun = Instant::now();
     while fleet.pids().len() < before.len() || fleet.pids().iter().any(|node| before.contains(node)) {

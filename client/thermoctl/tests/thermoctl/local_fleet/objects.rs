@@ -10,11 +10,11 @@ use super::replicated::{FIRST, whole};
 use super::support::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_tier_and_a_changed_policy_reach_running_nodes_and_a_profile_restarts_them() {
+async fn a_changed_tier_and_a_changed_policy_reach_running_nodes_and_what_only_a_start_can_change_restarts_them() {
     let fleet = Fleet::new();
     fleet.up();
     let before = fleet.pids();
-    fleet.ok(&["apply", "-f", &fleet.edited("tiers.yaml", "size: 1Gi", "size: 768Mi")]);
+    fleet.ok(&["apply", "-f", &fleet.edited("tiers.yaml", "size: 1Gi", "size: 768Mi\n  profile: {blockSize: 2Ki}")]);
     fleet.ok(&["apply", "-f", &fleet.edited("policy.yaml", "hysteresis: 2", "hysteresis: 3")]);
     until("every node has confirmed both", || {
         let nodes = fleet.get(&["tcn"]);
@@ -27,11 +27,15 @@ async fn a_changed_tier_and_a_changed_policy_reach_running_nodes_and_a_profile_r
         (sized && in_force["status"] == "True" && in_force["observedGeneration"] == 2).then_some(())
     });
     assert_eq!(fleet.pids(), before, "nothing was restarted for it");
+    let mut grep = std::process::Command::new("grep");
+    let found =
+        grep.args(["-rq", "--include=OPTIONS-*", " block_size=2048"]).arg(fleet.layout().node("main-0")).status();
+    assert!(found.unwrap().success(), "RocksDB has not heard of the profile");
     // No node is restarted before its shards can do without it.
     for shard in [0, FIRST] {
         whole(&fleet, shard).await;
     }
-    let profile = fleet.edited("tiers.yaml", "size: 1Gi", "size: 768Mi\n  profile: {filterBits: 12}");
+    let profile = fleet.edited("tiers.yaml", "size: 1Gi", "size: 768Mi\n  profile: {openFiles: 900}");
     fleet.ok(&["apply", "-f", &profile]);
     until("every node runs with the profile", || {
         let now = fleet.pids();
@@ -41,7 +45,7 @@ async fn a_changed_tier_and_a_changed_policy_reach_running_nodes_and_a_profile_r
     });
     for (name, _) in before {
         let config = std::fs::read_to_string(fleet.layout().node(&name).join("node.yaml")).unwrap();
-        assert!(config.contains("filterBits: 12"), "{config}");
+        assert!(config.contains("openFiles: 900"), "{config}");
         assert_eq!(fleet.get(&["tcn", &name])["status"]["restarts"], 0, "no end by itself");
     }
 }

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use thermocline_engine::{TierReport, TierSettings};
+use thermocline_engine::{Profile, TierReport, TierSettings};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::AdminService;
+use crate::config::{self, ConfigError};
 use crate::service::Rejection;
 
 /// Applies the settings of the tiers that are open; says which are not.
@@ -26,10 +27,13 @@ pub(super) async fn set(
     let generation = request.generation;
     let tiers = service.call(deadline, |engine| Ok(engine.stats().tiers)).await?;
     let plan = plan(&tiers, &request.tiers)?;
+    let profiles = profiles(&tiers, &request.tiers).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let changes = plan.changes;
     service
         .call(deadline, move |engine| {
-            changes.into_iter().try_for_each(|(name, settings)| engine.set_tier_settings(&name, settings))
+            changes.into_iter().try_for_each(|(name, settings)| engine.set_tier_settings(&name, settings))?;
+            // After the sizes, to which write buffers are fitted.
+            profiles.into_iter().try_for_each(|(name, profile)| engine.set_tier_profile(&name, profile))
         })
         .await?;
     service.facade.tiers_generation.fetch_max(generation, Ordering::Relaxed);
@@ -58,6 +62,17 @@ fn plan(open: &[TierReport], wanted: &[v1::TierSetting]) -> Result<Plan, Rejecti
         }
     }
     Ok(plan)
+}
+
+/// The profiles that are stated, of tiers that are open.
+fn profiles(open: &[TierReport], wanted: &[v1::TierSetting]) -> Result<Vec<(String, Profile)>, ConfigError> {
+    let mut profiles = Vec::new();
+    for (index, setting) in wanted.iter().enumerate().filter(|(_, setting)| !setting.profile.is_empty()) {
+        let stated = config::parse_profile(&setting.profile, &format!("tiers[{index}].profile"))?;
+        let tier = open.iter().find(|tier| tier.name == setting.name);
+        profiles.extend(tier.map(|tier| (tier.name.clone(), stated.over(Profile::for_medium(tier.medium)))));
+    }
+    Ok(profiles)
 }
 
 fn check(field: &str, setting: &v1::TierSetting) -> Result<(), Rejection> {
@@ -106,6 +121,7 @@ mod tests {
             high_watermark: 0.9,
             low_watermark: 0.5,
             throttle_bytes_per_second: 0,
+            profile: String::new(),
         }
     }
 
@@ -130,6 +146,13 @@ mod tests {
             let message = plan(&[], &[bad]).unwrap_err().to_string();
             assert!(message.starts_with(field), "{field}: {message}");
         }
+    }
+
+    #[test]
+    fn a_profile_that_is_not_allowed_is_refused_with_what_is() {
+        let bad = v1::TierSetting { profile: "{filterBits: 99}".to_owned(), ..setting() };
+        let message = profiles(&[], &[bad]).unwrap_err().to_string();
+        assert!(message.contains("tiers[0].profile.filterBits") && message.contains("1 to 30"), "{message}");
     }
 
     #[test]

@@ -332,6 +332,7 @@ pub async fn slow_read(folder: &Folder, arguments: &[&str]) -> (NodeProcess, &'s
         high_watermark: 0.85,
         low_watermark: 0.75,
         throttle_bytes_per_second: 64 << 10,
+        profile: String::new(),
     };
     admin.set_tiers(v1::SetTiersRequest { generation: 1, tiers: vec![throttled] }).await.unwrap();
     (node, key)

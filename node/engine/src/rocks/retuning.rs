@@ -1,0 +1,53 @@
+//! A profile as the options by name that RocksDB takes while it is open.
+//!
+//! Contract: a tier that is given these is set up as one that [`super::tuning`] opened with the profile, whatever it had before; so
+//! what that leaves to RocksDB's defaults is named here. A test compares what RocksDB writes down of both.
+
+use super::tuning::{self, RESTART_INTERVAL, SPINNING_BLOCK, Zstandard};
+use crate::limits::READAHEAD_BYTES;
+use crate::tier::{Compression, Profile};
+
+const DEFAULT_COMPRESSION: Zstandard = Zstandard { level: 32_767, dictionary_bytes: 0, trained_bytes: 0 };
+const DEFAULT_READAHEAD_BYTES: usize = 256 << 10;
+const DEFAULT_RESTART_INTERVAL: i32 = 16;
+/// RocksDB takes a write buffer's memory in eighths, up to this, but reckons that only at opening.
+const LARGEST_ARENA_BLOCK: u64 = 1 << 20;
+
+/// All of a profile but its share of the cache and its open files, which are the whole database's.
+pub(super) fn options(profile: &Profile) -> [(&'static str, String); 8] {
+    let Zstandard { level, dictionary_bytes, trained_bytes } = Zstandard::of(profile).unwrap_or(DEFAULT_COMPRESSION);
+    let zstandard = format!("{{level={level};max_dict_bytes={dictionary_bytes};zstd_max_train_bytes={trained_bytes}}}");
+    let arena_block = (profile.write_buffer_bytes / 8).min(LARGEST_ARENA_BLOCK).next_multiple_of(4096);
+    [
+        ("write_buffer_size", profile.write_buffer_bytes.to_string()),
+        ("arena_block_size", arena_block.to_string()),
+        ("target_file_size_base", tuning::file_bytes(profile).to_string()),
+        ("max_bytes_for_level_base", tuning::base_level_bytes(profile).to_string()),
+        ("compression", name(profile.compression).to_owned()),
+        ("compression_per_level", tuning::levels(profile).map(name).collect::<Vec<_>>().join(":")),
+        ("compression_opts", zstandard),
+        ("block_based_table_factory", table(profile)),
+    ]
+}
+
+fn table(profile: &Profile) -> String {
+    let (filter, index, restarts) = match (profile.filter_bits, profile.ribbon) {
+        (0, _) => ("nullptr".to_owned(), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
+        (bits, true) => (format!("ribbonfilter:{bits}:-1"), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
+        (bits, false) => (format!("bloomfilter:{bits}:false"), "kDataBlockBinaryAndHash", RESTART_INTERVAL),
+    };
+    let block = profile.block_bytes;
+    let readahead = if block >= SPINNING_BLOCK { READAHEAD_BYTES } else { DEFAULT_READAHEAD_BYTES };
+    format!(
+        "{{block_size={block};max_auto_readahead_size={readahead};filter_policy={filter};\
+         data_block_index_type={index};block_restart_interval={restarts}}}"
+    )
+}
+
+const fn name(compression: Compression) -> &'static str {
+    match compression {
+        Compression::None => "kNoCompression",
+        Compression::Lz4 => "kLZ4Compression",
+        Compression::Zstd(_) => "kZSTD",
+    }
+}
