@@ -1,7 +1,7 @@
 # Thermocline: everything a person or a pipeline runs. `make help` lists it.
 #
 # All targets use the dev profile (dependencies and the engine are optimised in it), so RocksDB and the other
-# dependencies are compiled once for `run`, `test` and `verify`. Only `bench` uses the release profile.
+# dependencies are compiled once for `run`, `test` and `verify`. Only benches and `image` use the release profile.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -12,13 +12,14 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 SHELL_SCRIPTS := $(filter-out %.md,$(wildcard scripts/*)) .ci/run
 CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
-RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
+RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node \
+	--package thermocline-operator
 
 .PHONY: help bootstrap run test verify format lint docs deny generated shell fix test-long random mutation coverage \
 	leaks balance bench bench-etcd bench-promises bench-consensus checker e2e e2e-full cluster-up cluster-down image alerts
 
 help: ## List the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 17
 
 bootstrap: ## Install the packages that build and tests miss (Debian, Ubuntu), or say which
 	@scripts/bootstrap --tests
@@ -51,6 +52,7 @@ deny: ## cargo-deny: licences, duplicates, sources; advisories where their datab
 generated: ## Generated files are what their sources say
 	@scripts/build
 	@$(TARGET)/debug/crdgen --check
+	@$(TARGET)/debug/thermocline-operator --rights | diff -u charts/thermocline/files/rights.yaml -
 	@scripts/chart-readme --check
 
 shell: ## The shell scripts parse
@@ -69,6 +71,7 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 	@$(CARGO) fmt --all
 	@scripts/build
 	@$(TARGET)/debug/crdgen
+	@$(TARGET)/debug/thermocline-operator --rights >charts/thermocline/files/rights.yaml
 	@scripts/chart-readme
 
 test-long: bootstrap random mutation coverage leaks balance ## Hours: random runs, mutation of the guards, coverage, leaks, balance
@@ -104,10 +107,11 @@ cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says h
 cluster-down: ## End it, and remove all it wrote
 	@THERMOCLINE_CLUSTER_PROGRAMS=$$(scripts/cluster-programs) $(TARGET)/debug/test-cluster down
 
-image: ## Our programs as a container image in target/image.tar, without Docker
-	@scripts/build
+image: ## Our programs as a container image in target/image.tar, without Docker; in the release profile
+	@scripts/bootstrap
+	@$(RELEASE)
 	@$(CARGO) build --locked --workspace --bin test-cluster
-	@scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
+	@PROGRAMS=$(TARGET)/release scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
 
 bench: bootstrap ## The figures of the README, in the release profile (ARGS="--rounds 3 all")
 	@$(RELEASE)

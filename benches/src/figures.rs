@@ -121,15 +121,15 @@ fn cached_reads(bench: &Bench, report: &mut Report, bytes: usize, draw: Draw) ->
     }
     let mut pairs = Vec::new();
     for _ in 0..bench.rounds {
-        // In short turns: what else runs on the machine then spoils some pairs, not all, and the median is of the rest.
-        for turn in draws.chunks_exact(COUNT / 50) {
+        // In turns: what else runs on the machine then spoils some pairs, not all. Each asks for every key several times, or it
+        // would measure how the processor's caches are filled again after the other side's turn.
+        for turn in draws.chunks_exact(5 * KEYS as usize) {
             let keys: Vec<[u8; 16]> = turn.iter().map(|n| key(*n)).collect();
             let ours = rate(keys.len(), || {
                 Ok(keys.iter().try_for_each(|key| engine.get(key).map(|r| drop(black_box(r))))?)
             })?;
-            let fewer = &keys[..keys.len() / 5];
             let cached =
-                rate(fewer.len(), || Ok(fewer.iter().try_for_each(|key| raw.get(key).map(|r| drop(black_box(r))))?))?;
+                rate(keys.len(), || Ok(keys.iter().try_for_each(|key| raw.get(key).map(|r| drop(black_box(r))))?))?;
             pairs.push((ours, cached));
         }
     }

@@ -15,6 +15,7 @@ mod figures;
 mod fleet;
 mod load;
 mod machine;
+mod profile;
 mod promises;
 mod reads;
 mod report;

@@ -53,6 +53,13 @@ monitoring:
     interval: 30s
     # Those by which your Prometheus finds them, such as `release: prometheus`.
     labels: {}
+  serviceMonitors:
+    # The same by ServiceMonitors, instead of PodMonitors.
+    enabled: false
+    # How often.
+    interval: 30s
+    # As above.
+    labels: {}
   rules:
     # Has Prometheus' operator tell what a person should know; docs/runbooks.md says what to do.
     enabled: false

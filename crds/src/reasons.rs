@@ -13,6 +13,8 @@ documented! {
         Reconciling,
         /// Some nodes do not answer; the message names them.
         NodesNotReady,
+        /// Nodes serve, but a version, a volume's size or their spread is not the declared one; the message says which.
+        NotAsDeclared,
         /// No node answers.
         NoNodeReady,
         /// A process keeps ending; the message says with which exit status and where its log is.

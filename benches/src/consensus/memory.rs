@@ -28,6 +28,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::{Settings, Used};
+use crate::profile::sampled;
 use crate::report::Report;
 
 const ROLES: [Role; 3] = [Role::Data, Role::Data, Role::Witness];
@@ -75,7 +76,10 @@ pub async fn measure(report: &mut Report, settings: &Settings, length: Duration,
         }
         tokio::time::sleep(length / 5).await;
         let (before, used) = (written.load(Ordering::Relaxed), Used::by("self")?);
-        tokio::time::sleep(length).await;
+        match &settings.profile {
+            Some(file) => sampled(file, length, async { Ok(()) }).await?,
+            None => tokio::time::sleep(length).await,
+        }
         let count = written.load(Ordering::Relaxed) - before;
         costs.push((Used::by("self")?.micros - used.micros) / count.max(1) as f64);
         stop.send_replace(true);

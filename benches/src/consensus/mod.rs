@@ -31,6 +31,9 @@ pub struct Settings {
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
+    /// Where samples of all processors go while writes are measured; `scripts/profile` reads them. Needs perf.
+    #[arg(long)]
+    profile: Option<PathBuf>,
 }
 
 /// Measures both and adds the figures.

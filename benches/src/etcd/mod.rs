@@ -7,7 +7,6 @@ mod api;
 mod load;
 mod members;
 mod nodes;
-mod profile;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,11 +19,11 @@ use thermocline_client::Options;
 use crate::cluster::Cluster;
 use crate::fleet::Fleet;
 use crate::load::Bench;
+use crate::profile::sampled;
 use crate::report::Report;
 use load::{Load, Rate, Target};
 use members::Members;
 use nodes::Thermocline;
-use profile::sampled;
 
 /// What a reader must know before the figures.
 const COMPARED: &str = "Both answer a write when two of three have it synced: etcd in one group of three members, Thermocline in \

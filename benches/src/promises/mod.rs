@@ -41,8 +41,9 @@ pub struct Settings {
     /// MiB that are loaded before copies are moved and lost.
     #[arg(long, default_value_t = 1024)]
     mebibytes: u64,
-    /// MiB a second that a move may take, 0: what the nodes allow; each number is measured.
-    #[arg(long, value_delimiter = ',', default_values_t = [0])]
+    /// MiB a second that a move may take, 0: what the nodes allow; each number is measured. By default a policy's
+    /// default budget, and what the repair of lost copies takes.
+    #[arg(long, value_delimiter = ',', default_values_t = [32, 0])]
     paces: Vec<u64>,
     /// Only these promises; all, if none is named.
     #[arg(long, value_delimiter = ',')]
@@ -288,8 +289,8 @@ impl Measured<'_> {
         let met = writers.end().await?;
         eprintln!("disks lost: {met:?}");
         let name = format!("from the loss of a node with its disks to all copies again, {mebibytes} MiB");
-        let allowed = 300.0 * mebibytes as f64 / 10_240.0;
-        report.single(&name, "s", &[took], &format!("<= {allowed:.0} s (300 s for 10 GiB)"), |took| took <= allowed);
+        let allowed = 30.0 * mebibytes as f64 / 1024.0;
+        report.single(&name, "s", &[took], "<= 30 s a GiB", |took| took <= allowed);
         Ok(())
     }
 }

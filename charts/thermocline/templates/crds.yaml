@@ -2,9 +2,14 @@
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- $definition := $.Files.Get $path | fromYaml }}
-{{- $kept := dict "helm.sh/resource-policy" "keep" }}
+{{- $kept := dict "helm.sh/resource-policy" "keep" "thermocline.dev/chart-version" $.Chart.Version }}
 {{- $_ := set $definition.metadata "annotations" (merge $kept ($definition.metadata.annotations | default dict)) }}
+{{- /* One of a newer chart stays: an older one would take fields out of the objects that are there. */}}
+{{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $definition.metadata.name }}
+{{- $version := dig "metadata" "annotations" "thermocline.dev/chart-version" "0.0.0-0" $installed }}
+{{- if ge ((semver $.Chart.Version).Compare (semver $version)) 0 }}
 ---
 {{ toYaml $definition }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- if .Values.rbac.create }}
 {{- $name := include "thermocline.name" . }}
 {{- $subject := printf "{kind: ServiceAccount, name: %s, namespace: %s}" (include "thermocline.account" .) .Release.Namespace }}
+{{- $rights := .Files.Get "files/rights.yaml" | fromYaml }}
 {{- $one := eq .Values.scope.kind "Namespace" }}
 # What a fleet is made of, where its objects are. No Secrets.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -11,37 +12,7 @@ metadata:
   namespace: {{ include "thermocline.namespace" . }}
   {{- end }}
   labels: {{- include "thermocline.labels" . | nindent 4 }}
-rules:
-  - apiGroups: [thermocline.dev]
-    resources: [storageclusters, storagetiers, storagepools, migrationpolicies]
-    verbs: [get, list, watch]
-  - apiGroups: [thermocline.dev]
-    resources: [storagenodes, migrations]
-    verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [thermocline.dev]
-    resources: [storageclusters/status, storagetiers/status, storagepools/status, migrationpolicies/status, storagenodes/status, migrations/status]
-    verbs: [patch]
-  - apiGroups: [thermocline.dev]
-    resources: [storageclusters/finalizers]
-    verbs: [update]
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list, watch, create, delete]
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [""]
-    resources: [configmaps]
-    verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [""]
-    resources: [services]
-    verbs: [get, list, watch, create, patch]
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [get, list, watch, create, patch]
-  - apiGroups: [events.k8s.io]
-    resources: [events]
-    verbs: [create, patch]
+rules: {{- toYaml $rights.stores | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $one | ternary "RoleBinding" "ClusterRoleBinding" }}
@@ -60,16 +31,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}-machines
   labels: {{- include "thermocline.labels" . | nindent 4 }}
-rules:
-  - apiGroups: [""]
-    resources: [nodes]
-    verbs: [get, list, watch]
-  - apiGroups: [""]
-    resources: [persistentvolumes]
-    verbs: [get]
-  - apiGroups: [storage.k8s.io]
-    resources: [storageclasses]
-    verbs: [get, list, watch]
+rules: {{- toYaml $rights.machines | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -86,10 +48,7 @@ metadata:
   name: {{ $name }}-lease
   namespace: {{ .Release.Namespace }}
   labels: {{- include "thermocline.labels" . | nindent 4 }}
-rules:
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    verbs: [get, create, update]
+rules: {{- toYaml $rights.lease | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -129,6 +129,7 @@ impl<H: Home> Controller<H> {
         let mut objects = self.home.list().await?;
         let observed = self.home.observe().await?;
         let statuses = self.watches.latest();
+        self.migrations.hear(self.watches.heard());
         self.memory.begin_anew_for(&objects);
         if act {
             self.end_what_comes_again(&mut objects).await?;
@@ -156,8 +157,8 @@ impl<H: Home> Controller<H> {
         let plan = reconcile::reconcile(&desired, facts);
         let (mut steps, mut shard_moves) = (BTreeMap::new(), BTreeMap::new());
         if act {
-            self.protect(&desired).await?;
-            self.publish(&desired, &observed, &plan).await?;
+            // Nodes are started again also where others cannot be told of them.
+            let told = self.protect(&desired).await.and(self.publish(&desired, &observed, &plan).await);
             self.forget_gone(&desired, &observed, &mut objects).await?;
             for (node, reason) in &plan.held {
                 self.failed(Kind::StorageNode, node, "HeldBack", reason).await;
@@ -166,6 +167,7 @@ impl<H: Home> Controller<H> {
             for action in &plan.actions {
                 self.execute(action, &desired, &plan, &objects).await?;
             }
+            told?;
             if self.begin(&objects, &desired).await? {
                 // The object says something that this round has not read.
                 return Ok(Round { wanted: desired.nodes.len(), ..Round::default() });
@@ -178,7 +180,7 @@ impl<H: Home> Controller<H> {
         self.remember().await?;
         let observed = self.home.observe().await?;
         let statuses = self.watches.latest();
-        let unstarted = self.unstarted.clone();
+        let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         self.write_statuses(
             &objects,
             View {
@@ -190,6 +192,8 @@ impl<H: Home> Controller<H> {
                 migrations: &steps,
                 shard_moves: &shard_moves,
                 balance: self.migrations.balance,
+                refusals: &refusals,
+                concerns: &self.home.concerns(),
                 now: (self.clock)(),
             },
         )
@@ -271,6 +275,12 @@ impl<H: Home> Controller<H> {
         for gone in objects.iter().filter(|object| !desired.paused && is_gone(object)).map(Object::name) {
             // Not where nothing is remembered of its pool: what is on its disks may be all there is.
             if roster::is_struck_off(&self.memory.rosters, gone) {
+                // Disks that are only away are the second copy until there is another one.
+                if self.migrations.is_counted_on(gone) && !matches!(self.home.kept(gone).await, Ok(None)) {
+                    let why = "its volumes stay until its shards are elsewhere; where the new node finds no others, delete them";
+                    self.failed(Kind::StorageNode, gone, "DisksKept", why).await;
+                    continue;
+                }
                 self.home.discard(gone).await?;
             }
             self.home.forget_node(gone).await?;
@@ -374,6 +384,8 @@ impl<H: Home> Controller<H> {
     }
 
     async fn write_statuses(&mut self, objects: &[Object], view: View<'_>) -> Result<(), H::Error> {
+        let is_there = |kind, name: &str| objects.iter().any(|object| object.kind() == kind && object.name() == name);
+        self.figures_written.retain(|(kind, name), _| is_there(*kind, name));
         let mut outcome = Ok(());
         let mut told = status::told(objects, view);
         // Who waits until the cluster is ready looks at the others then.
@@ -413,8 +425,8 @@ impl<H: Home> Controller<H> {
     /// A failure that comes again in every round is told once in a while.
     async fn failed(&mut self, kind: Kind, name: &str, reason: &str, message: &str) {
         let place = format!("{kind}/{name}/{reason}");
-        let known = self.failures.get(&place);
-        if known.is_some_and(|(told, at)| told == message && at.elapsed() < SAME_FAILURE) {
+        self.failures.retain(|_, (_, at)| at.elapsed() < SAME_FAILURE);
+        if self.failures.get(&place).is_some_and(|(told, _)| told == message) {
             return;
         }
         self.failures.insert(place, (message.to_owned(), Instant::now()));

@@ -6,6 +6,7 @@ use thermocline_proto::v1;
 
 use crate::desired::{Desired, DesiredNode};
 use crate::reconcile::serves;
+use crate::restart::Restarts;
 
 /// The numbers of the nodes that serve.
 pub(crate) fn serving(statuses: &BTreeMap<String, v1::NodeStatus>) -> BTreeSet<u64> {
@@ -30,7 +31,8 @@ pub(crate) fn lacking(node: &DesiredNode, told: Option<&v1::NodeStatus>, serving
 /// Whether every shard has all its copies: then any node can be done without for a while. `None` until a leader was heard for every key.
 pub(crate) fn are_complete(desired: &Desired, statuses: &BTreeMap<String, v1::NodeStatus>) -> Option<bool> {
     let serving = serving(statuses);
-    let lacking = desired.nodes.iter().any(|(name, node)| lacking(node, statuses.get(name), &serving) > 0);
+    let lacking = desired.nodes.iter().any(|(name, node)| lacking(node, statuses.get(name), &serving) > 0)
+        || Restarts::new(statuses).is_a_voter_unsound();
     (lacking || are_all_led(statuses)).then_some(!lacking)
 }
 
@@ -70,6 +72,16 @@ mod tests {
         };
         let shards = ranges.iter().map(shard).collect();
         [("main-0".to_owned(), v1::NodeStatus { shards, ..v1::NodeStatus::default() })].into()
+    }
+
+    #[test]
+    fn a_voter_that_is_back_and_has_not_caught_up_is_no_copy() {
+        for (lag, is_copy) in [(Some(0), true), (Some(10_000), false), (None, false)] {
+            let mut statuses = told(&[("", "")]);
+            let voter = v1::MemberStatus { replica: 2, votes: true, lag, ..v1::MemberStatus::default() };
+            statuses.get_mut("main-0").unwrap().shards[0].members.push(voter);
+            assert_eq!(are_complete(&Desired::default(), &statuses), Some(is_copy), "{lag:?}");
+        }
     }
 
     #[test]

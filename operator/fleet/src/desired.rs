@@ -15,7 +15,7 @@ use thermocline_proto::v1;
 
 use crate::followed;
 use crate::home::{NodeRun, Observed, Placement};
-use crate::parts::{Parts, first_pool};
+use crate::parts::{Parts, contradictions, first_pool};
 use crate::policy_message::policy_message;
 use crate::render::{self, NodeSource};
 use crate::revision::{self, Memory};
@@ -76,6 +76,12 @@ impl Desired {
         });
     }
 
+    /// Why an object cannot be followed, where that is so.
+    #[must_use]
+    pub fn why_invalid(&self, kind: Kind, name: &str) -> Option<&str> {
+        why(&self.invalid, kind, name)
+    }
+
     /// Whether nothing asks for a node any more, as far as that is known.
     #[must_use]
     pub fn is_left_over(&self, node: &str) -> bool {
@@ -107,7 +113,7 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
     let pools = objects.iter().filter(|object| object.kind() == Kind::StoragePool).map(|pool| pool.name().to_owned());
     desired.unfollowed = pools.collect();
     desired.paused = parts.clusters.values().any(|cluster| cluster.pause);
-    let first = first_pool(objects);
+    let (first, contradictions) = (first_pool(objects), contradictions(objects));
     for pool in parts.pools.values() {
         let Some(cluster) = parts.clusters.get(pool.cluster.as_str()) else {
             continue;
@@ -121,13 +127,20 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
             }
             continue;
         }
+        let is_contradicted = why(&contradictions, Kind::StoragePool, pool.name.as_str()).is_some();
         match parts.tiers_of(pool) {
+            Ok(_) if is_contradicted => {}
             Ok(tiers) => {
                 followed::note(&mut memory.followed, pool.name.as_str(), objects, pool.cluster.as_str());
                 add_pool(&mut desired, &parts, cluster, pool, &tiers, placement, memory);
                 desired.unfollowed.remove(pool.name.as_str());
             }
             Err(missing) => desired.invalid.push((Kind::StoragePool, pool.name.to_string(), missing)),
+        }
+    }
+    for (kind, name, why) in contradictions {
+        if desired.why_invalid(kind, &name).is_none() {
+            desired.invalid.push((kind, name, why));
         }
     }
     for name in desired.unfollowed.clone() {
@@ -142,6 +155,10 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
         .followed
         .retain(|pool, _| objects.iter().any(|object| object.kind() == Kind::StoragePool && object.name() == pool));
     desired
+}
+
+fn why<'a>(invalid: &'a [(Kind, String, String)], kind: Kind, name: &str) -> Option<&'a str> {
+    invalid.iter().find(|(of, named, _)| *of == kind && named == name).map(|(_, _, why)| why.as_str())
 }
 
 /// A shard may be on any nodes of its cluster.

@@ -133,11 +133,12 @@ fn what_a_running_node_can_change_leaves_its_fingerprint_and_all_else_does_not()
         ("hysteresis: 3", "hysteresis: 4"),
         ("tiering: Paused", "tiering: Auto"),
         ("size: 512Mi", "size: 600Mi"),
+        ("blockSize: 8Ki", "blockSize: 16Ki"),
     ] {
         assert_eq!(fingerprint(&ALL.replace(from, to)), before.nodes["main-0"].run.fingerprint, "{to}");
     }
     for (from, to) in [
-        ("blockSize: 8Ki", "blockSize: 16Ki"),
+        ("cache: 16Mi", "cache: 32Mi"),
         ("memory: 256Mi", "memory: 300Mi"),
         ("durability: Sync", "durability: Wal"),
         ("reserve: 8Mi", "reserve: 9Mi"),
@@ -368,4 +369,17 @@ fn a_pool_whose_tier_was_deleted_goes_on_as_it_was_declared_last_until_its_clust
     assert!(of(&all, &mut Memory::default()).nodes.is_empty(), "what was never followed is not known");
     all.retain(|object| object.kind() != Kind::StorageCluster);
     assert!(of(&all, &mut memory).nodes.is_empty());
+}
+
+#[test]
+fn nodes_stay_as_they_are_where_their_objects_come_to_contradict_each_other() {
+    for (from, to, said) in
+        [("rank: 20", "rank: 0", "both have rank 0"), ("reserve: 8Mi", "reserve: 600Mi", "leaves nothing")]
+    {
+        let mut memory = Memory::default();
+        let before = of(&objects(ALL), &mut memory);
+        let after = of(&objects(&ALL.replace(from, to)), &mut memory);
+        assert!(after.why_invalid(Kind::StoragePool, "main").unwrap().contains(said), "{:?}", after.invalid);
+        assert_eq!(after.nodes, before.nodes);
+    }
 }

@@ -5,11 +5,29 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thermocline_crds::{Kind, Object};
 
 /// Per pool, the objects.
-type Followed = BTreeMap<String, Vec<Value>>;
+pub type Followed = BTreeMap<String, Vec<Declaration>>;
+
+/// An object without what changes by itself. Held as text: as a tree it takes tens of times the memory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Value", into = "Value")]
+pub struct Declaration(String);
+
+impl From<Value> for Declaration {
+    fn from(value: Value) -> Self {
+        Self(value.to_string())
+    }
+}
+
+impl From<Declaration> for Value {
+    fn from(Declaration(text): Declaration) -> Self {
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+}
 
 /// Notes by what a pool is followed.
 pub(crate) fn note(followed: &mut Followed, pool: &str, objects: &[Object], cluster: &str) {
@@ -23,9 +41,9 @@ pub(crate) fn note(followed: &mut Followed, pool: &str, objects: &[Object], clus
         // These change with each writing of a status.
         let metadata = value.get_mut("metadata")?.as_object_mut()?;
         metadata.retain(|field, _| ["name", "uid", "creationTimestamp", "labels"].contains(&field.as_str()));
-        Some(value)
+        Some(value.into())
     });
-    let text: Vec<Value> = text.collect();
+    let text: Vec<Declaration> = text.collect();
     if followed.get(pool) != Some(&text) {
         followed.insert(pool.to_owned(), text);
     }
@@ -34,7 +52,7 @@ pub(crate) fn note(followed: &mut Followed, pool: &str, objects: &[Object], clus
 /// The objects by which a pool was followed last, with its nodes as they are now. Nothing where its cluster is gone: its nodes go too.
 pub(crate) fn last(followed: &Followed, pool: &str, objects: &[Object]) -> Vec<Object> {
     let known = followed.get(pool).into_iter().flatten();
-    let known: Vec<Object> = known.filter_map(|value| Object::from_json(value.clone()).ok()).collect();
+    let known: Vec<Object> = known.filter_map(|value| Object::from_json(value.clone().into()).ok()).collect();
     let is_there = |cluster: &Object| {
         cluster.kind() == Kind::StorageCluster
             && objects.iter().any(|object| object.kind() == cluster.kind() && object.name() == cluster.name())

@@ -236,6 +236,11 @@ pub trait Home: Placement + Send + Sync + 'static {
         async { Ok(()) }
     }
 
+    /// What is otherwise than declared although nodes may serve, in words.
+    fn concerns(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether all that was published is there still: somebody may have removed it.
     fn is_published(&self) -> bool;
 

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{
     MigrationPolicy, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier, ZONE_LABEL,
 };
+use thermocline_crds::validate::{self, Violation};
 use thermocline_crds::{Kind, Object, Validated};
 
 use crate::roster::pool_of;
@@ -82,6 +83,12 @@ impl<'a> Parts<'a> {
             tiers.push(tier.in_pool(in_pool));
         }
         tiers.sort_by_key(|tier| tier.rank);
+        if let Some([one, other]) = tiers.array_windows().find(|[one, other]| one.rank == other.rank) {
+            return Err(format!(
+                "{} and {} both have rank {}: every tier needs its own",
+                one.name, other.name, one.rank
+            ));
+        }
         Ok(tiers)
     }
 
@@ -121,4 +128,14 @@ pub(crate) fn first_pool(objects: &[Object]) -> Option<&str> {
     });
     let has_data = |pool: &&Object| begun_on.and_then(pool_of) == Some(pool.name());
     pools.min_by_key(|pool| (!has_data(pool), age(pool))).map(Object::name)
+}
+
+/// What objects say of each other and is not so: kind, name, why. An API server takes them all the same.
+pub(crate) fn contradictions(objects: &[Object]) -> Vec<(Kind, String, String)> {
+    let of_object = |violation: Violation| {
+        let named = violation.object.as_deref()?.split_once('/')?;
+        let object = objects.iter().find(|object| (object.kind().as_str(), object.name()) == named)?;
+        Some((object.kind(), object.name().to_owned(), format!("{}: {}", violation.path, violation.message)))
+    };
+    validate::part(objects).0.into_iter().filter_map(of_object).collect()
 }

@@ -92,6 +92,15 @@ impl<'a> Restarts<'a> {
         copies.or_else(|| needs.first().filter(|_| waited < PATIENCE)).copied()
     }
 
+    /// Whether a voter of some shard lags or has failed: its node is ready all the same.
+    #[must_use]
+    pub fn is_a_voter_unsound(&self) -> bool {
+        self.leaders.values().any(|told| {
+            let mut voters = told.members.iter().filter(|member| member.votes);
+            voters.any(|member| !has_copy(told, member) || self.failed.contains(&member.replica))
+        })
+    }
+
     /// A shard that a node is being given a copy of. One that a person has paused may be so for days, and one for a node that takes
     /// no writes, or whose replica has failed, may arrive only after the restart.
     fn arrival(&self, node: &v1::NodeStatus) -> Option<Wait> {
@@ -106,13 +115,12 @@ impl<'a> Restarts<'a> {
     fn needs(&self, own: &v1::ShardStatus, voters: usize) -> Option<Wait> {
         let shard = own.shard;
         let Some(told) = self.leaders.get(&shard) else { return Some(Wait::Leader(shard)) };
-        let has_copy = |member: &v1::MemberStatus| member.replica == told.replica || member.lag.is_some_and(is_near);
         let mut others = told.members.iter().filter(|member| member.votes && member.replica != own.replica);
         if others.clone().any(|member| self.failed.contains(&member.replica)) {
             // Two nodes that each have a failed one may need the restart both.
             return Some(Wait::Failed(shard));
         }
-        if others.any(|member| !has_copy(member) || !self.serving.contains(&member.node)) {
+        if others.any(|member| !has_copy(told, member) || !self.serving.contains(&member.node)) {
             return Some(Wait::Copies(shard));
         }
         if told.members.iter().filter(|member| member.votes).count() < voters {
@@ -122,6 +130,11 @@ impl<'a> Restarts<'a> {
         let has_job = told.job.as_ref().is_some_and(|job| !job.paused) || told.changing_members;
         has_job.then_some(Wait::Job(shard))
     }
+}
+
+/// By what the leader says.
+fn has_copy(leader: &v1::ShardStatus, member: &v1::MemberStatus) -> bool {
+    member.replica == leader.replica || member.lag.is_some_and(is_near)
 }
 
 fn votes(own: &v1::ShardStatus) -> bool {

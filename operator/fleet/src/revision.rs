@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use thermocline_crds::{Kind, Object};
 
+use crate::followed::Followed;
 use crate::migrations::EndedMigration;
 use crate::roster::Rosters;
 
@@ -23,7 +24,7 @@ pub struct Memory {
     /// Per pool, the settings of tiers that were wanted last.
     pub tiers: BTreeMap<String, Revision>,
     /// Per pool, the objects that its nodes were declared by when they could last be followed.
-    pub followed: BTreeMap<String, Vec<serde_json::Value>>,
+    pub followed: Followed,
     /// Which nodes the pools have.
     pub rosters: Rosters,
     /// Per uid of a migration and node, the id of the move that was begun.

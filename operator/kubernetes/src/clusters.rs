@@ -1,10 +1,11 @@
-//! A fleet for each StorageCluster: begun when it is there, ended when nothing of it is left.
+//! A fleet for each StorageCluster: begun when something names it, ended when nothing does.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::{Client, ResourceExt};
+use kube::Client;
+use thermocline_crds::reasons::Reason;
 use thermocline_fleet::chain;
 use thermocline_fleet::controller::Controller;
 use tokio::task::{JoinError, JoinSet};
@@ -29,15 +30,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// could go on, but nobody would see that one is left alone.
 pub async fn keep_clusters(client: Client, cache: Arc<Cache>, settings: Settings) -> JoinError {
     let mut kept: JoinSet<ClusterKey> = JoinSet::new();
-    let mut under_way: BTreeMap<ClusterKey, ()> = BTreeMap::new();
+    let mut under_way: BTreeSet<ClusterKey> = BTreeSet::new();
     loop {
-        let nodes = cache.nodes.all();
-        let named = nodes.iter().map(|node| (node.namespace(), node.spec.cluster.clone()));
-        let clusters = cache.clusters.all();
-        // One that was deleted while nobody looked has left its nodes.
-        let all = clusters.iter().map(|cluster| (cluster.namespace(), cluster.name_any())).chain(named);
-        for key in all.filter_map(|(namespace, cluster)| Some((namespace?, cluster))) {
-            if under_way.insert(key.clone(), ()).is_none() {
+        for key in cache.named_clusters() {
+            if under_way.insert(key.clone()) {
                 let home = KubernetesHome::new(client.clone(), Arc::clone(&cache), key.clone(), settings.clone());
                 kept.spawn(keep(Arc::new(home), Arc::clone(&cache), key, settings.clone()));
             }
@@ -61,9 +57,12 @@ async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, set
     let changes = cache.changes_of(&key);
     let (mut controller, mut pause, mut busy, id) = (None, FIRST_PAUSE, BUSY, home.object_id());
     // One that is created anew has nothing of what was known of the one before.
-    while !home.is_gone() && home.object_id() == id {
+    while home.is_named() && home.object_id() == id {
         let began = Instant::now();
-        let outcome = round(&home, &mut controller, &settings).await;
+        settings.metrics.queue_depth.inc();
+        // Boxed, or a cluster at rest would hold the memory of its largest step.
+        let outcome = Box::pin(round(&home, &mut controller, &settings)).await;
+        settings.metrics.queue_depth.dec();
         settings.metrics.looked(if outcome.is_ok() { "ok" } else { "error" }, began.elapsed());
         let rest = match outcome {
             Ok(is_settled) => {
@@ -95,6 +94,26 @@ async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, set
 
 /// One round; whether nothing is left to do.
 async fn round(
+    home: &Arc<KubernetesHome>,
+    controller: &mut Option<Controller<KubernetesHome>>,
+    settings: &Settings,
+) -> Result<bool, HomeError> {
+    if home.is_gone() {
+        let why = "there is no StorageCluster of the name that spec.cluster has, in this namespace: apply it";
+        return home.tell_unfollowed(Reason::ReferenceNotFound, why).await.map(|()| true);
+    }
+    // Kubernetes removes or lets go of what it owns: nothing is made again, and nothing is given to it again.
+    if home.is_being_deleted() {
+        return Ok(true);
+    }
+    let outcome = follow(home, controller, settings).await;
+    if let Err(taken @ HomeError::Taken { .. }) = &outcome {
+        home.tell_unfollowed(Reason::Conflict, &taken.to_string()).await?;
+    }
+    outcome
+}
+
+async fn follow(
     home: &Arc<KubernetesHome>,
     controller: &mut Option<Controller<KubernetesHome>>,
     settings: &Settings,

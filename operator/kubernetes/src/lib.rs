@@ -18,6 +18,7 @@ mod http;
 mod lease;
 mod metrics;
 mod names;
+mod rights;
 
 pub use cache::{Cache, Scope};
 pub use clusters::keep_clusters;
@@ -25,3 +26,4 @@ pub use election::{Election, ElectionError};
 pub use home::{HomeError, KubernetesHome, Settings};
 pub use http::serve;
 pub use metrics::{Metrics, counted};
+pub use rights::rights;

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use kube::client::ClientBuilder;
 use kube::runtime::events::{Recorder, Reporter};
 use kube::{Client, Config};
-use thermocline_operator::{Cache, Election, Metrics, Scope, Settings, counted, keep_clusters, serve};
+use thermocline_operator::{Cache, Election, Metrics, Scope, Settings, counted, keep_clusters, rights, serve};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
@@ -37,14 +37,17 @@ struct Arguments {
     #[arg(long, env = "THERMOCLINE_OPERATOR_LEASE", default_value = "thermocline-operator")]
     lease: String,
     /// This operator's name among them.
-    #[arg(long, env = "POD_NAME")]
-    identity: String,
+    #[arg(long, env = "POD_NAME", required_unless_present = "rights")]
+    identity: Option<String>,
     /// Where metrics and health are told.
     #[arg(long, env = "THERMOCLINE_OPERATOR_HTTP", default_value = "0.0.0.0:8080")]
     http: SocketAddr,
     /// Only check that everything can be read that the operator needs, and end.
     #[arg(long)]
     check: bool,
+    /// Print the rights that the operator needs, and end.
+    #[arg(long)]
+    rights: bool,
     /// Which logs are written.
     #[arg(long, env = "THERMOCLINE_LOG", default_value = "info")]
     log: String,
@@ -53,6 +56,10 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.rights {
+        print!("{}", rights());
+        return ExitCode::SUCCESS;
+    }
     let is_read_by_people = std::io::stdout().is_terminal();
     tracing_subscriber::fmt().with_ansi(is_read_by_people).with_env_filter(EnvFilter::new(&arguments.log)).init();
     match run(arguments).await {
@@ -72,11 +79,11 @@ async fn run(arguments: Arguments) -> Result<()> {
         client.clone(),
         &arguments.lease_namespace,
         &arguments.lease,
-        &arguments.identity,
+        arguments.identity.as_deref().unwrap_or_default(),
         Timestamp::now,
     );
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let reporter = Reporter { controller: "thermocline-operator".to_owned(), instance: Some(arguments.identity) };
+    let reporter = Reporter { controller: "thermocline-operator".to_owned(), instance: arguments.identity };
     let settings = Settings {
         image: arguments.node_image,
         clock: Timestamp::now,

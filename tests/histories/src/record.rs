@@ -1,6 +1,7 @@
 //! Recording: clients that call at once, on one clock, and a last read of every key.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinSet};
@@ -54,10 +55,22 @@ pub enum RecordError {
 /// # Errors
 /// A client that stopped, or a key that cannot be read in the end.
 pub async fn record<S: Store>(stores: Vec<S>, plan: &Plan) -> Result<History, RecordError> {
+    record_until(stores, plan, Arc::default()).await
+}
+
+/// As [`record`], but the clients end before their time once `stop` is set.
+///
+/// # Errors
+/// As there.
+pub async fn record_until<S: Store>(
+    stores: Vec<S>,
+    plan: &Plan,
+    stop: Arc<AtomicBool>,
+) -> Result<History, RecordError> {
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for (client, store) in (0..).zip(stores) {
-        tasks.spawn(run_client(store, client, plan.clone(), start));
+        tasks.spawn(run_client(store, client, plan.clone(), start, Arc::clone(&stop)));
     }
     let mut history = History::default();
     let mut first = None;
@@ -75,11 +88,17 @@ pub async fn record<S: Store>(stores: Vec<S>, plan: &Plan) -> Result<History, Re
     Ok(history)
 }
 
-async fn run_client<S: Store>(store: S, client: u32, plan: Plan, start: Instant) -> (S, u32, Vec<Operation>) {
+async fn run_client<S: Store>(
+    store: S,
+    client: u32,
+    plan: Plan,
+    start: Instant,
+    stop: Arc<AtomicBool>,
+) -> (S, u32, Vec<Operation>) {
     let mut workload = Workload::new(plan.seed, client, plan.keys.clone());
     let mut lines = Vec::new();
     let mut number = u64::from(client) << 32;
-    while start.elapsed() < plan.length {
+    while start.elapsed() < plan.length && !stop.load(Ordering::Relaxed) {
         let request = workload.next_call(start.elapsed());
         let (answer, parts) = timed(&store, client, number, &request, start).await;
         workload.heard(&request, &answer);
@@ -95,7 +114,7 @@ async fn run_client<S: Store>(store: S, client: u32, plan: Plan, start: Instant)
 /// Reads every key until it is answered, some at a time.
 async fn last_reads<S: Store>(store: S, plan: &Plan, start: Instant) -> Result<Vec<Operation>, RecordError> {
     let deadline = Instant::now() + plan.patience;
-    let (store, keys) = (Arc::new(store), Arc::new(plan.keys.until(plan.length)));
+    let (store, keys) = (Arc::new(store), Arc::new(plan.keys.until(plan.length.min(start.elapsed()))));
     let mut readers = JoinSet::new();
     for first in 0..READERS {
         let (store, keys, patience) = (Arc::clone(&store), Arc::clone(&keys), plan.patience);

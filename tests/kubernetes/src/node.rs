@@ -95,6 +95,12 @@ impl Node {
         containers.chain(&shims).try_for_each(|id| send(*id, Signal::KILL))
     }
 
+    /// Ends one of its containers by SIGKILL; `id` is as the pod's status has it.
+    pub fn kill_container(&self, id: &str) -> Result<()> {
+        let (socket, id) = (self.node.containerd().display().to_string(), id.trim_start_matches("containerd://"));
+        run("ctr", ["-a", &socket, "-n", "k8s.io", "tasks", "kill", "--signal", "KILL", id]).map(drop)
+    }
+
     /// Takes it off the network, or back on it.
     pub fn connect(&self, connected: bool) -> Result<()> {
         network::connect(&self.node, connected)

@@ -182,7 +182,10 @@ pub struct MigrationPolicyStatus {
     /// The pools it governs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pools: Vec<String>,
-    /// InForce.
+    /// Moves that are called for and cannot be made, one example for each reason that lasts. What was done stands in the Migrations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<String>,
+    /// InForce and Ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

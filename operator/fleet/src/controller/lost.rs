@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Controller;
 use crate::desired::Desired;
 use crate::home::{Hindrance, Home, Observed};
-use crate::{reconcile, roster};
+use crate::{rebalance, reconcile, roster};
 
 /// What keeps another node from taking the place of one without disks needs a person after so long.
 const GIVEN_UP: Duration = Duration::from_secs(30);
@@ -35,14 +35,14 @@ impl<H: Home> Controller<H> {
         statuses: &BTreeMap<String, v1::NodeStatus>,
     ) {
         self.missed.note(desired.nodes.keys().filter(|name| !reconcile::serves(statuses.get(*name))));
-        for (name, seen) in observed.iter().filter(|(name, _)| desired.nodes.contains_key(*name)) {
-            match &seen.hindrance {
-                Some(Hindrance { reason, machine_is_away: true })
-                    if !statuses.contains_key(name) && !self.missed.may_come_back(name) =>
-                {
-                    self.give_up(name, desired, reason).await;
-                }
-                _ => {}
+        for (name, node) in &desired.nodes {
+            let hindrance = observed.get(name).and_then(|seen| seen.hindrance.as_ref());
+            let Some(Hindrance { reason, machine_is_away: true }) = hindrance else { continue };
+            // What the home says only adds evidence.
+            let lost_after = rebalance::policies(desired).of(&node.pool.as_str().into()).triggers.node_lost_after;
+            let is_lost = !statuses.contains_key(name) && self.migrations.are_the_silent_lost(lost_after);
+            if is_lost && !self.missed.may_come_back(name) {
+                self.give_up(name, desired, reason).await;
             }
         }
     }

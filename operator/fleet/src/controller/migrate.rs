@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use thermocline_crds::v1alpha1::{MigrationPhase, Move, ValidatedKeyRange, ValidatedMigration};
+use thermocline_crds::v1alpha1::{self, MigrationPhase, Move, ValidatedKeyRange, ValidatedMigration};
 use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 
@@ -43,6 +43,12 @@ impl<H: Home> Controller<H> {
             let Move::ChangeTier { range, to_tier } = &valid.what else {
                 continue;
             };
+            // Objects come in any order: it waits for its tier and for a pool, and is not done because no node has anything to do.
+            let lacks_others =
+                desired.nodes.is_empty() || desired.why_invalid(Kind::Migration, object.name()).is_some();
+            if phase == MigrationPhase::Pending && lacks_others && valid.desired != v1alpha1::Desired::Cancel {
+                continue;
+            }
             let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), desired).await;
             if step.phase != phase {
                 let message = step.outcome.clone().unwrap_or_else(|| format!("to {to_tier}"));

@@ -41,9 +41,9 @@ impl<H: Home> Controller<H> {
     pub(super) async fn protect(&mut self, desired: &Desired) -> Result<(), H::Error> {
         let told = match copies::are_complete(desired, &self.watches.latest()) {
             Some(are_complete) => Some((desired.nodes.len(), are_complete)),
-            // What was told before stands until the leaders were heard.
-            None if !self.home.is_published() => Some((desired.nodes.len(), false)),
-            None => self.protected,
+            // What another supervisor told stands until this one has heard the leaders.
+            None if self.protected.is_none() && self.home.is_published() => None,
+            None => Some((desired.nodes.len(), false)),
         };
         if let Some((nodes, can_spare_one)) = told
             && (told != self.protected || !self.home.is_published())

@@ -32,7 +32,12 @@ pub fn conditions(
 ) {
     let reason = reason(phase);
     let moves = matches!(phase, MigrationPhase::Running | MigrationPhase::Verifying);
-    let verdicts = [(ConditionType::Progressing, moves), (ConditionType::Complete, phase == MigrationPhase::Completed)];
+    let is_as_desired = matches!(phase, MigrationPhase::Completed | MigrationPhase::Paused | MigrationPhase::Cancelled);
+    let verdicts = [
+        (ConditionType::Progressing, moves),
+        (ConditionType::Complete, phase == MigrationPhase::Completed),
+        (ConditionType::Ready, is_as_desired),
+    ];
     for (about, so) in verdicts {
         // Seconds that count down are no news.
         let said = condition::get(to, about).filter(|said| said.reason == reason.as_str());

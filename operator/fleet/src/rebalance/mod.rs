@@ -16,6 +16,6 @@ pub use failures::Failures;
 pub use imbalance::{Balance, disk_imbalance};
 pub use policies::policies;
 pub use state::{
-    Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_empty, is_lost, led, named, one_a_shard, strangers,
-    was_away,
+    Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
+    one_a_shard, strangers, was_away,
 };

@@ -148,16 +148,21 @@ pub fn is_absorbed(known: &Known, shard: u64) -> bool {
 /// itself that it has no replica, or nothing is to be expected of it any more, silent for `lost_after`.
 #[must_use]
 pub fn is_empty(known: &Known, name: &str, lost_after: Duration) -> bool {
-    let Some(shards) = all_shards(known) else { return false };
-    // One that has never said anything may be this one.
-    let may_be = |heard: &Heard| heard.name == name || heard.status.tiers.is_empty();
-    let is_on = |member: &v1::MemberStatus| known.get(&member.node).is_none_or(may_be);
     let has_none = match named(known, name).and_then(|number| known.get(&number)) {
         Some(heard) if heard.is_fresh() => heard.status.shards.is_empty(),
         Some(heard) => is_lost(known, heard.status.node_id, lost_after),
         None => true,
     };
-    has_none && !shards.iter().flat_map(|shard| &shard.members).any(is_on)
+    has_none && !is_counted_on(known, name)
+}
+
+/// Whether a shard has a member on a node, or may have: not all leaders are heard.
+#[must_use]
+pub fn is_counted_on(known: &Known, name: &str) -> bool {
+    // One that has never said anything may be this one.
+    let may_be = |heard: &Heard| heard.name == name || heard.status.tiers.is_empty();
+    let is_on = |member: &v1::MemberStatus| known.get(&member.node).is_none_or(may_be);
+    all_shards(known).is_none_or(|shards| shards.iter().flat_map(|shard| &shard.members).any(is_on))
 }
 
 /// What the planner judges.

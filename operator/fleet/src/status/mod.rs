@@ -5,6 +5,7 @@ mod moves;
 mod node;
 mod tier;
 mod trouble;
+mod unfollowed;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use thermocline_crds::condition::{self, ConditionType, Verdict};
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{MigrationStatus, StorageCluster, StorageNode, StorageNodeSpec, StoragePool};
 use thermocline_crds::{Kind, Object};
+use thermocline_planner::RefusalKind;
 use thermocline_proto::v1;
 
 use crate::copies;
@@ -25,6 +27,7 @@ use crate::reconcile::{Plan, serves};
 
 pub use figures::{is_material, is_urgent};
 pub(crate) use node::serves_whole;
+pub use unfollowed::unfollowed;
 
 /// Everything that statuses are made of.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +48,10 @@ pub struct View<'a> {
     pub shard_moves: &'a BTreeMap<String, MigrationStatus>,
     /// How balanced the nodes are; none until it was judged.
     pub balance: Option<Balance>,
+    /// What the planner would do and must not, as far as that lasts.
+    pub refusals: &'a BTreeMap<RefusalKind, String>,
+    /// What the home finds to be otherwise than declared.
+    pub concerns: &'a [String],
     /// Now.
     pub now: Timestamp,
 }
@@ -153,15 +160,14 @@ impl View<'_> {
             None => said(false, Reason::AsDeclared, "nothing is left to do"),
         };
         self.set(to, ConditionType::Progressing, progressing, generation);
-        let troubles: Vec<String> = nodes
-            .iter()
-            .filter_map(|(name, _)| Some(format!("{name}: {}", self.trouble(name)?.1)))
-            .chain(extra)
-            .collect();
+        let mut troubles: Vec<String> =
+            nodes.iter().filter_map(|(name, _)| Some(format!("{name}: {}", self.trouble(name)?.1))).collect();
+        let reason = if troubles.is_empty() { Reason::NotAsDeclared } else { Reason::NodesNotReady };
+        troubles.extend(extra.into_iter().chain(self.concerns.iter().cloned()));
         let degraded = if troubles.is_empty() {
             said(false, Reason::AsDeclared, "nothing needs attention")
         } else {
-            said(true, Reason::NodesNotReady, troubles.join("; "))
+            said(true, reason, troubles.join("; "))
         };
         self.set(to, ConditionType::Degraded, degraded, generation);
     }
@@ -175,6 +181,15 @@ impl View<'_> {
     fn pending(&self, nodes: &[(&String, &DesiredNode)]) -> Option<String> {
         let mut waiting = Vec::new();
         for (name, node) in nodes {
+            if node.leaves {
+                let no_room =
+                    [RefusalKind::TooFewNodes, RefusalKind::NoTarget].iter().find_map(|kind| self.refusals.get(kind));
+                waiting.push(match no_room {
+                    Some(why) => format!("{name} stays until the others have room for what it holds: {why}"),
+                    None => format!("{name} gives away what it holds"),
+                });
+                continue;
+            }
             if let Some(held) = self.plan.held.get(*name) {
                 waiting.push(held.clone());
                 continue;
@@ -205,11 +220,6 @@ impl View<'_> {
         (!waiting.is_empty()).then(|| waiting.join("; "))
     }
 
-    fn invalid(&self, kind: Kind, name: &str) -> Option<&str> {
-        let found = self.desired.invalid.iter().find(|(of, named, _)| *of == kind && named == name);
-        found.map(|(_, _, reason)| reason.as_str())
-    }
-
     fn cluster(&self, cluster: &mut StorageCluster, objects: &[Object]) {
         let nodes: Vec<_> = self.desired.nodes.iter().collect();
         let generation = cluster.metadata.generation;
@@ -226,7 +236,7 @@ impl View<'_> {
             status.imbalance_percent = Some(balance.imbalance_percent.ceil() as i64);
             status.moves_back = Some(count(balance.moves_back));
         }
-        let invalid = pools.iter().find_map(|pool| self.invalid(Kind::StoragePool, pool));
+        let invalid = pools.iter().find_map(|pool| self.desired.why_invalid(Kind::StoragePool, pool));
         // One that is yet to be restarted may be of the version before.
         let settled = nodes.iter().filter(|(name, node)| self.runs_as_declared(name, node));
         let mut told = settled.filter_map(|(name, _)| self.statuses.get(*name));
@@ -248,10 +258,16 @@ impl View<'_> {
         status.replicas =
             Some(count(nodes.iter().filter(|(name, _)| self.observed.contains_key(*name)).count() as u64));
         status.ready_replicas = Some(count(self.whole(&nodes) as u64));
-        self.group(&mut status.conditions, &nodes, (self.invalid(Kind::StoragePool, &name), None), generation);
+        self.group(
+            &mut status.conditions,
+            &nodes,
+            (self.desired.why_invalid(Kind::StoragePool, &name), None),
+            generation,
+        );
     }
 }
 
+#[derive(Clone)]
 struct Said {
     verdict: Verdict,
     reason: Reason,

@@ -1,5 +1,6 @@
 //! What is told of policies and migrations.
 
+use thermocline_crds::Kind;
 use thermocline_crds::condition::ConditionType;
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{Migration, MigrationPolicy};
@@ -34,7 +35,12 @@ impl View<'_> {
                 said(false, Reason::Reconciling, format!("{} have not confirmed it", waiting.join(", ")))
             }
         };
-        self.set(&mut status.conditions, ConditionType::InForce, verdict, generation);
+        self.set(&mut status.conditions, ConditionType::InForce, verdict.clone(), generation);
+        let invalid = self.desired.why_invalid(Kind::MigrationPolicy, &name);
+        let ready = invalid.map_or(verdict, |why| said(false, Reason::InvalidSpec, why));
+        self.set(&mut status.conditions, ConditionType::Ready, ready, generation);
+        let refusals = self.refusals.iter().filter(|_| !pools.is_empty());
+        status.refused = refusals.map(|(kind, why)| format!("{kind:?}: {why}")).collect();
     }
 
     pub(super) fn migration(&self, migration: &mut Migration) {
@@ -45,6 +51,18 @@ impl View<'_> {
             return;
         }
         let Some(step) = self.migrations.get(&name) else {
+            let is_open = migration.status.as_ref().is_none_or(|status| !status.phase.is_final());
+            let no_pool = self.desired.nodes.is_empty().then_some("there is no node: apply a StoragePool");
+            if let Some(why) = self.desired.why_invalid(Kind::Migration, &name).or(no_pool).filter(|_| is_open) {
+                let status = migration.status.get_or_insert_default();
+                status.observed_generation = generation;
+                self.set(
+                    &mut status.conditions,
+                    ConditionType::Ready,
+                    said(false, Reason::InvalidSpec, why),
+                    generation,
+                );
+            }
             return;
         };
         let status = migration.status.get_or_insert_default();

@@ -26,6 +26,7 @@ struct Scene {
     statuses: BTreeMap<String, v1::NodeStatus>,
     unstarted: BTreeMap<String, String>,
     balance: Option<Balance>,
+    refusals: BTreeMap<RefusalKind, String>,
 }
 
 fn scene(version: &str) -> Scene {
@@ -56,6 +57,7 @@ fn scene(version: &str) -> Scene {
         statuses: [("main-0".to_owned(), status)].into(),
         unstarted: BTreeMap::new(),
         balance: None,
+        refusals: BTreeMap::new(),
     }
 }
 
@@ -70,6 +72,8 @@ impl Scene {
             migrations: &BTreeMap::new(),
             shard_moves: &BTreeMap::new(),
             balance: self.balance,
+            refusals: &self.refusals,
+            concerns: &[],
             now: Timestamp::from_second(second).unwrap(),
         };
         told(&self.objects, view)
@@ -285,4 +289,27 @@ fn a_node_is_told_where_it_listens() {
         |kind: Kind| told.iter().find(|object| object.kind() == kind).unwrap().to_json().unwrap()["status"].clone();
     assert_eq!(of(Kind::StorageNode)["adminAddress"], "127.0.0.1:12");
     assert_eq!(of(Kind::StorageCluster)["endpoints"][0], "127.0.0.1:11");
+}
+
+#[test]
+fn a_pool_is_not_as_declared_while_a_node_is_to_go_and_says_why_it_cannot() {
+    let mut scene = scene("0.1.0");
+    scene.desired.nodes.get_mut("main-0").unwrap().leaves = true;
+    scene.refusals.insert(RefusalKind::NoTarget, "all are full".to_owned());
+    let told = scene.told(1);
+    assert_eq!(conditions(&told, Kind::StoragePool)[0].1, "False");
+    for kind in [Kind::StoragePool, Kind::MigrationPolicy] {
+        let text = told.iter().find(|object| object.kind() == kind).unwrap().to_yaml().unwrap();
+        assert!(text.contains("all are full"), "{text}");
+    }
+}
+
+#[test]
+fn an_object_that_nobody_follows_says_so_once() {
+    for object in scene("0.1.0").objects {
+        let tell = |object, second| {
+            unfollowed(object, Reason::ReferenceNotFound, "why", Timestamp::from_second(second).unwrap())
+        };
+        assert_eq!(tell(tell(object, 1).unwrap(), 2), None);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use thermocline_crds::Kind;
 use thermocline_crds::condition::ConditionType;
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{StorageTier, TierInPool, ValidatedTier};
@@ -14,8 +15,12 @@ const GIB: f64 = (1_u64 << 30) as f64;
 impl View<'_> {
     pub(super) fn tier(&self, tier: &mut StorageTier) {
         let generation = tier.metadata.generation;
-        let Ok(valid) = ValidatedTier::try_from(&*tier) else {
-            return;
+        let invalid = self.desired.why_invalid(Kind::StorageTier, tier.metadata.name.as_deref().unwrap_or_default());
+        let (None, Ok(valid)) = (invalid, ValidatedTier::try_from(&*tier)) else {
+            let why = said(false, Reason::InvalidSpec, invalid.unwrap_or_default());
+            let status = tier.status.get_or_insert_default();
+            status.observed_generation = generation;
+            return self.set(&mut status.conditions, ConditionType::Ready, why, generation);
         };
         let mut pools: BTreeMap<&str, Vec<&v1::TierStatus>> = BTreeMap::new();
         let mut reads: BTreeMap<&str, u64> = BTreeMap::new();

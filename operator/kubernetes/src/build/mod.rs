@@ -10,7 +10,7 @@ pub use configuration::{configuration, memory, node_config};
 pub use pod::{NodePod, ROOT, TIERS, pod};
 pub use services::{budget, services};
 pub use surroundings::Surroundings;
-pub use volumes::{Fate, claims, fate};
+pub use volumes::{Fate, claims, fate, shortfall};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 

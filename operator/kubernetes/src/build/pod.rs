@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Capabilities, ConfigMapKeySelector, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
-    HTTPGetAction, KeyToPath, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, PodTemplateSpec,
-    Probe, ResourceRequirements, SeccompProfile, SecurityContext, Toleration, TopologySpreadConstraint, Volume,
-    VolumeMount,
+    Affinity, Capabilities, ConfigMapKeySelector, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
+    EnvVarSource, HTTPGetAction, KeyToPath, PersistentVolumeClaimVolumeSource, Pod, PodAffinity, PodAffinityTerm,
+    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext,
+    Toleration, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -23,6 +23,7 @@ use crate::names::{FINGERPRINT, claim, labels, nodes_service};
 pub const CONFIGURATION: &str = "/etc/thermocline";
 pub const ROOT: &str = "/data/root";
 pub const TIERS: &str = "/data/tiers";
+const MACHINE_LABEL: &str = "kubernetes.io/hostname";
 /// Whom nodes run as.
 const USER: i64 = 65532;
 /// More than the node's own grace period, which begins with handing over what it leads.
@@ -47,6 +48,8 @@ pub struct NodePod<'a> {
     pub is_settled: bool,
     /// Where it may go otherwise.
     pub spread: Spread,
+    /// The node whose place it takes.
+    pub replaces: Option<String>,
     /// What is laid over it.
     pub template: Option<PodTemplateSpec>,
 }
@@ -78,9 +81,14 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), ..SeccompProfile::default() }),
             ..PodSecurityContext::default()
         }),
+        affinity: made_of
+            .replaces
+            .as_ref()
+            .filter(|_| !anywhere(made_of.spread.machines))
+            .map(|node| beside(owner, node)),
         topology_spread_constraints: Some(vec![
             spread(owner, "topology.kubernetes.io/zone", anywhere(made_of.spread.zones)),
-            spread(owner, "kubernetes.io/hostname", anywhere(made_of.spread.machines)),
+            spread(owner, MACHINE_LABEL, anywhere(made_of.spread.machines)),
         ]),
         ..PodSpec::default()
     };
@@ -257,4 +265,18 @@ fn spread(owner: &Owner, key: &str, anyway: bool) -> TopologySpreadConstraint {
         }),
         ..TopologySpreadConstraint::default()
     }
+}
+
+/// Where every machine has a node already, a new one is best beside the one that goes: then they are spread as before.
+fn beside(owner: &Owner, node: &str) -> Affinity {
+    let selector = LabelSelector { match_labels: Some(labels(&owner.cluster, Some(node))), ..LabelSelector::default() };
+    let pod_affinity_term = PodAffinityTerm {
+        label_selector: Some(selector),
+        topology_key: MACHINE_LABEL.to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    let preferred = Some(vec![WeightedPodAffinityTerm { pod_affinity_term, weight: 100 }]);
+    let pods =
+        PodAffinity { preferred_during_scheduling_ignored_during_execution: preferred, ..PodAffinity::default() };
+    Affinity { pod_affinity: Some(pods), ..Affinity::default() }
 }

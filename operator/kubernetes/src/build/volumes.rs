@@ -84,6 +84,15 @@ pub fn fate(claim: &PersistentVolumeClaim, tier: &ValidatedTier, grows: impl Fn(
     }
 }
 
+/// That a volume has less than it was asked for, in words.
+pub fn shortfall(claim: &PersistentVolumeClaim) -> Option<String> {
+    let requested = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?;
+    let (name, capacity) = (claim.metadata.name.as_ref()?, claim.status.as_ref()?.capacity.as_ref()?.get("storage")?);
+    (bytes(capacity)? < bytes(requested)?).then(|| {
+        format!("the volume {name} has not grown from {} to {} yet: its events say why", capacity.0, requested.0)
+    })
+}
+
 /// A quantity of Kubernetes as bytes: `1.5Gi`, `9951976Ki`, `1e9`.
 fn bytes(quantity: &Quantity) -> Option<u64> {
     const UNITS: [(&str, f64); 12] = [

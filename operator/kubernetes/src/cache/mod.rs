@@ -3,9 +3,10 @@
 //! Contract: what others own is never read. Pods, volumes and configurations are watched by their label, nodes of Kubernetes by
 //! their metadata alone, so that memory grows with what is ours.
 
+mod trim;
 mod watched;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
@@ -44,6 +45,7 @@ pub struct Cache {
     pub(crate) nodes: Watched<StorageNode>,
     pub(crate) policies: Watched<MigrationPolicy>,
     pub(crate) migrations: Watched<Migration>,
+    /// Of their specs only what [`trim::pod`] leaves.
     pub(crate) pods: Watched<Pod>,
     pub(crate) claims: Watched<PersistentVolumeClaim>,
     pub(crate) configurations: Watched<ConfigMap>,
@@ -63,7 +65,7 @@ pub struct Cache {
 #[derive(Default)]
 struct Changes {
     of: Mutex<BTreeMap<ClusterKey, Arc<Notify>>>,
-    /// A cluster has come or gone.
+    /// Something names a cluster that nobody waits for.
     clusters: Notify,
 }
 
@@ -71,8 +73,9 @@ impl Changes {
     /// What is no cluster's, as the machines are, wakes nobody: it is looked at in every round.
     fn tell(&self, namespace: Option<String>, cluster: Option<&str>) {
         let Some((namespace, cluster)) = namespace.zip(cluster) else { return };
-        if let Some(notify) = self.of.lock().get(&(namespace, cluster.to_owned())) {
-            notify.notify_one();
+        match self.of.lock().get(&(namespace, cluster.to_owned())) {
+            Some(notify) => notify.notify_one(),
+            None => self.clusters.notify_one(),
         }
     }
 }
@@ -88,7 +91,7 @@ impl Cache {
         let all = watcher::Config::default;
         macro_rules! follow {
             ($kind:ty, $config:expr, $cluster:expr) => {
-                Watched::<$kind>::follow(api(client, scope), $config, &changes, $cluster, &mut watches)
+                Watched::<$kind>::follow(api(client, scope), $config, &changes, $cluster, |_| {}, &mut watches)
             };
         }
         let cache = Self {
@@ -98,13 +101,13 @@ impl Cache {
             nodes: follow!(StorageNode, all(), |node| Some(node.spec.cluster.clone())),
             policies: follow!(MigrationPolicy, all(), |policy| Some(policy.spec.cluster.clone())),
             migrations: follow!(Migration, all(), |migration| Some(migration.spec.cluster.clone())),
-            pods: follow!(Pod, ours.clone(), label),
+            pods: Watched::follow(api(client, scope), ours.clone(), &changes, label, trim::pod, &mut watches),
             claims: follow!(PersistentVolumeClaim, ours.clone(), label),
             configurations: follow!(ConfigMap, ours.clone(), label),
             services: follow!(PartialObjectMeta<Service>, ours.clone(), label),
             budgets: follow!(PartialObjectMeta<PodDisruptionBudget>, ours, label),
-            machines: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, &mut watches),
-            classes: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, &mut watches),
+            machines: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
+            classes: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
             changes,
             _watches: watches,
         };
@@ -138,7 +141,21 @@ impl Cache {
         self.changes.of.lock().remove(cluster);
     }
 
-    /// Waits until a cluster has come or changed.
+    /// The clusters that objects of our kinds name, whether they are there or not.
+    pub fn named_clusters(&self) -> BTreeSet<ClusterKey> {
+        let Self { clusters, tiers, pools, nodes, policies, migrations, .. } = self;
+        let named = [
+            clusters.clusters(),
+            tiers.clusters(),
+            pools.clusters(),
+            nodes.clusters(),
+            policies.clusters(),
+            migrations.clusters(),
+        ];
+        named.into_iter().flatten().collect()
+    }
+
+    /// Waits until something names a cluster that nobody waits for.
     pub async fn clusters_changed(&self) {
         self.changes.clusters.notified().await;
     }

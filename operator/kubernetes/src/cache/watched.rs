@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::{Changes, ClusterKey};
+use super::{Changes, ClusterKey, trim};
 
 /// After a write its watch has caught up within milliseconds; nobody waits for longer than this.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
@@ -67,12 +67,14 @@ impl<K> Watched<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
-    /// Begins to follow them. `cluster` says whose an object is: who waits for that cluster hears of it.
+    /// Begins to follow them. `cluster` says whose an object is: who waits for that cluster hears of it. `leave_out` takes from it what
+    /// is not to be kept.
     pub(super) fn follow(
         api: Api<K>,
         config: watcher::Config,
         changes: &Arc<Changes>,
         cluster: fn(&K) -> Option<String>,
+        leave_out: fn(&mut K),
         watches: &mut JoinSet<()>,
     ) -> Self {
         let (objects, writer) = store();
@@ -86,6 +88,7 @@ where
                 before.add(cluster, name);
             }
         };
+        let listed = Arc::clone(changes);
         let (after, left) = (Arc::clone(&names), objects.clone());
         let gone = move |event: &watcher::Result<Event<K>>| match event {
             Ok(Event::Delete(object)) => {
@@ -96,19 +99,20 @@ where
             // What was deleted while nobody watched is told by its absence.
             Ok(Event::InitDone) => {
                 after.retain(|namespace, name| left.get(&ObjectRef::new(name).within(namespace)).is_some());
+                // Only now what was listed can be found.
+                listed.clusters.notify_one();
             }
             _ => {}
         };
         let changes = Arc::clone(changes);
-        let is_cluster = K::kind(&()) == "StorageCluster";
-        let events = watcher(api, config).default_backoff().modify(|object| object.managed_fields_mut().clear());
+        let events = watcher(api, config).default_backoff().modify(move |object| {
+            trim::metadata(object.meta_mut());
+            leave_out(object);
+        });
         let told = events.inspect(come).reflect(writer).inspect(gone).touched_objects().for_each(move |event| {
             match event {
                 Ok(object) => changes.tell(object.namespace(), cluster(&object).as_deref()),
                 Err(error) => tracing::warn!(kind = %K::kind(&()), %error, "the API server does not tell what is new"),
-            }
-            if is_cluster {
-                changes.clusters.notify_one();
             }
             futures::future::ready(())
         });
@@ -135,6 +139,13 @@ where
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
         let found = self.names.of(cluster).into_iter().filter_map(|name| self.get(&cluster.0, &name));
         found.filter(|object| (self.cluster)(object).as_ref() == Some(&cluster.1)).collect()
+    }
+
+    /// The clusters that there are objects of.
+    pub(super) fn clusters(&self) -> Vec<ClusterKey> {
+        let mut named: Vec<ClusterKey> = self.names.0.lock().keys().cloned().collect();
+        named.retain(|cluster| !self.of(cluster).is_empty());
+        named
     }
 
     /// Those of all clusters.

@@ -1,8 +1,10 @@
 //! One cluster on Kubernetes, as the fleet needs it: nodes are pods, disks are volumes, objects are the API server's.
 
+mod error;
 mod objects;
 mod observe;
 mod sightings;
+mod spread;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -32,51 +34,10 @@ use tokio::time::Instant;
 use crate::build::{self, NodePod, Owner, Surroundings};
 use crate::cache::{Cache, ClusterKey};
 use crate::metrics::Metrics;
-use crate::names::{MANAGER, NODE_LABEL, claim, memory, nodes_service};
+use crate::names::{CLUSTER_LABEL, MANAGER, NODE_LABEL, claim, memory, nodes_service};
+pub use error::HomeError;
+use error::failed;
 use sightings::Sightings;
-
-/// What the home's calls fail with.
-#[derive(Debug, thiserror::Error)]
-pub enum HomeError {
-    /// The API server refused or did not answer.
-    #[error("cannot {attempt} {name}")]
-    Api {
-        /// What was attempted.
-        attempt: &'static str,
-        /// On what.
-        name: String,
-        /// Why.
-        #[source]
-        source: Box<kube::Error>,
-    },
-    /// Something cannot be written as text, or understood.
-    #[error("cannot write or understand {name}")]
-    Text {
-        /// What.
-        name: String,
-        /// Why.
-        #[source]
-        source: serde_json::Error,
-    },
-    /// A configuration cannot be written.
-    #[error("cannot write the configuration of {name}")]
-    Configuration {
-        /// Whose.
-        name: String,
-        /// Why.
-        #[source]
-        source: serde_yaml::Error,
-    },
-    /// A node has volumes, and what it was told last is not there.
-    #[error("the ConfigMap of {0} is gone")]
-    Untold(String),
-    /// A volume that is being removed.
-    #[error("the volume {0} is being removed")]
-    Going(String),
-    /// An object that is not the fleet's to change.
-    #[error("{0} is not the operator's to change")]
-    NotOurs(String),
-}
 
 /// What is the same for all clusters of an operator.
 #[derive(Clone)]
@@ -117,7 +78,18 @@ impl KubernetesHome {
         }
     }
 
-    /// Whether nothing of the cluster is left.
+    /// Whether anything names the cluster.
+    pub fn is_named(&self) -> bool {
+        !self.is_gone() || !self.objects().is_empty()
+    }
+
+    /// Whether the cluster's object was deleted and is still there.
+    pub fn is_being_deleted(&self) -> bool {
+        let cluster = self.cache.clusters.get(&self.namespace, &self.cluster);
+        cluster.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some())
+    }
+
+    /// Whether neither the cluster is there nor a node of it.
     pub fn is_gone(&self) -> bool {
         self.cache.clusters.get(&self.namespace, &self.cluster).is_none()
             && self.cache.nodes.of(&self.key()).is_empty()
@@ -169,6 +141,24 @@ impl KubernetesHome {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
+    /// Refuses what is there and was not made for this cluster.
+    fn own<K: Resource<DynamicType = ()>>(&self, found: &K) -> Result<(), HomeError> {
+        match found.labels().get(CLUSTER_LABEL) {
+            Some(cluster) if *cluster == self.cluster => Ok(()),
+            _ => Err(HomeError::Taken { kind: K::kind(&()).into_owned(), name: found.name_any() }),
+        }
+    }
+
+    /// Refuses where something else has the name of what is to be made. What others own is in no cache, so it is asked for.
+    async fn may_make<K>(&self, wanted: &K) -> Result<(), HomeError>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned + Clone + std::fmt::Debug,
+    {
+        let name = wanted.name_any();
+        let found = self.api::<K>().get_metadata_opt(&name).await.map_err(failed("read", &name))?;
+        found.map_or(Ok(()), |found| self.own(&found))
+    }
+
     /// Makes something what it should be.
     async fn put<K>(&self, object: &K) -> Result<K, HomeError>
     where
@@ -194,6 +184,14 @@ impl KubernetesHome {
         }
     }
 
+    /// A pod that has ended, such as by an eviction, stands in the way of the next, and keeps its claims from going.
+    async fn remove_ended_pod(&self, name: &str) -> Result<(), HomeError> {
+        match self.cache.pods.get(&self.namespace, name) {
+            Some(pod) if observe::has_ended(&pod) => self.remove::<Pod>(name).await,
+            _ => Ok(()),
+        }
+    }
+
     fn image(&self) -> String {
         let cluster = self.cache.clusters.get(&self.namespace, &self.cluster);
         let Some(spec) = cluster.as_ref().map(|cluster| &cluster.spec) else { return String::new() };
@@ -206,7 +204,8 @@ impl KubernetesHome {
         let Surroundings { image, template } = Surroundings::read(&run.runs_in);
         let spread = self.pool_of(&run.name).map(|pool| pool.spread).unwrap_or_default();
         let (root_tier, let_go) = (self.root_tier(run), self.tiers_to_let_go(run));
-        let made_of = NodePod { image: &image, root_tier: &root_tier, let_go, is_settled, spread, template };
+        let replaces = self.leaving();
+        let made_of = NodePod { image: &image, root_tier: &root_tier, let_go, is_settled, spread, replaces, template };
         build::pod(&self.owner(), run, &made_of)
     }
 
@@ -223,6 +222,7 @@ impl KubernetesHome {
         let built = built.map_err(|source| HomeError::Configuration { name: config.node.clone(), source })?;
         let known = self.cache.configurations.get(&self.namespace, &config.node);
         if known.is_none_or(|known| known.data != built.data) {
+            self.may_make(&built).await?;
             let written = self.put(&built).await?;
             self.cache.configurations.catch_up(&written).await;
         }
@@ -251,11 +251,6 @@ impl KubernetesHome {
 fn is_of_a_namespace_that_goes(status: &kube::core::Status) -> bool {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")
-}
-
-fn failed(attempt: &'static str, name: &str) -> impl FnOnce(kube::Error) -> HomeError {
-    let name = name.to_owned();
-    move |source| HomeError::Api { attempt, name, source: Box::new(source) }
 }
 
 impl Placement for KubernetesHome {
@@ -325,6 +320,7 @@ impl Home for KubernetesHome {
     }
 
     async fn forget_node(&self, name: &str) -> Result<(), HomeError> {
+        self.remove_ended_pod(name).await?;
         self.remove::<StorageNode>(name).await
     }
 
@@ -332,7 +328,10 @@ impl Home for KubernetesHome {
         for claim in self.claims_of(name) {
             self.remove::<PersistentVolumeClaim>(&claim.name_any()).await?;
         }
-        self.remove::<ConfigMap>(name).await
+        match self.cache.configurations.get(&self.namespace, name) {
+            Some(known) if self.own(&*known).is_ok() => self.remove::<ConfigMap>(name).await,
+            _ => Ok(()),
+        }
     }
 
     async fn observe(&self) -> Result<BTreeMap<String, Observed>, HomeError> {
@@ -351,15 +350,12 @@ impl Home for KubernetesHome {
             match self.cache.claims.get(&self.namespace, &name) {
                 // The pod would wait for it for ever.
                 Some(known) if known.metadata.deletion_timestamp.is_some() => return Err(HomeError::Going(name)),
-                Some(_) => {}
+                Some(known) => self.own(&*known)?,
                 None => self.claim(&wanted).await?,
             }
         }
         self.configure(&run.config).await?;
-        // One that ended, such as by an eviction, stands in the way of the next.
-        if self.cache.pods.get(&self.namespace, &run.name).is_some_and(|pod| observe::has_ended(&pod)) {
-            self.remove::<Pod>(&run.name).await?;
-        }
+        self.remove_ended_pod(&run.name).await?;
         let made =
             self.api::<Pod>().create(&PostParams::default(), &pod).await.map_err(failed("make the pod", &run.name))?;
         self.cache.pods.catch_up(&made).await;
@@ -419,6 +415,7 @@ impl Home for KubernetesHome {
         let Some(run) = runs.first() else { return Ok(()) };
         let owner = self.owner();
         for service in build::services(&owner, &run.config.listen) {
+            self.may_make(&service).await?;
             let written = self.put(&service).await?;
             self.cache.services.catch_up(&written.metadata.into_response_partial()).await;
         }
@@ -426,9 +423,20 @@ impl Home for KubernetesHome {
     }
 
     async fn protect(&self, nodes: usize, can_spare_one: bool) -> Result<(), HomeError> {
-        let written = self.put(&build::budget(&self.owner(), nodes, can_spare_one)).await?;
+        // One without an owner would outlive the cluster.
+        if self.object_id().is_none() {
+            return Ok(());
+        }
+        let budget = build::budget(&self.owner(), nodes, can_spare_one);
+        self.may_make(&budget).await?;
+        let written = self.put(&budget).await?;
         self.cache.budgets.catch_up(&written.metadata.into_response_partial()).await;
         Ok(())
+    }
+
+    fn concerns(&self) -> Vec<String> {
+        let claims = self.cache.claims.of(&self.key());
+        claims.iter().find_map(|claim| build::shortfall(claim)).into_iter().chain(self.shared_machine()).collect()
     }
 
     fn is_published(&self) -> bool {
@@ -441,6 +449,7 @@ impl Home for KubernetesHome {
     async fn memory(&self) -> Result<Memory, HomeError> {
         let name = memory(&self.cluster);
         let kept = self.api::<ConfigMap>().get_opt(&name).await.map_err(failed("read", &name))?;
+        kept.iter().try_for_each(|kept| self.own(kept))?;
         let text = kept.and_then(|kept| kept.data?.remove("memory"));
         text.map_or_else(|| Ok(self.memory_of_volumes()), |text| serde_json::from_str(&text))
             .map_err(|source| HomeError::Text { name, source })
@@ -460,6 +469,7 @@ impl Home for KubernetesHome {
     }
 
     async fn event(&self, event: Event) -> Result<(), HomeError> {
+        self.settings.metrics.told(&event);
         let Some(reference) = self.reference(&event.kind, &event.name) else { return Ok(()) };
         let told = kube::runtime::events::Event {
             type_: if event.event_type == Told::Normal { EventType::Normal } else { EventType::Warning },

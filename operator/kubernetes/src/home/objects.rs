@@ -8,9 +8,11 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
 use thermocline_crds::{Kind, Object};
 use thermocline_fleet::home::Change;
+use thermocline_fleet::status;
 
 use super::{HomeError, KubernetesHome, failed};
 use crate::cache::{ClusterKey, Watched};
@@ -86,7 +88,13 @@ impl KubernetesHome {
             Object::StorageTier(object) => self.tell(&self.cache.tiers, &object).await,
             Object::StoragePool(object) => self.tell(&self.cache.pools, &object).await,
             Object::MigrationPolicy(object) => self.tell(&self.cache.policies, &object).await,
-            Object::Migration(object) => self.tell(&self.cache.migrations, &object).await,
+            Object::Migration(object) => {
+                let before = self.cache.migrations.get(&self.namespace, &object.name_any());
+                self.tell(&self.cache.migrations, &object).await?;
+                let before = before.and_then(|before| before.status.clone()).unwrap_or_default();
+                self.settings.metrics.moved(&before, &object.status.unwrap_or_default());
+                Ok(())
+            }
             Object::StorageNode(mut object) => {
                 if self.cache.nodes.get(&self.namespace, &object.name_any()).is_none() {
                     object.metadata = self.owner().metadata(object.name_any(), Some(&object.name_any()));
@@ -95,6 +103,20 @@ impl KubernetesHome {
                 self.tell(&self.cache.nodes, &object).await
             }
         }
+    }
+
+    /// Has all objects of the cluster say why nothing is done for them.
+    ///
+    /// # Errors
+    /// That a status cannot be written.
+    pub async fn tell_unfollowed(&self, reason: Reason, why: &str) -> Result<(), HomeError> {
+        // Nodes go on as they are.
+        for object in self.objects().into_iter().filter(|object| object.kind() != Kind::StorageNode) {
+            if let Some(told) = status::unfollowed(object, reason, why, (self.settings.clock)()) {
+                self.write_one_status(told).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn make<K: Ours>(&self, cache: &Watched<K>, object: &K) -> Result<(), HomeError> {

@@ -48,7 +48,7 @@ impl KubernetesHome {
         let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let reason = match machine {
             // A driver that is slow to let go of volumes holds pods up too.
-            Some(machine) if is_overdue(pod, since) && !self.answers(&machine, false).await? => {
+            Some(machine) if is_overdue(pod, since) && !self.answers(&machine).await? => {
                 format!("the machine {machine} does not answer")
             }
             Some(_) => return Ok(None),
@@ -76,7 +76,7 @@ impl KubernetesHome {
             let near = machines.iter().filter(|machine| affinity::holds(&affinity, &machine.metadata));
             let mut one_answers = false;
             for machine in near {
-                one_answers = one_answers || self.answers(&machine.name_any(), true).await?;
+                one_answers = one_answers || self.answers(&machine.name_any()).await?;
             }
             if !one_answers {
                 return Ok(Some(claim.name_any()));
@@ -85,17 +85,19 @@ impl KubernetesHome {
         Ok(None)
     }
 
-    /// Whether a machine is there and answers. One that a person has cordoned is being looked after, and may be waited for.
-    async fn answers(&self, machine: &str, or_is_cordoned: bool) -> Result<bool, HomeError> {
+    /// Whether a machine is there and [is waited for](is_waited_for).
+    async fn answers(&self, machine: &str) -> Result<bool, HomeError> {
         let nodes: Api<Node> = Api::all(self.client.clone());
-        let node = nodes.get_opt(machine).await.map_err(failed("read the machine", machine))?;
-        Ok(node.is_some_and(|node| {
-            let is_cordoned = node.spec.is_some_and(|spec| spec.unschedulable == Some(true));
-            let conditions = node.status.into_iter().flat_map(|status| status.conditions.into_iter().flatten());
-            (or_is_cordoned && is_cordoned)
-                || conditions.into_iter().any(|one| one.type_ == "Ready" && one.status == "True")
-        }))
+        Ok(nodes.get_opt(machine).await.map_err(failed("read the machine", machine))?.is_some_and(is_waited_for))
     }
+}
+
+/// A machine that is ready is, and one that a person has cordoned: it is being looked after. Not one that is declared out of service.
+fn is_waited_for(machine: Node) -> bool {
+    let (spec, status) = (machine.spec.unwrap_or_default(), machine.status.unwrap_or_default());
+    let is_ready = status.conditions.iter().flatten().any(|one| one.type_ == "Ready" && one.status == "True");
+    let is_given_up = spec.taints.iter().flatten().any(|taint| taint.key == "node.kubernetes.io/out-of-service");
+    !is_given_up && (is_ready || spec.unschedulable == Some(true))
 }
 
 /// A pod that has been in its condition for so long.
@@ -176,6 +178,17 @@ mod tests {
 
     fn pod(text: &str) -> Pod {
         serde_yaml::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn a_cordoned_machine_is_waited_for_until_it_is_declared_out_of_service() {
+        let machines = [
+            "{status: {conditions: [{type: Ready, status: 'True'}]}}",
+            "{status: {conditions: [{type: Ready, status: Unknown}]}}",
+            "{spec: {unschedulable: true}}",
+            "{spec: {unschedulable: true, taints: [{key: node.kubernetes.io/out-of-service, effect: NoExecute}]}}",
+        ];
+        assert_eq!(machines.map(|text| is_waited_for(serde_yaml::from_str(text).unwrap())), [true, false, true, false]);
     }
 
     #[test]

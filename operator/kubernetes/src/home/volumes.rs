@@ -179,7 +179,7 @@ impl KubernetesHome {
     pub(super) async fn claim(&self, wanted: &PersistentVolumeClaim) -> Result<(), HomeError> {
         match self.api::<PersistentVolumeClaim>().create(&PostParams::default(), wanted).await {
             Ok(made) => self.cache.claims.catch_up(&made).await,
-            Err(kube::Error::Api(status)) if status.is_already_exists() => {}
+            Err(kube::Error::Api(status)) if status.is_already_exists() => self.may_make(wanted).await?,
             Err(error) => return Err(failed("make the volume", &wanted.name_any())(error)),
         }
         Ok(())

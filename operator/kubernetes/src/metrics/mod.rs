@@ -6,7 +6,11 @@ mod clusters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus::{Encoder, Histogram, HistogramOpts, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
+use prometheus::core::Collector;
+use prometheus::{Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
+use thermocline_crds::Kind;
+use thermocline_crds::v1alpha1::{MigrationPhase, MigrationStatus};
+use thermocline_fleet::event::{Event, EventType};
 
 use self::clusters::ClusterFigures;
 use crate::cache::Cache;
@@ -20,6 +24,11 @@ pub struct Metrics {
     pub leader: IntGauge,
     /// Clusters that are looked after.
     pub clusters: IntGauge,
+    /// Clusters whose look has begun and not ended.
+    pub queue_depth: IntGauge,
+    migrations: IntCounterVec,
+    migrated: IntCounter,
+    refusals: IntCounterVec,
     rounds: IntCounterVec,
     seconds: Histogram,
     /// Answers of the API server, by status.
@@ -33,30 +42,65 @@ impl Metrics {
     /// That a figure's name is none, or is there twice.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
-        let leader =
-            IntGauge::new("thermocline_operator_leader", "1 while this operator acts, 0 while another one does.")?;
-        let clusters = IntGauge::new("thermocline_operator_clusters", "Clusters that this operator looks after.")?;
-        let rounds = Opts::new("thermocline_operator_reconciles_total", "Looks at a cluster, by what came of them.");
-        let rounds = IntCounterVec::new(rounds, &["outcome"])?;
-        let buckets = vec![0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0];
+        let gauge = |name, help| registered(&registry, IntGauge::new(name, help)?);
+        let counters = |name, help, label| registered(&registry, IntCounterVec::new(Opts::new(name, help), &[label])?);
         let seconds =
             HistogramOpts::new("thermocline_operator_reconcile_seconds", "How long a look at a cluster takes.");
-        let seconds = Histogram::with_opts(seconds.buckets(buckets))?;
-        let api_requests = Opts::new(
-            "thermocline_operator_api_requests_total",
-            "Requests to the API server, by the status of the answer.",
-        );
-        let api_requests = IntCounterVec::new(api_requests, &["code"])?;
-        registry.register(Box::new(api_requests.clone()))?;
+        let seconds = Histogram::with_opts(seconds.buckets(vec![0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0]))?;
+        let migrated =
+            IntCounter::new("thermocline_operator_migrated_bytes_total", "Bytes that Migrations have moved.")?;
+        let metrics = Self {
+            leader: gauge("thermocline_operator_leader", "1 while this operator acts, 0 while another one does.")?,
+            clusters: gauge("thermocline_operator_clusters", "Clusters that this operator looks after.")?,
+            queue_depth: gauge("thermocline_operator_queue_depth", "Clusters whose look has begun and not ended.")?,
+            rounds: counters(
+                "thermocline_operator_reconciles_total",
+                "Looks at a cluster, by what came of them.",
+                "outcome",
+            )?,
+            api_requests: counters(
+                "thermocline_operator_api_requests_total",
+                "Requests to the API server, by the status of the answer.",
+                "code",
+            )?,
+            migrations: counters(
+                "thermocline_operator_migrations_total",
+                "Migrations that have ended, by how.",
+                "phase",
+            )?,
+            refusals: counters(
+                "thermocline_operator_refusals_total",
+                "Refusals of the planner that were told as events.",
+                "reason",
+            )?,
+            migrated: registered(&registry, migrated)?,
+            seconds: registered(&registry, seconds)?,
+            registry,
+        };
         // From the beginning, so that the first failure is a change.
         for outcome in ["ok", "error"] {
-            rounds.with_label_values(&[outcome]);
+            metrics.rounds.with_label_values(&[outcome]);
         }
-        registry.register(Box::new(leader.clone()))?;
-        registry.register(Box::new(clusters.clone()))?;
-        registry.register(Box::new(rounds.clone()))?;
-        registry.register(Box::new(seconds.clone()))?;
-        Ok(Self { registry, leader, clusters, rounds, seconds, api_requests })
+        for phase in MigrationPhase::ALL.iter().filter(|phase| phase.is_final()) {
+            metrics.migrations.with_label_values(&[format!("{phase:?}")]);
+        }
+        Ok(metrics)
+    }
+
+    /// The status of a Migration was written.
+    pub fn moved(&self, before: &MigrationStatus, now: &MigrationStatus) {
+        let more = now.bytes_moved.unwrap_or(0).saturating_sub(before.bytes_moved.unwrap_or(0));
+        self.migrated.inc_by(u64::try_from(more).unwrap_or(0));
+        if now.phase.is_final() && !before.phase.is_final() {
+            self.migrations.with_label_values(&[format!("{:?}", now.phase)]).inc();
+        }
+    }
+
+    /// An event was told. The warnings about a pool are the planner's refusals.
+    pub fn told(&self, event: &Event) {
+        if event.event_type == EventType::Warning && event.kind == Kind::StoragePool.as_str() {
+            self.refusals.with_label_values(&[&event.reason]).inc();
+        }
     }
 
     /// From now on the clusters are told too: by the operator that acts, so that each figure is there once.
@@ -81,5 +125,26 @@ impl Metrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+}
+
+fn registered<C: Collector + Clone + 'static>(registry: &Registry, figure: C) -> Result<C, prometheus::Error> {
+    registry.register(Box::new(figure.clone())).map(|()| figure)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_and_the_end_of_a_migration_are_counted_once_however_often_its_status_is_written() {
+        use MigrationPhase::{Completed, Pending, Running};
+        let status = |(phase, bytes_moved)| MigrationStatus { phase, bytes_moved, ..MigrationStatus::default() };
+        let written =
+            [(Pending, None), (Running, Some(40)), (Completed, Some(100)), (Completed, Some(100))].map(status);
+        let metrics = Metrics::new().unwrap();
+        written.array_windows().for_each(|[before, now]| metrics.moved(before, now));
+        assert_eq!((metrics.migrated.get(), metrics.migrations.with_label_values(&["Completed"]).get()), (100, 1));
     }
 }

@@ -1,12 +1,15 @@
 //! Records a history against a running cluster, and judges histories.
 
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
 use thermocline_client::{Client, Durability, Endpoints, Options};
-use thermocline_histories::{Checker, Counts, Keys, Minimums, Plan, Verdict, record};
+use thermocline_histories::{Checker, Counts, Keys, Minimums, Plan, Verdict, record_until};
 
 /// Records and judges histories of concurrent clients.
 #[derive(Debug, Parser)]
@@ -49,6 +52,14 @@ enum What {
         /// Prints the history, and leaves it to another machine to judge it.
         #[arg(long)]
         tell: bool,
+        /// A port on the loopback address by which `stop` ends the calls before their time.
+        #[arg(long)]
+        stop_port: Option<u16>,
+    },
+    /// Ends the calls of a recording on this machine.
+    Stop {
+        /// Its `--stop-port`.
+        port: u16,
     },
     /// Judges a history.
     Check {
@@ -64,7 +75,9 @@ enum What {
 async fn main() -> anyhow::Result<()> {
     match Arguments::parse().what {
         What::Check { history, timeout } => judge(&history, Duration::from_secs(timeout)),
-        What::Record { endpoints, nodes, out, clients, seconds, seed, prefixes, run, minimum, tell } => {
+        What::Stop { port } => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map(drop).context("reach the recording"),
+        What::Record { endpoints, nodes, out, clients, seconds, seed, prefixes, run, minimum, tell, stop_port } => {
+            let stop = stop_port.map(stopped_at).transpose()?.unwrap_or_default();
             let endpoints = match endpoints {
                 Some(file) => Endpoints::read(&file)?,
                 None => Endpoints::parse_list(&nodes.unwrap_or_default())?,
@@ -83,7 +96,7 @@ async fn main() -> anyhow::Result<()> {
                 pause: Duration::from_millis(8),
                 patience: Duration::from_secs(60),
             };
-            let history = record(stores, &plan).await?;
+            let history = record_until(stores, &plan, stop).await?;
             let operations = |count| Counts::of([("operations", count)]);
             Minimums(operations(minimum)).check(&operations(history.completed() as u64))?;
             if tell {
@@ -94,6 +107,15 @@ async fn main() -> anyhow::Result<()> {
             judge(&out, Duration::from_secs(120))
         }
     }
+}
+
+/// Set once somebody has connected to a port.
+fn stopped_at(port: u16) -> anyhow::Result<Arc<AtomicBool>> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).context("listen for the stop")?;
+    let stop = Arc::<AtomicBool>::default();
+    let set = Arc::clone(&stop);
+    std::thread::spawn(move || set.store(listener.accept().is_ok(), Ordering::Relaxed));
+    Ok(stop)
 }
 
 fn judge(history: &std::path::Path, timeout: Duration) -> anyhow::Result<()> {

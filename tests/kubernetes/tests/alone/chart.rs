@@ -1,30 +1,99 @@
 //! The chart: what stays when it is uninstalled, and that its return restarts nothing.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::place::Place;
+use serde_json::json;
+
+use crate::Afterwards;
+use crate::place::{Place, QUICKSTART};
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/thermocline");
 
-fn helm(arguments: &[&str]) {
+fn helm(arguments: &[&str]) -> String {
     let folder = std::env::var_os("THERMOCLINE_CLUSTER_PROGRAMS").expect("`make e2e-full` names the programs");
     let output =
         Command::new(Path::new(&folder).join("helm")).args(["--namespace", "thermocline"]).args(arguments).output();
     let output = output.expect("helm starts");
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn revision() -> String {
+    let told: serde_json::Value =
+        serde_json::from_str(&helm(&["get", "metadata", "thermocline", "-o", "json"])).expect("JSON");
+    told["revision"].to_string()
+}
+
+/// A copy of the chart of a later version, whose StorageCluster has a field more.
+fn newer_chart(folder: &Path) -> String {
+    assert!(Command::new("cp").args(["-rT", CHART]).arg(folder).status().expect("cp starts").success());
+    let changes = [
+        ("Chart.yaml", "\nversion: 0.", "\nversion: 9."),
+        (
+            "files/crds/storageclusters.yaml",
+            "\n              pause:",
+            "\n              novelty: {type: string}\n              pause:",
+        ),
+    ];
+    for (file, from, to) in changes {
+        let text = fs::read_to_string(folder.join(file)).expect("it is there");
+        fs::write(folder.join(file), text.replace(from, to)).expect("it is written");
+    }
+    folder.display().to_string()
+}
+
+/// Prometheus' operator is not here: its kinds are defined without a schema, so that the API server takes what the chart makes of them.
+#[test]
+fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alone() {
+    let (inside, outside, before) = (Place::new("inside"), Place::new("outside"), revision());
+    for kind in ["PodMonitor", "ServiceMonitor", "PrometheusRule"] {
+        let plural = format!("{}s", kind.to_lowercase());
+        let anything = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        let definition = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.monitoring.coreos.com")},
+            "spec": {
+                "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": true, "storage": true, "schema": anything}],
+            },
+        });
+        inside.feed(&["apply", "-f", "-"], &definition.to_string());
+        inside.wait_for("it to be served", || inside.tries(&["get", &plural], ""));
+    }
+    let system = Place::there("thermocline");
+    let set = |values| helm(&["upgrade", "thermocline", CHART, "--reuse-values", "--wait", "--set", values]);
+    let _as_before = Afterwards(|| drop(helm(&["rollback", "thermocline", &before, "--wait"])));
+    let count = |kinds| system.kubectl(&["get", kinds, "-o", "name"]).lines().count();
+    set("monitoring.podMonitors.enabled=true,monitoring.rules.enabled=true,monitoring.dashboards.enabled=true");
+    assert_eq!(count("podmonitors,prometheusrules"), 3);
+    set("monitoring.podMonitors.enabled=false,monitoring.serviceMonitors.enabled=true,networkPolicy.enabled=true");
+    assert_eq!(count("servicemonitors,networkpolicies"), 3);
+    set("scope.kind=Namespace,scope.namespace=inside");
+    for place in [&outside, &inside] {
+        place.kubectl(&["apply", "-f", QUICKSTART]);
+    }
+    inside.wait_ready();
+    assert_eq!(outside.pods(), "");
 }
 
 #[test]
 fn upgrade_rollback_and_uninstall_leave_the_stores_as_they_are_and_a_new_install_takes_them_over() {
     let place = Place::with_store("chart");
     let written = place.fill(2000);
-    let pods =
-        || place.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", "jsonpath={.items[*].metadata.uid}"]);
+    let pods = || place.pods();
     let before = pods();
-    helm(&["upgrade", "thermocline", CHART, "--reuse-values", "--set", "log=debug", "--wait"]);
-    helm(&["rollback", "thermocline", "--wait"]);
-    helm(&["get", "values", "thermocline"]);
+    let (folder, first) = (tempfile::tempdir().expect("a folder"), revision());
+    let has_new_field = || place.field("crd/storageclusters.thermocline.dev", "{.spec}").contains("novelty");
+    helm(&["upgrade", "thermocline", &newer_chart(folder.path()), "--reuse-values", "--set", "log=debug", "--wait"]);
+    assert!(has_new_field());
+    let newer = revision();
+    helm(&["upgrade", "thermocline", CHART, "--reuse-values", "--wait"]);
+    assert!(has_new_field(), "an older chart took the definition back");
+    for revision in [newer, first] {
+        helm(&["rollback", "thermocline", &revision, "--wait"]);
+    }
     let image =
         Place::there("thermocline").field("deployment/thermocline", "{.spec.template.spec.containers[0].image}");
     helm(&["uninstall", "thermocline", "--wait"]);

@@ -1,80 +1,96 @@
-//! Machines that are lost with the disks in them.
+//! Machines that are lost with the disks in them. It is the leader's that is, and the operator is killed in the middle.
 
 use std::time::Duration;
 
-use thermocline_test_cluster::{Cluster, Node};
-
-use crate::cluster;
 use crate::place::Place;
 use crate::recording::Recording;
+use crate::{Afterwards, cluster, kill_operator, machine_of};
 
-/// The machine that a pod is on.
-fn machine_of(cluster: &Cluster, place: &Place, pod: &str) -> Node {
-    let name = place.field(pod, "{.spec.nodeName}");
-    cluster.node(name[1..].parse().expect("n1, n2, ..."))
+/// Records on another machine than that of a node.
+fn recording_apart_from<'a>(place: &'a Place, node: &str) -> Recording<'a> {
+    let other = place.nodes().into_iter().find(|other| other != node).expect("there are three");
+    Recording::begin_on(place, &machine_of(place, &other).1)
+}
+
+fn kill_operator_while_a_node_is_replaced(place: &Place) {
+    place.wait_for("another node", || place.nodes().contains(&"main-3".to_owned()));
+    kill_operator();
+    place.wait_ready();
 }
 
 #[test]
 fn a_node_whose_machine_is_dead_is_replaced_by_one_on_another_machine() {
-    let (cluster, place) = (cluster(), Place::with_store("dead-machine"));
-    let written = place.fill(2000);
-    let machine = machine_of(&cluster, &place, "pod/main-2");
-    let recording = Recording::begin(&place, Duration::from_secs(90));
+    let place = Place::with_store("dead-machine");
+    let (written, lost) = (place.fill(2000), place.leader());
+    let ((machine, _), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
     machine.kill().expect("it dies");
-    place.wait_for("another node in its place", || place.nodes().contains(&"main-3".to_owned()));
-    place.wait_for("all copies", || place.field("storagecluster/demo", "{.status.nodes}") == "3/3");
+    kill_operator_while_a_node_is_replaced(&place);
     place.holds(&written);
+    machine.start(cluster().programs()).expect("it starts");
+    place.wait_replaced(&lost);
     recording.judge();
-    machine.start(cluster.programs()).expect("it starts");
-    place.wait_for("the old node to go", || !place.nodes().contains(&"main-2".to_owned()));
-    place.wait_ready();
     place.holds(&written);
 }
 
 #[test]
 fn two_machines_that_are_away_at_once_are_waited_for_and_nothing_is_lost() {
-    let (cluster, place) = (cluster(), Place::with_store("two-machines"));
-    let written = place.fill(2000);
-    let machines = ["pod/main-0", "pod/main-1"].map(|pod| machine_of(&cluster, &place, pod));
+    let place = Place::with_store("two-machines");
+    let (written, recording) = (place.fill(2000), Recording::begin_on(&place, &machine_of(&place, "main-2").1));
+    let machines = ["main-0", "main-1"].map(|pod| machine_of(&place, pod).0);
     machines.iter().for_each(|machine| machine.connect(false).expect("it is cut off"));
-    place.wait_for("the refusal to replace them", || {
-        let told = "{.status.conditions[?(@.type==\"Degraded\")].message}";
-        place.field("storagecluster/demo", told).contains("bring its disks back")
-    });
+    place.wait_until_told("storagecluster/demo", "Degraded", "bring its disks back");
+    kill_operator();
     machines.iter().for_each(|machine| machine.connect(true).expect("it is back"));
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
+    recording.judge();
     place.holds(&written);
 }
 
 #[test]
 fn a_machine_that_is_cut_off_with_its_containers_running_is_replaced_and_what_it_has_is_not_believed_when_it_is_back() {
-    let (cluster, place) = (cluster(), Place::with_store("cut-off"));
-    let written = place.fill(2000);
-    let machine = machine_of(&cluster, &place, "pod/main-2");
-    let recording = Recording::begin(&place, Duration::from_secs(150));
+    let place = Place::with_store("cut-off");
+    let (written, lost) = (place.fill(2000), place.leader());
+    let ((machine, _), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
     machine.connect(false).expect("it is cut off");
-    place.wait_for("another node in its place", || place.nodes().contains(&"main-3".to_owned()));
-    place.wait_for("all copies", || place.field("storagecluster/demo", "{.status.nodes}") == "3/3");
+    kill_operator_while_a_node_is_replaced(&place);
     machine.connect(true).expect("it is back");
-    place.wait_for("the old node to go", || place.nodes() == ["main-0", "main-1", "main-3"]);
-    place.wait_ready();
+    place.wait_replaced(&lost);
     recording.judge();
     place.holds(&written);
 }
 
 #[test]
 fn a_node_is_replaced_whose_machine_was_deleted() {
-    let (cluster, place) = (cluster(), Place::with_store("deleted-machine"));
-    let written = place.fill(2000);
-    let (name, machine) = (place.field("pod/main-2", "{.spec.nodeName}"), machine_of(&cluster, &place, "pod/main-2"));
+    let place = Place::with_store("deleted-machine");
+    let (written, lost) = (place.fill(2000), place.leader());
+    let ((machine, name), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
     machine.kill().expect("it dies");
     place.kubectl(&["delete", "node", &name]);
-    place.wait_for("another node in its place", || place.nodes() == ["main-0", "main-1", "main-3"]);
-    place.wait_ready();
+    place.wait_replaced(&lost);
+    recording.judge();
     place.holds(&written);
-    machine.start(cluster.programs()).expect("it starts");
+    machine.start(cluster().programs()).expect("it starts");
     place.wait_for("the machine to be back", || place.tries(&["get", "node", &name], ""));
+}
+
+#[test]
+fn a_node_is_replaced_whose_cordoned_machine_is_declared_out_of_service() {
+    const TAINT: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+    let place = Place::with_store("out-of-service");
+    let (written, lost) = (place.fill(2000), place.leader());
+    let ((machine, name), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
+    place.kubectl(&["cordon", &name]);
+    machine.kill().expect("it dies");
+    place.kubectl(&["taint", "node", &name, TAINT]);
+    let _back = Afterwards(|| {
+        machine.start(cluster().programs()).expect("it starts");
+        place.kubectl(&["taint", "node", &name, &format!("{TAINT}-")]);
+        place.kubectl(&["uncordon", &name]);
+    });
+    place.wait_replaced(&lost);
+    recording.judge();
+    place.holds(&written);
 }
 
 #[test]
@@ -87,8 +103,9 @@ fn a_machine_that_is_drained_for_a_while_gets_its_node_back_and_no_second_one_is
         let only = ["--pod-selector=thermocline.dev/cluster=demo", "--delete-emptydir-data"];
         place.tries(&[&["drain", machine, time] as &[&str], &only].concat(), "")
     };
-    let recording = Recording::begin(&place, Duration::from_secs(60));
+    let recording = Recording::begin(&place);
     assert!(drain(&first, "--timeout=2m"), "it is cleared");
+    kill_operator();
     assert!(!drain(&second, "--timeout=15s"), "with one away no other one may go");
     place.kubectl(&["uncordon", &second]);
     // Longer than a machine that is lost would be waited for.

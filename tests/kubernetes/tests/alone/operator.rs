@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use thermocline_faults::FakeClock;
 
-use crate::cluster;
 use crate::place::Place;
 use crate::recording::Recording;
+use crate::{Afterwards, cluster, kill_operator};
 
 const OPERATOR: &str = "deployment/thermocline";
 
@@ -32,12 +32,23 @@ fn the_store_serves_while_the_operator_is_away_and_what_was_declared_meanwhile_i
 fn another_operator_acts_when_the_one_that_did_is_killed() {
     let (place, system) = (Place::with_store("operator-killed"), Place::there("thermocline"));
     let holder = || system.field("lease/thermocline", "{.spec.holderIdentity}");
-    let first = holder();
-    let recording = Recording::begin(&place, Duration::from_secs(60));
-    system.kubectl(&["delete", "pod", &first, "--grace-period=0", "--force"]);
+    let (written, lost, recording) = (place.fill(2000), place.leader(), Recording::begin(&place));
+    // In the middle of a lost volume, of a rollout that stops, and of a pool that grows.
+    place.kubectl(&["delete", "pvc", &format!("{lost}-hot"), "--wait=false"]);
+    place.kubectl(&["delete", "pod", &lost]);
+    kill_operator();
+    place.wait_replaced(&lost);
+    place.set_image(Some("thermocline.test/nowhere:1"));
+    place.wait_for("a node to be away", || place.field("storagecluster/demo", "{.status.nodes}") == "2/3");
+    kill_operator();
+    place.wait_until_told("storagecluster/demo", "Degraded", "ImagePull");
+    assert_eq!(place.field("storagecluster/demo", "{.status.nodes}"), "2/3");
+    place.set_image(None);
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
+    let killed = kill_operator();
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
-    assert_ne!(holder(), first);
+    assert_ne!(holder(), killed);
+    place.holds(&written);
     recording.judge();
 }
 
@@ -57,7 +68,8 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
     let folder = tempfile::tempdir().expect("a folder");
     let clock = FakeClock::new(folder.path()).expect("it can be faked");
     let operator = Path::new(env!("CARGO_BIN_EXE_test-cluster")).with_file_name("thermocline-operator");
-    let first = holder();
+    let (first, place) = (holder(), Place::with_store("clocks"));
+    let (pods, recording) = (place.pods(), Recording::begin(&place));
     for (name, seconds) in [("ahead", 300), ("behind", -300)] {
         clock.jump(seconds).expect("it is off");
         let mut command = Command::new(&operator);
@@ -87,21 +99,14 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         system.wait_for("one in the cluster to act", || ![name, ""].contains(&holder().as_str()));
     }
     assert_ne!(holder(), first, "those were ended");
-}
-
-/// Says so when it goes.
-struct Ends<'a>(&'a AtomicBool);
-
-impl Drop for Ends<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+    assert_eq!(place.pods(), pods, "no node was restarted");
+    recording.judge();
 }
 
 #[test]
 fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_again() {
     let (place, system) = (Place::with_store("operator-killed-often"), Place::there("thermocline"));
-    let (written, recording) = (place.fill(2000), Recording::begin(&place, Duration::from_secs(120)));
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
     let ends = AtomicBool::new(false);
     let killed = std::thread::scope(|scope| {
         let killing = scope.spawn(|| {
@@ -120,7 +125,7 @@ fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_agai
             killed
         });
         // Also where something below fails, or this would wait for it for ever.
-        let _ends = Ends(&ends);
+        let _ends = Afterwards(|| ends.store(true, Ordering::Relaxed));
         let image = place.field("pod/main-0", "{.spec.containers[0].image}");
         place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
         place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
@@ -143,7 +148,7 @@ fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_agai
 #[test]
 fn the_store_serves_while_the_api_server_is_away_and_the_operator_acts_again_when_it_is_back() {
     let (cluster, place) = (cluster(), Place::with_store("api-server"));
-    let recording = Recording::begin(&place, Duration::from_secs(40));
+    let recording = Recording::begin(&place);
     cluster.kill_api_server().expect("it ends");
     // Longer than the lease: nobody acts any more.
     std::thread::sleep(Duration::from_secs(20));

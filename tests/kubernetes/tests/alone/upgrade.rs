@@ -9,9 +9,8 @@ use crate::recording::Recording;
 fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
     let place = Place::with_store("upgrade");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(60));
-    let pods = ["get", "pods", "-l", "thermocline.dev/node", "-o", "jsonpath={.items[*].metadata.uid}"];
-    let (before, system) = (place.kubectl(&pods), Place::there("thermocline"));
+    let recording = Recording::begin(&place);
+    let (before, system) = (place.pods(), Place::there("thermocline"));
     let image = |version: &str| {
         let image = format!("*=thermocline.test/thermocline:{version}");
         system.kubectl(&["set", "image", "deployment/thermocline", &image]);
@@ -19,8 +18,10 @@ fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
     };
     image("0.1.1");
     std::thread::sleep(Duration::from_secs(30));
-    assert_eq!(place.kubectl(&pods), before, "the operator's own upgrade restarts no node");
+    assert_eq!(place.pods(), before, "the operator's own upgrade restarts no node");
     place.kubectl(&["patch", "storagecluster/demo", "--type=merge", "-p", r#"{"spec":{"version":"0.1.1"}}"#]);
+    place.wait_for("the first node to be restarted", || place.pods() != before);
+    crate::kill_operator();
     place.wait_for("all nodes to be of the new version", || {
         place.kubectl(&["get", "storagenodes", "-o", "jsonpath={.items[*].status.version}"]) == "0.1.1 0.1.1 0.1.1"
     });

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::place::Place;
+use crate::place::{Place, QUICKSTART};
 
 const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crds/tests/corpus");
 
@@ -56,6 +56,13 @@ fn is_change_taken(place: &Place, before: &str, after: &str) -> bool {
     panic!("the operator always removes it first: {before}");
 }
 
+/// The API server has its own words for bounds, but where `thermoctl` names a field of the spec it does too.
+fn assert_names_a_field(path: &Path, text: &str, said: &str) {
+    let field =
+        text.strip_prefix("# expect: spec.").and_then(|rest| rest.split(|sign: char| !sign.is_alphanumeric()).next());
+    assert!(field.is_none_or(|field| said.contains(field)), "{}: {said}", path.display());
+}
+
 #[test]
 fn every_bad_manifest_is_refused() {
     let place = Place::new("bad-manifests");
@@ -67,7 +74,7 @@ fn every_bad_manifest_is_refused() {
                 let (before, after) = change(&text);
                 is_change_taken(&place, before, after)
             }
-            _ => place.tries(&DRY, &text),
+            _ => place.refusal(&DRY, &text).inspect(|said| assert_names_a_field(&path, &text, said)).is_none(),
         };
         if is_taken {
             taken.push(path.file_name().expect("a name").to_owned());
@@ -89,5 +96,39 @@ fn a_store_whose_tier_is_deleted_says_so_and_goes_on_as_it_was() {
     place.wait_for("the node to be back", || place.field("storagecluster/demo", "{.status.nodes}") == "3/3");
     place.holds(&written);
     place.feed(&["create", "-f", "-"], &tier);
+    place.wait_ready();
+}
+
+#[test]
+fn what_no_definition_can_see_is_told_by_the_object_that_says_it() {
+    let place = Place::new("contradictions");
+    let cases = [
+        ("together-no-cluster", "there is no StorageCluster"),
+        ("together-rank-twice", "every tier"),
+        ("together-pool-size-under-reserve", "leaves nothing after the tier's reserve"),
+        ("together-pool-without-its-tier", "there is no StorageTier hot"),
+        ("together-policy-names-the-slowest", "is the slowest tier"),
+        ("together-policy-without-its-pool", "no StoragePool"),
+        ("together-policy-without-its-tier", "no StorageTier"),
+        ("together-migration-without-its-tier", "no StorageTier"),
+    ];
+    let not_ready = "jsonpath={.items[*].status.conditions[?(@.status==\"False\")].message}";
+    for (case, words) in cases {
+        let file = format!("{CORPUS}/bad/{case}.yaml");
+        place.kubectl(&["apply", "-f", &file]);
+        place.wait_for(case, || place.kubectl(&["get", "thermocline", "-o", not_ready]).contains(words));
+        place.kubectl(&["delete", "-f", &file]);
+    }
+}
+
+#[test]
+fn a_service_of_somebody_else_that_has_the_name_of_the_cluster_is_left_alone() {
+    let place = Place::new("taken");
+    place.kubectl(&["create", "service", "clusterip", "demo", "--tcp=80"]);
+    let before = place.field("service/demo", "{.spec}{.metadata}");
+    place.kubectl(&["apply", "-f", QUICKSTART]);
+    place.wait_until_told("storagecluster/demo", "Ready", "there is a Service demo already");
+    assert_eq!(place.field("service/demo", "{.spec}{.metadata}"), before);
+    place.kubectl(&["delete", "service/demo"]);
     place.wait_ready();
 }

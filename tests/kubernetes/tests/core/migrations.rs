@@ -1,6 +1,7 @@
 //! Migrations by hand, as people and tools have them.
 
 use crate::place::Place;
+use crate::recording::Recording;
 
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/migrations/archive-logs.yaml");
 
@@ -32,24 +33,7 @@ fn a_move_between_nodes_is_held_goes_on_and_is_cancelled() {
     };
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
-    // The third one votes and has no data.
-    let mut from = String::new();
-    place.wait_for("a node to say that it has keys", || {
-        let keys = [
-            "get",
-            "storagenodes",
-            "-o",
-            "jsonpath={range .items[*]}{.metadata.name} {.status.tiers[*].keys}{\"\\n\"}{end}",
-        ];
-        let told = place.kubectl(&keys);
-        let mut nodes = told.lines().filter_map(|line| line.split_once(' '));
-        from = nodes
-            .find(|(_, keys)| keys.contains(|digit| ('1'..='9').contains(&digit)))
-            .unwrap_or_default()
-            .0
-            .to_owned();
-        !from.is_empty()
-    });
+    let (from, recording) = (place.leader(), Recording::begin(&place));
     // So slow that it is under way for as long as is needed.
     let by_hand = format!(
         "{{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {{name: by-hand}},
@@ -61,8 +45,9 @@ fn a_move_between_nodes_is_held_goes_on_and_is_cancelled() {
     place.wait_for("it to be held", || phase() == "Paused");
     declare("Run");
     place.wait_for("it to go on", || phase() == "Running");
-    declare("Cancel");
+    place.plugin(&["cancel", "by-hand"]);
     place.wait_for("it to be undone", || phase() == "Cancelled");
     place.wait_ready();
+    recording.judge();
     place.holds(&written);
 }

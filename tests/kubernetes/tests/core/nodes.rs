@@ -9,7 +9,7 @@ use crate::recording::Recording;
 fn a_pool_grows_and_shrinks_and_loses_nothing() {
     let place = Place::with_store("scaling");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(60));
+    let recording = Recording::begin(&place);
     let pause = |so: bool| {
         let patch = format!(r#"{{"spec":{{"pause":{so}}}}}"#);
         place.kubectl(&["patch", "storagecluster/demo", "--type=merge", "-p", &patch]);
@@ -43,7 +43,7 @@ fn a_pool_grows_and_shrinks_and_loses_nothing() {
 fn a_pod_or_a_service_that_is_deleted_comes_back() {
     let place = Place::with_store("pods");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(30));
+    let recording = Recording::begin(&place);
     place.kubectl(&["delete", "service/demo", "service/demo-nodes", "pdb/demo"]);
     let is_there = |object| !place.kubectl(&["get", object, "--ignore-not-found", "-o", "name"]).is_empty();
     place.wait_for("what leads to the nodes", || {
@@ -66,11 +66,11 @@ fn a_pod_or_a_service_that_is_deleted_comes_back() {
 fn a_node_whose_volume_is_lost_is_replaced_by_another_one() {
     let place = Place::with_store("volumes");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(45));
-    place.kubectl(&["delete", "pvc", "main-2-hot", "--wait=false"]);
-    place.kubectl(&["delete", "pod", "main-2"]);
-    place.wait_for("another node in its place", || place.nodes() == ["main-0", "main-1", "main-3"]);
-    place.wait_ready();
+    let recording = Recording::begin(&place);
+    let lost = place.leader();
+    place.kubectl(&["delete", "pvc", &format!("{lost}-hot"), "--wait=false"]);
+    place.kubectl(&["delete", "pod", &lost]);
+    place.wait_replaced(&lost);
     place.holds(&written);
     recording.judge();
 }

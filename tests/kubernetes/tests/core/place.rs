@@ -2,6 +2,7 @@
 #![allow(dead_code)] // each suite uses a part
 
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::thread::JoinHandle;
@@ -54,14 +55,63 @@ impl Place {
 
     /// Runs `kubectl`, which is to refuse; what it said.
     pub fn refused(&self, arguments: &[&str]) -> String {
-        let Output { status, stderr, .. } = output(self.command().args(arguments), "");
-        assert!(!status.success(), "{arguments:?} was taken");
-        String::from_utf8_lossy(&stderr).into_owned()
+        self.refusal(arguments, "").unwrap_or_else(|| panic!("{arguments:?} was taken"))
     }
 
     /// Runs `kubectl` with something to read; whether it was taken.
     pub fn tries(&self, arguments: &[&str], input: &str) -> bool {
         output(self.command().args(arguments), input).status.success()
+    }
+
+    /// Runs `kubectl` with something to read; what it said, where it refused.
+    pub fn refusal(&self, arguments: &[&str], input: &str) -> Option<String> {
+        let Output { status, stderr, .. } = output(self.command().args(arguments), input);
+        (!status.success()).then(|| String::from_utf8_lossy(&stderr).into_owned())
+    }
+
+    /// Runs `kubectl thermocline` here; what it printed.
+    pub fn plugin(&self, arguments: &[&str]) -> String {
+        let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_test-cluster")).with_file_name("thermoctl"));
+        let folders = ["THERMOCLINE_CLUSTER_PROGRAMS", "PATH"].map(|name| std::env::var(name).unwrap_or_default());
+        command.arg0("kubectl-thermocline").env("PATH", folders.join(":"));
+        run(command.args(["--namespace", &self.namespace]).args(arguments), "")
+    }
+
+    /// Changes fields of an object's spec, given as JSON.
+    pub fn declare(&self, object: &str, spec: &str) {
+        self.kubectl(&["patch", object, "--type=merge", "-p", &format!(r#"{{"spec":{spec}}}"#)]);
+    }
+
+    /// Waits until a condition of an object has some words in its message.
+    pub fn wait_until_told(&self, object: &str, condition: &str, words: &str) {
+        let message = format!("{{.status.conditions[?(@.type==\"{condition}\")].message}}");
+        self.wait_for(&format!("{object} to say {words:?}"), || self.field(object, &message).contains(words));
+    }
+
+    /// The uids of the nodes' pods: one that was restarted has another.
+    pub fn pods(&self) -> String {
+        self.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", "jsonpath={.items[*].metadata.uid}"])
+    }
+
+    /// The node that leads the users' first shard, and so has its data.
+    pub fn leader(&self) -> String {
+        let mut leader = None;
+        self.wait_for("a leader", || {
+            let told: serde_json::Value =
+                serde_json::from_str(&self.thermoctl(&["shards", "-o", "json"], "")).expect("JSON");
+            let first = told["shards"].as_array().into_iter().flatten().find(|shard| shard["shard"] == 1);
+            leader = first.and_then(|shard| Some(shard["leader"].as_str()?.split('.').next()?.to_owned()));
+            leader.is_some()
+        });
+        leader.expect("it was waited for")
+    }
+
+    /// Waits until `main-3` has taken the place of one of the first three nodes, and the store is ready.
+    pub fn wait_replaced(&self, node: &str) {
+        let others: Vec<_> =
+            ["main-0", "main-1", "main-2", "main-3"].into_iter().filter(|other| *other != node).collect();
+        self.wait_for("another node in its place", || self.nodes() == others);
+        self.wait_ready();
     }
 
     /// One field of something.
@@ -95,14 +145,13 @@ impl Place {
     /// Runs `thermoctl` in the pod of a node that is there; what it printed. Again where it fails: a pod may end at that moment, and the
     /// machine is busy. Whether requests fail is what [`Self::load`] tells.
     pub fn thermoctl(&self, arguments: &[&str], input: &str) -> String {
-        let endpoints = self.endpoints();
-        let ready = "jsonpath={.items[?(@.status.containerStatuses[0].ready==true)].metadata.name}";
-        let pods = self.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", ready]);
-        let pod = pods.split_whitespace().next().expect("a node runs");
-        let exec = ["exec", "-i", pod, "--", "/bin/thermoctl", "--endpoints", &endpoints];
-        let (mut command, until) = (self.command(), Instant::now() + PATIENCE);
-        command.args(exec).args(arguments);
+        let until = Instant::now() + PATIENCE;
         loop {
+            let ready = "jsonpath={.items[?(@.status.containerStatuses[0].ready==true)].metadata.name}";
+            let pods = self.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", ready]);
+            // The newest: that of a machine which is away still says that it is ready.
+            let (pod, mut command) = (pods.split_whitespace().last().unwrap_or("none-runs"), self.command());
+            command.args(["exec", "-i", pod, "--", "/bin/thermoctl", "--endpoints", &self.endpoints()]).args(arguments);
             let Output { status, stdout, stderr } = output(&mut command, input);
             if status.success() {
                 return String::from_utf8_lossy(&stdout).into_owned();

@@ -8,37 +8,47 @@ use thermocline_histories::{Checker, Verdict};
 
 use crate::place::Place;
 
-/// Beside the calls: the image is fetched, and every key is read once more.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Clients call for so long at least, so that a busy machine has the fewest operations that count.
+const SHORTEST: Duration = Duration::from_secs(30);
+const STOP_PORT: &str = "7499";
 
 /// A recording that runs.
 pub struct Recording<'a> {
     place: &'a Place,
-    until: Instant,
+    begun: Instant,
 }
 
 impl<'a> Recording<'a> {
-    /// Begins one that lasts for so long at least.
-    pub fn begin(place: &'a Place, length: Duration) -> Self {
-        let (seconds, nodes) = (length.as_secs().to_string(), place.endpoints());
-        let arguments =
-            ["run", "recording", "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
-        let record =
-            ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
-        place.kubectl(&[&arguments[..], &record, &["--seconds", &seconds, "--nodes", &nodes]].concat());
-        // Something happens under load, not before it.
-        place.wait_for("the recording to begin", || place.field("pod/recording", "{.status.phase}") == "Running");
-        Self { place, until: Instant::now() + length + PATIENCE }
+    /// Begins one that lasts until it is judged.
+    pub fn begin(place: &'a Place) -> Self {
+        Self::begin_on(place, "")
     }
 
-    /// Waits for its end and judges it.
+    /// The same on a machine that the test leaves alone.
+    pub fn begin_on(place: &'a Place, machine: &str) -> Self {
+        let on = format!(r#"--overrides={{"spec":{{"nodeName":"{machine}"}}}}"#);
+        let arguments =
+            ["run", "recording", &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
+        let record =
+            ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
+        // It ends by itself where the test has failed.
+        let bounds = ["--seconds=1200", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
+        place.kubectl(&[&arguments[..], &record, &bounds].concat());
+        // Something happens under load, not before it.
+        place.wait_for("the recording to begin", || place.field("pod/recording", "{.status.phase}") == "Running");
+        Self { place, begun: Instant::now() }
+    }
+
+    /// Ends it and judges it.
     pub fn judge(self) {
-        let Self { place, until } = self;
+        let Self { place, begun } = self;
+        std::thread::sleep(SHORTEST.saturating_sub(begun.elapsed()));
         let phase = || place.field("pod/recording", "{.status.phase}");
-        while phase() == "Running" {
-            assert!(Instant::now() < until, "the recording does not end");
-            std::thread::sleep(Duration::from_millis(500));
-        }
+        assert_ne!(phase(), "Succeeded", "it has ended before what it was to record");
+        // The pod may end under the command that stops it.
+        let stop = || place.tries(&["exec", "recording", "--", "/bin/histories", "stop", STOP_PORT], "");
+        place.wait_for("the recording to be stopped", || stop() || phase() != "Running");
+        place.wait_for("the recording to end", || phase() != "Running");
         let told = place.kubectl(&["logs", "recording"]);
         assert_eq!(phase(), "Succeeded", "{}", told.lines().last().unwrap_or_default());
         let folder = tempfile::tempdir().expect("a folder");

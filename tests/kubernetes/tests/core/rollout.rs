@@ -11,7 +11,7 @@ fn a_new_image_reaches_one_node_after_the_other_and_no_request_fails() {
     let written = place.fill(2000);
     let image = place.field("pod/main-0", "{.spec.containers[0].image}");
     let load = place.load(Duration::from_secs(60));
-    let recording = Recording::begin(&place, Duration::from_secs(60));
+    let recording = Recording::begin(&place);
     // The same programs under another name.
     let next = format!("{}-next", image);
     place.set_image(Some(&next));
@@ -37,6 +37,7 @@ fn a_new_image_reaches_one_node_after_the_other_and_no_request_fails() {
 fn an_image_that_does_not_start_stops_at_the_first_node_and_says_so() {
     let place = Place::with_store("bad-image");
     let written = place.fill(2000);
+    let recording = Recording::begin(&place);
     place.set_image(Some("thermocline.test/nowhere:1"));
     place.wait_for("the status to say why", || {
         let degraded = "{.status.conditions[?(@.type==\"Degraded\")].message}";
@@ -54,5 +55,6 @@ fn an_image_that_does_not_start_stops_at_the_first_node_and_says_so() {
     place.holds(&written);
     place.set_image(None);
     place.wait_ready();
+    recording.judge();
     place.holds(&written);
 }

@@ -1,7 +1,5 @@
 //! Volumes that are declared to be other ones, or to go with their cluster.
 
-use std::time::Duration;
-
 use crate::place::{Place, QUICKSTART};
 use crate::recording::Recording;
 
@@ -9,7 +7,7 @@ use crate::recording::Recording;
 fn nodes_are_replaced_one_after_the_other_where_a_tier_is_to_be_on_another_storage_class() {
     let place = Place::with_store("classes");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(60));
+    let recording = Recording::begin(&place);
     place.kubectl(&["patch", "storagetier/cold", "--type=merge", "-p", r#"{"spec":{"storageClassName":"local-hdd"}}"#]);
     let leaving = ["get", "storagenodes", "-o", "jsonpath={.items[?(@.status.state==\"Draining\")].metadata.name}"];
     place.wait_for("three other nodes", || {
@@ -28,7 +26,7 @@ fn nodes_are_replaced_one_after_the_other_where_a_tier_is_to_be_on_another_stora
 fn a_tier_is_added_and_taken_away_again_with_its_volumes() {
     let place = Place::with_store("tiers");
     let written = place.fill(2000);
-    let recording = Recording::begin(&place, Duration::from_secs(60));
+    let recording = Recording::begin(&place);
     let frozen = "{apiVersion: thermocline.dev/v1alpha1, kind: StorageTier, metadata: {name: frozen}, spec: {cluster: demo, rank: 30, medium: HDD, size: 1Gi}}";
     place.feed(&["apply", "-f", "-"], frozen);
     let declare = |tiers: &str| {
@@ -63,6 +61,7 @@ fn a_volume_whose_class_lets_it_grow_is_asked_to_and_no_node_is_replaced() {
     let sizes =
         ["get", "pvc", "-l", "thermocline.dev/tier=hot", "-o", "jsonpath={.items[*].spec.resources.requests.storage}"];
     place.wait_for("the claims to ask for more", || place.kubectl(&sizes) == "9Gi 9Gi 9Gi");
+    place.wait_until_told("storagecluster/demo", "Degraded", "has not grown");
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
 }

@@ -17,6 +17,8 @@ use super::support::*;
 
 /// Splits and moves of some tens of MiB, on a machine that is busy.
 const PATIENCE: Duration = Duration::from_secs(600);
+/// Shorter than load is averaged over.
+const SWING: Duration = Duration::from_secs(15);
 const RECORDS: u64 = 12_000;
 const VALUE_BYTES: usize = 4 << 10;
 /// What the planner calls balanced, by bytes and by load.
@@ -215,13 +217,19 @@ async fn what_is_all_on_one_node_is_spread_without_a_hand_and_then_stays_where_i
         0 => number % 500,
         _ => RECORDS - 1 - number % 500,
     };
-    let (stop, used) = using(&client, ends);
-    for _ in 0..8 {
-        tokio::time::sleep(quiet() / 8).await;
+    let clients: Vec<_> = (0..16).map(|_| using(&client, ends.clone())).collect();
+    let mut worst = 0.0_f64;
+    for _ in 0..quiet().as_secs() / SWING.as_secs() {
+        tokio::time::sleep(SWING).await;
+        worst = worst.max(self::score(&fleet).unwrap_or_default());
         phase.fetch_add(1, Ordering::SeqCst);
     }
-    stop.store(true, Ordering::SeqCst);
-    used.await.unwrap();
+    for (stop, used) in clients {
+        stop.store(true, Ordering::SeqCst);
+        used.await.unwrap();
+    }
+    println!("imbalance up to {worst} % under the oscillating load");
+    assert!(worst > BALANCED_PERCENT, "a load that leaves the nodes even tempts nobody to move");
     let after = moves(&fleet);
     println!("{} moves more under an oscillating load, {} of all went back", count(&after) - before, thrash(&after));
     assert_eq!(thrash(&after), 0, "{after:?}");

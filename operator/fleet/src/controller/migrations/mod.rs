@@ -47,6 +47,8 @@ pub(super) struct Migrations {
     asking: Asking,
     /// When a refusal of a kind was told.
     told: BTreeMap<RefusalKind, Instant>,
+    /// The refusals that last, in the words in which they were first made: figures in them that change are no news.
+    pub(super) refusals: BTreeMap<RefusalKind, String>,
     /// As it was last judged.
     pub(super) balance: Option<Balance>,
 }
@@ -62,7 +64,7 @@ struct Scene<'a> {
 }
 
 impl Migrations {
-    fn hear(&mut self, heard: impl IntoIterator<Item = (String, (v1::NodeStatus, Instant))>) {
+    pub(super) fn hear(&mut self, heard: impl IntoIterator<Item = (String, (v1::NodeStatus, Instant))>) {
         for (name, (mut status, at)) in heard {
             self.average(&mut status, at);
             if let Some((_, _, before)) = self.heard.get(&status.node_id)
@@ -99,6 +101,18 @@ impl Migrations {
     pub(super) fn is_empty(&self, node: &str, policies: &Policies) -> bool {
         let policy = policies.of(&pool_of(node).unwrap_or_default().into());
         rebalance::is_empty(&self.known(), node, policy.triggers.node_lost_after)
+    }
+
+    /// Whether a shard may have a member on a node.
+    pub(super) fn is_counted_on(&self, node: &str) -> bool {
+        rebalance::is_counted_on(&self.known(), node)
+    }
+
+    /// Whether every node that is silent has been so for this long, to the other nodes too. Not by name: one that was gone before the
+    /// fleet began is known by its number alone.
+    pub(super) fn are_the_silent_lost(&self, after: Duration) -> bool {
+        let known = self.known();
+        known.iter().all(|(node, heard)| heard.is_fresh() || rebalance::is_lost(&known, *node, after))
     }
 
     /// Whether these nodes have all keys between them.
@@ -234,5 +248,19 @@ mod tests {
         let status = v1::NodeStatus { node_id: 1, ..v1::NodeStatus::default() };
         migrations.hear([("main-0".to_owned(), (status, spoke))]);
         assert_eq!(migrations.known()[&1].ago, Duration::from_secs(12));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_lost_when_the_policy_says_so_and_no_other_node_hears_it() {
+        let (mut migrations, seconds) = (Migrations::default(), Duration::from_secs);
+        let says = |node_id, round_trips| {
+            let status = v1::NodeStatus { node_id, round_trips, ..v1::NodeStatus::default() };
+            [(format!("main-{node_id}"), (status, Instant::now()))]
+        };
+        migrations.hear(says(1, Vec::new()));
+        tokio::time::sleep(seconds(40)).await;
+        assert_eq!([30, 3600].map(|after| migrations.are_the_silent_lost(seconds(after))), [true, false]);
+        migrations.hear(says(2, vec![v1::RoundTrip { node: 1, ..v1::RoundTrip::default() }]));
+        assert!(!migrations.are_the_silent_lost(seconds(30)));
     }
 }

@@ -18,6 +18,16 @@ use crate::rebalance::{self, Balance};
 const EVERY: Duration = Duration::from_secs(1);
 /// The same refusal is told once in so long.
 const SAME_REFUSAL: Duration = Duration::from_secs(60);
+/// Refusals that do not pass within minutes by themselves.
+const LASTING: [RefusalKind; 7] = [
+    RefusalKind::NoTarget,
+    RefusalKind::TooFewNodes,
+    RefusalKind::NoCopyLeft,
+    RefusalKind::SeveralNodesLost,
+    RefusalKind::OutsideWindows,
+    RefusalKind::DailyBytes,
+    RefusalKind::MovesPerShard,
+];
 
 impl<H: Home> Controller<H> {
     pub(super) async fn plan(
@@ -80,10 +90,14 @@ impl<H: Home> Controller<H> {
     async fn tell_refusals(&mut self, plan: &Plan, scene: &Scene<'_>) {
         let pool = scene.desired.nodes.values().next().map(|node| node.pool.clone());
         let pool = pool.unwrap_or_default();
+        self.migrations.refusals.retain(|kind, _| plan.refusals.iter().any(|(refused, ..)| refused == *kind));
         let wished = |kind: RefusalKind| matches!(kind, RefusalKind::Paused | RefusalKind::Disabled);
         for (kind, count, examples) in plan.refusals.iter().filter(|(kind, ..)| !wished(*kind)) {
             let Some(example) = examples.first() else { continue };
             let words = scene.in_words(example);
+            if LASTING.contains(&kind) {
+                self.migrations.refusals.entry(kind).or_insert_with(|| words.clone());
+            }
             let again = kind != RefusalKind::NotPossible;
             let due = self.migrations.told.get(&kind).is_none_or(|at| again && at.elapsed() >= SAME_REFUSAL);
             if due {

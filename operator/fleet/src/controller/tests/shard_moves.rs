@@ -180,3 +180,17 @@ async fn a_node_whose_disks_are_gone_is_another_one_from_then_on_unless_they_had
     scene.supervisor(0, many).await;
     assert_eq!((scene.runs(), scene.home.0.lock().forgotten.len()), (Vec::new(), 0));
 }
+
+#[tokio::test]
+async fn the_disks_of_a_node_that_was_given_up_stay_until_no_shard_counts_on_them() {
+    let scene = Scene::new().await;
+    let members = |members: &[(u64, u64)]| scene.nodes[0].played.lock().shards[1] = shard(1, members);
+    members(&[(10, 1), (11, 2)]);
+    scene.supervisor(3, |scene| scene.home.0.lock().objects.iter().any(|object| object.name() == "main-1")).await;
+    scene.ends_with_disks("main-1", true);
+    crate::roster::strike_off(&mut scene.home.0.lock().memory.rosters, "main-1");
+    scene.supervisor(20, |scene| !scene.runs().is_empty()).await;
+    assert!(scene.home.0.lock().discarded.is_empty());
+    members(&[(10, 1)]);
+    scene.supervisor(0, |scene| scene.home.0.lock().discarded == ["main-1"]).await;
+}

@@ -1,0 +1,59 @@
+//! What the home of a cluster fails with.
+
+/// What the home's calls fail with.
+#[derive(Debug, thiserror::Error)]
+pub enum HomeError {
+    /// The API server refused or did not answer.
+    #[error("cannot {attempt} {name}")]
+    Api {
+        /// What was attempted.
+        attempt: &'static str,
+        /// On what.
+        name: String,
+        /// Why.
+        #[source]
+        source: Box<kube::Error>,
+    },
+    /// Something cannot be written as text, or understood.
+    #[error("cannot write or understand {name}")]
+    Text {
+        /// What.
+        name: String,
+        /// Why.
+        #[source]
+        source: serde_json::Error,
+    },
+    /// A configuration cannot be written.
+    #[error("cannot write the configuration of {name}")]
+    Configuration {
+        /// Whose.
+        name: String,
+        /// Why.
+        #[source]
+        source: serde_yaml::Error,
+    },
+    /// A node has volumes, and what it was told last is not there.
+    #[error("the ConfigMap of {0} is gone")]
+    Untold(String),
+    /// A volume that is being removed.
+    #[error("the volume {0} is being removed")]
+    Going(String),
+    /// Something of another has a name that the cluster needs.
+    #[error(
+        "there is a {kind} {name} already that is not this cluster's: remove it, or give cluster and pool other names"
+    )]
+    Taken {
+        /// What it is.
+        kind: String,
+        /// The name.
+        name: String,
+    },
+    /// An object that is not the fleet's to change.
+    #[error("{0} is not the operator's to change")]
+    NotOurs(String),
+}
+
+pub(super) fn failed(attempt: &'static str, name: &str) -> impl FnOnce(kube::Error) -> HomeError {
+    let name = name.to_owned();
+    move |source| HomeError::Api { attempt, name, source: Box::new(source) }
+}

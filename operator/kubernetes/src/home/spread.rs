@@ -1,0 +1,34 @@
+//! Nodes on one machine are lost together. The scheduler spreads pods when they come, and knows nothing of those that are to go.
+
+use std::collections::BTreeMap;
+
+use kube::ResourceExt;
+use thermocline_crds::v1alpha1::Evenly;
+
+use super::KubernetesHome;
+
+impl KubernetesHome {
+    /// The node that is to be replaced next: by a person's wish, or for its volumes.
+    pub(super) fn leaving(&self) -> Option<String> {
+        let nodes = self.cache.nodes.of(&self.key());
+        let is_misfit = |name: &String| self.misfit_of(name, &self.tiers_of(name)).is_some();
+        let misfits = nodes.iter().map(|node| node.name_any()).filter(is_misfit);
+        let offline = nodes.iter().find(|node| node.spec.offline).map(|node| node.name_any());
+        offline
+            .or_else(|| misfits.min_by_key(|name| thermocline_fleet::roster::place_of(name).map(|(_, number)| number)))
+    }
+
+    /// Two nodes that stay on one machine, although that is not to be and there are machines enough.
+    pub(super) fn shared_machine(&self) -> Option<String> {
+        let pods = self.cache.pods.of(&self.key());
+        let mut taken = BTreeMap::new();
+        let (machine, one, other) = pods.iter().find_map(|pod| {
+            let machine = pod.spec.as_ref()?.node_name.as_ref()?;
+            Some((machine, taken.insert(machine, pod.name_any())?, pod.name_any()))
+        })?;
+        let pool = self.pool_of(&one).filter(|pool| pool.spread.machines == Evenly::Required)?;
+        (pods.len() <= pool.replicas.min(self.cache.machines.all().len())).then(|| {
+            format!("{one} and {other} are both on {machine}, and would be lost together: drain one of them once another machine has volumes for it")
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! What people change of a store that runs, as far as `core` has no time for it.
+
+use crate::place::Place;
+use crate::recording::Recording;
+use crate::{Afterwards, machine_of};
+
+#[test]
+fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_after_the_other() {
+    let place = Place::with_store("profile");
+    let (written, before, recording) = (place.fill(2000), place.pods(), Recording::begin(&place));
+    let generations = || place.field("storagenodes", "{.items[*].status.tiersGeneration}");
+    let first: u64 = place.field("storagenode/main-0", "{.status.tiersGeneration}").parse().expect("a number");
+    place.declare("storagetier/hot", r#"{"profile":{"compression":"Zstd","blockSize":"4Ki"}}"#);
+    place.wait_for("all nodes to confirm it", || generations() == format!("{0} {0} {0}", first + 1));
+    place.wait_ready();
+    assert_eq!(place.pods(), before);
+    place.declare("storagetier/hot", r#"{"profile":{"cache":"32Mi"}}"#);
+    place.wait_for("a node to be restarted", || place.pods() != before);
+    place.declare("storagepool/main", r#"{"podTemplate":{"metadata":{"labels":{"team":"a"}}}}"#);
+    place.wait_for("all nodes to be restarted", || {
+        let leaving = place.field("pods", "{.items[*].metadata.deletionTimestamp}");
+        assert!(leaving.split_whitespace().count() <= 1, "one after the other");
+        place.field("pods", "{.items[*].metadata.labels.team}") == "a a a"
+    });
+    place.wait_ready();
+    recording.judge();
+    place.holds(&written);
+}
+
+#[test]
+fn what_the_planner_proposes_waits_for_approval_and_expires_where_it_is_not_wanted_any_more() {
+    let place = Place::with_store("proposals");
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
+    place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
+    // What has moved a short while ago would stay for longer than this waits.
+    place.declare("migrationpolicy/by-heat", r#"{"minResidency":"1s"}"#);
+    // Nothing more urgent is to be proposed for the load.
+    let calm = r#"{"triggers":{"imbalancePercent":10000,"disabled":["NodeOverload","HotDataReplication"]}}"#;
+    place.declare("migrationpolicy/by-heat", calm);
+    let one_too_many = "{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {name: more},
+        spec: {cluster: demo, kind: AddReplica, shard: 1, to: main-3}}";
+    place.feed(&["apply", "-f", "-"], one_too_many);
+    let proposed = || {
+        let mut found = None;
+        place.wait_for("a replica to be proposed to go", || {
+            let plan = place.plugin(&["plan", "-o", "json"]);
+            let mut open = serde_json::from_str::<Vec<serde_json::Value>>(&plan).expect("JSON").into_iter();
+            found = open.find(|one| one["status"]["phase"] == "Proposed" && one["spec"]["kind"] == "RemoveReplica");
+            found.is_some()
+        });
+        found.expect("it was waited for")["metadata"]["name"].as_str().expect("a name").to_owned()
+    };
+    let becomes = |name: &str, phase| {
+        place.wait_for(phase, || place.field(&format!("migration/{name}"), "{.status.phase}") == phase)
+    };
+    let first = proposed();
+    place.declare("migrationpolicy/by-heat", r#"{"mode":"Paused"}"#);
+    becomes(&first, "Expired");
+    place.declare("migrationpolicy/by-heat", r#"{"mode":"Propose"}"#);
+    let second = proposed();
+    place.plugin(&["approve", &second]);
+    becomes(&second, "Completed");
+    recording.judge();
+    place.holds(&written);
+}
+
+#[test]
+fn a_node_stays_while_nobody_can_take_what_it_holds_and_is_replaced_on_its_own_machine_where_no_other_is_free() {
+    let place = Place::with_store("no-room");
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    let used = ["main-0", "main-1", "main-2"].map(|node| machine_of(&place, node).1);
+    let all = "--selector=kubernetes.io/hostname";
+    place.kubectl(&["cordon", all]);
+    let _open = Afterwards(|| drop(place.kubectl(&["uncordon", all])));
+    place.plugin(&["drain", "main-1"]);
+    place.wait_until_told("storagepool/main", "Progressing", "main-1 stays until the others have room");
+    place.plugin(&["drain", "main-1", "--cancel"]);
+    place.wait_for("the new node to go instead", || place.nodes() == ["main-0", "main-1", "main-2"]);
+    place.wait_ready();
+    place.kubectl(&["uncordon", &used[0], &used[1], &used[2]]);
+    place.plugin(&["drain", "main-1"]);
+    place.wait_for("another node in its place", || place.nodes() == ["main-0", "main-2", "main-4"]);
+    assert_eq!(machine_of(&place, "main-4").1, used[1]);
+    recording.judge();
+    place.holds(&written);
+}
