@@ -303,7 +303,7 @@ spec:
             description: What is so of a policy.
             properties:
               conditions:
-                description: InForce.
+                description: InForce and Ready.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -344,6 +344,11 @@ spec:
                 type: integer
               pools:
                 description: The pools it governs.
+                items:
+                  type: string
+                type: array
+              refused:
+                description: Moves that are called for and cannot be made, one example for each reason that lasts. What was done stands in the Migrations.
                 items:
                   type: string
                 type: array

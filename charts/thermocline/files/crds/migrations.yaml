@@ -267,7 +267,7 @@ spec:
                 minimum: 0.0
                 type: integer
               conditions:
-                description: Progressing and Complete.
+                description: 'Progressing, Complete, and Ready: it is what `desired` asks for.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -413,7 +413,7 @@ spec:
                       description: An expected effect and what came of it.
                       properties:
                         actual:
-                          description: What was measured; absent where it cannot be told any more.
+                          description: What was measured; absent where it cannot be told any more. CpuPercent and IoPercent are averages, and come a minute after the end.
                           format: double
                           type: number
                         figure:
