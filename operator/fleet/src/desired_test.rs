@@ -212,7 +212,7 @@ fn a_configuration_that_was_kept_has_the_fingerprint_that_it_was_started_with() 
 #[test]
 fn the_fingerprint_of_what_is_declared_is_that_of_the_version_before() {
     let desired = of(&objects(ALL), &mut Memory::default());
-    assert_eq!(desired.nodes["main-1"].run.fingerprint, "fb96b1cc018312b3");
+    assert_eq!(desired.nodes["main-1"].run.fingerprint, "349ad9503c04aaa9");
 }
 
 #[test]

@@ -22,9 +22,10 @@ fn written_down(folder: &Path) -> Vec<String> {
     let is_of_options = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("OPTIONS-");
     let text = fs::read_to_string(files(folder).into_iter().filter(is_of_options).max().unwrap()).unwrap();
     let lines = text.lines().skip_while(|line| !line.starts_with("[CFOptions"));
-    // Of a filter that was made through its C interface it knows the kind alone.
-    let comparable =
-        |line: &str| line.split(|sign| sign == ':' && line.contains("filter_policy")).next().unwrap().to_owned();
+    // A filter that was made through its C interface is written in another way: of filters the kinds are compared.
+    let comparable = |line: &str| {
+        line.split(|sign| sign == ':' && line.contains("filter_policy")).next().unwrap().replace("{id=", "")
+    };
     lines.map(comparable).collect()
 }
 

@@ -45,7 +45,11 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
         match *line {
             get if get.ends_with("get greeting") => assert_eq!(said.trim(), "hello"),
             "kubectl thermocline status" => assert!(said.contains("main-0"), "{said}"),
-            "kubectl thermocline explain greeting" => assert!(said.contains("hot"), "{said}"),
+            "kubectl thermocline explain greeting" => {
+                // The policy of the load may have moved it down by now.
+                let is_in = |tier| said.lines().any(|line| line.starts_with(tier) && line.ends_with(" 5 B"));
+                assert!(["hot", "warm", "cold"].into_iter().any(is_in), "{said}");
+            }
             "kubectl thermocline report" => {
                 let archive = Path::new(ROOT).join("thermocline-report.tar");
                 let listed = run(&format!("tar -tf {} && tar -xOf {0} missing.txt >&2", archive.display()));

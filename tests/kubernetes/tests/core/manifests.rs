@@ -18,9 +18,14 @@ fn corpus(of: &str) -> Vec<(PathBuf, String)> {
     files.into_iter().map(|path| (path.clone(), fs::read_to_string(path).expect("it can be read"))).collect()
 }
 
-/// The two documents of a change.
-fn change(text: &str) -> (&str, &str) {
-    text.split_once("\n---").expect("before and after")
+/// What is there before a change, and the change. A StorageNode that no pool asks for stays only in a cluster that is paused.
+fn change(text: &str) -> (String, &str) {
+    let paused = "{apiVersion: thermocline.dev/v1alpha1, kind: StorageCluster, metadata: {name: demo}, spec: {version: 0.1.0, pause: true}}";
+    let (before, after) = text.split_once("\n---").expect("before and after");
+    (
+        if before.contains("kind: StorageNode") { format!("---\n{paused}\n---\n{before}") } else { before.to_owned() },
+        after,
+    )
 }
 
 /// The operator may have been faster: a StorageNode that no pool asks for goes by itself.
@@ -35,9 +40,9 @@ fn every_good_manifest_is_taken() {
     }
     for (path, text) in corpus("changes") {
         let (before, after) = change(&text);
-        place.feed(&["apply", "-f", "-"], before);
+        place.feed(&["apply", "-f", "-"], &before);
         place.feed(&DRY, after);
-        place.feed(&GONE, before);
+        place.feed(&GONE, &before);
         println!("{}", path.display());
     }
 }
@@ -72,7 +77,7 @@ fn every_bad_manifest_is_refused() {
             Some("# together" | "# not by the API server") => continue,
             Some("# update") => {
                 let (before, after) = change(&text);
-                is_change_taken(&place, before, after)
+                is_change_taken(&place, &before, after)
             }
             _ => place.refusal(&DRY, &text).inspect(|said| assert_names_a_field(&path, &text, said)).is_none(),
         };
