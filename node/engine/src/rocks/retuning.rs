@@ -12,9 +12,11 @@ const DEFAULT_READAHEAD_BYTES: usize = 256 << 10;
 const DEFAULT_RESTART_INTERVAL: i32 = 16;
 /// RocksDB takes a write buffer's memory in eighths, up to this, but reckons that only at opening.
 const LARGEST_ARENA_BLOCK: u64 = 1 << 20;
+/// And so it does the most that one compaction takes.
+const FILES_PER_COMPACTION: u64 = 25;
 
 /// All of a profile but its share of the cache and its open files, which are the whole database's.
-pub(super) fn options(profile: &Profile) -> [(&'static str, String); 8] {
+pub(super) fn options(profile: &Profile) -> [(&'static str, String); 9] {
     let Zstandard { level, dictionary_bytes, trained_bytes } = Zstandard::of(profile).unwrap_or(DEFAULT_COMPRESSION);
     let zstandard = format!("{{level={level};max_dict_bytes={dictionary_bytes};zstd_max_train_bytes={trained_bytes}}}");
     let arena_block = (profile.write_buffer_bytes / 8).min(LARGEST_ARENA_BLOCK).next_multiple_of(4096);
@@ -22,6 +24,7 @@ pub(super) fn options(profile: &Profile) -> [(&'static str, String); 8] {
         ("write_buffer_size", profile.write_buffer_bytes.to_string()),
         ("arena_block_size", arena_block.to_string()),
         ("target_file_size_base", tuning::file_bytes(profile).to_string()),
+        ("max_compaction_bytes", (FILES_PER_COMPACTION * tuning::file_bytes(profile)).to_string()),
         ("max_bytes_for_level_base", tuning::base_level_bytes(profile).to_string()),
         ("compression", name(profile.compression).to_owned()),
         ("compression_per_level", tuning::levels(profile).map(name).collect::<Vec<_>>().join(":")),
