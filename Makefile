@@ -12,8 +12,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 SHELL_SCRIPTS := $(filter-out %.md,$(wildcard scripts/*)) .ci/run
 CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
-RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node \
-	--package thermocline-operator
+RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
 .PHONY: help bootstrap run test verify format lint docs deny generated shell fix test-long random mutation coverage \
 	leaks balance bench bench-etcd bench-promises bench-consensus checker e2e e2e-full cluster-up cluster-down image alerts
@@ -109,7 +108,7 @@ cluster-down: ## End it, and remove all it wrote
 
 image: ## Our programs as a container image in target/image.tar, without Docker; in the release profile
 	@scripts/bootstrap
-	@$(RELEASE)
+	@$(CARGO) build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@PROGRAMS=$(TARGET)/release scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
 
