@@ -20,7 +20,7 @@ use crate::rocks::Database;
 use crate::tier::identity;
 
 /// A thread's ring has room for the samples of so many accesses. Sampling thins out from a sixteenth of them between two drains on,
-/// 40,000 accesses a second: taking in a sample costs what ten hits of the row cache cost.
+/// 40,000 accesses a second: taking in a sample costs more than a hit of the row cache.
 const RING_ACCESSES: usize = 32 << 10;
 /// However sparse the samples are to be.
 const SMALLEST_RING: usize = 1 << 10;
