@@ -31,7 +31,7 @@ pub struct Settings {
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Where samples of all processors go while writes are measured; `scripts/profile` reads them. Needs perf.
+    /// Where samples of all processors go while writes are measured; `perf report` reads them.
     #[arg(long)]
     profile: Option<PathBuf>,
 }

@@ -384,8 +384,7 @@ impl<H: Home> Controller<H> {
     }
 
     async fn write_statuses(&mut self, objects: &[Object], view: View<'_>) -> Result<(), H::Error> {
-        let is_there = |kind, name: &str| objects.iter().any(|object| object.kind() == kind && object.name() == name);
-        self.figures_written.retain(|(kind, name), _| is_there(*kind, name));
+        self.figures_written.retain(|_, at| at.elapsed() < FIGURES);
         let mut outcome = Ok(());
         let mut told = status::told(objects, view);
         // Who waits until the cluster is ready looks at the others then.
@@ -393,7 +392,7 @@ impl<H: Home> Controller<H> {
         for new in told {
             let place = (new.kind(), new.name().to_owned());
             let old = objects.iter().find(|old| old.kind() == place.0 && old.name() == place.1);
-            let rested = self.figures_written.get(&place).is_none_or(|at| at.elapsed() >= FIGURES);
+            let rested = !self.figures_written.contains_key(&place);
             let due = old.is_none_or(|old| status::is_urgent(old, &new) || (rested && status::is_material(old, &new)));
             if due {
                 match self.home.write_status(new).await {
