@@ -62,11 +62,8 @@ pub(crate) fn key(kind: u8, replica: ReplicaId) -> Bytes {
 }
 
 pub(crate) fn session_key(replica: ReplicaId, client: ClientId, slot: u64) -> Bytes {
-    let mut key = key(SESSION, replica).to_vec();
-    key.extend_from_slice(&client.0);
-    // A window is far smaller.
-    key.push(slot as u8);
-    key.into()
+    // A window is far smaller than a byte counts.
+    [&[SESSION][..], &replica.0.to_be_bytes(), &client.0, &[slot as u8]].concat().into()
 }
 
 pub(crate) fn encode_descriptor(descriptor: &ShardDescriptor) -> Bytes {

@@ -18,8 +18,8 @@ use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::ReplicaId;
 
 /// What one read of the log brings, in bytes, unless its first entry is larger: what is sent at once to a follower that is
-/// behind.
-const READ_BYTES: usize = 4 << 20;
+/// behind, and what the signs of life to its node wait behind.
+const READ_BYTES: usize = 1 << 20;
 /// Entries of a log that was there before by which the others are judged.
 const SAMPLES: u64 = 8;
 

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use thermocline_engine::give_way;
 
 use super::state_machine::SnapshotData;
-use super::types::{Member, SnapshotMeta, TypeConfig, Vote};
+use super::types::{Member, Payload, SnapshotMeta, TypeConfig, Vote};
 use crate::ReplicaId;
 use crate::machine::{ShardStore, Snapshot};
 
@@ -176,6 +176,17 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
     }
 }
 
+/// How long entries may take to arrive. openraft allows them no more than a heartbeat: over a slow connection, or to a busy node, the
+/// same ones would be given up and sent again for ever.
+fn time_on_the_way(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+    const SLOWEST_BYTES_PER_SECOND: f64 = 256.0 * 1024.0;
+    let bytes = request.entries.iter().map(|entry| match &entry.payload {
+        Payload::Normal(command) => command.0.len(),
+        Payload::Blank | Payload::Membership(_) => 0,
+    });
+    Duration::from_secs_f64(bytes.sum::<usize>() as f64 / SLOWEST_BYTES_PER_SECOND)
+}
+
 fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {
     Unreachable::new(&AnyError::new(&error))
 }
@@ -195,7 +206,8 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             let reason = "no quorum answers this leader: it is not to be heard either".to_owned();
             return Err(unreachable(TransportError::Unreachable { to: self.to, reason }).into());
         }
-        let answer = self.transport.append_entries(self.to, self.member, request, option.hard_ttl()).await;
+        let within = option.hard_ttl() + time_on_the_way(&request);
+        let answer = self.transport.append_entries(self.to, self.member, request, within).await;
         answer.map_err(|error| unreachable(error).into())
     }
 

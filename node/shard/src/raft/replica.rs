@@ -458,7 +458,7 @@ impl<S: ShardStore> RaftReplica<S> {
         Ok(answer)
     }
 
-    /// Ends the replica's part; its log and state stay.
+    /// Ends the replica's part; its log and state stay. Nothing more is applied or installed once this returns.
     pub async fn stop(&self) {
         self.tasks.lock().abort_all();
         if let Some(reader) = &self.reader {
@@ -467,5 +467,8 @@ impl<S: ShardStore> RaftReplica<S> {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(replica = self.replica.0, %error, "a replica ended badly");
         }
+        // openraft does not wait for the state machine, which finishes what it has begun. The view ends with it.
+        let mut view = self.view.clone();
+        while view.changed().await.is_ok() {}
     }
 }

@@ -7,6 +7,7 @@ mod support;
 use std::time::Duration;
 
 use support::{Group, put};
+use thermocline_engine::{KeyRange, Mutation};
 use thermocline_shard::command::{Command, Split};
 use thermocline_shard::machine::{Answer, Applied};
 use thermocline_shard::raft::Pace;
@@ -31,6 +32,45 @@ async fn what_is_written_is_on_all_data_replicas_and_not_on_the_witness() {
     assert_eq!(group.hash(ONE), group.hash(TWO));
     assert_eq!(group.hash(ONE).records, 20);
     assert_eq!(group.hash(WITNESS).records, 0);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_entry_is_committed_although_it_is_longer_on_its_way_than_a_heartbeat_may_be() {
+    // Calm enough that a busy machine elects nobody else, whose first entry would be small.
+    let pace = Pace { election: Duration::from_secs(3), ..Pace::default() };
+    let group = Group::start_at(pace, &[(ONE, Role::Data), (TWO, Role::Data), (WITNESS, Role::Witness)]).await;
+    group.settled(&[ONE, TWO, WITNESS]).await;
+    let leader = group.replica(group.leader().await);
+    let Command::Writes(mut large) = put("large") else { unreachable!() };
+    large.writes[0].mutations = vec![Mutation::Put { key: "large".into(), value: vec![7; 1 << 20].into() }];
+    group.delay_entries(pace.election);
+    let answered = tokio::time::timeout(Duration::from_secs(60), leader.propose(&Command::Writes(large))).await;
+    assert!(matches!(answered, Ok(Ok(Applied::Writes(_)))), "{answered:?}");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_has_not_stopped_while_it_still_installs_a_snapshot() {
+    let mut group = Group::start(&[(ONE, Role::Data)]).await;
+    group.put("key").await;
+    group.add_joining(TWO, Role::Data).await;
+    let ((vote, meta, snapshot), joining) = (group.snapshot_of(ONE).await, group.replica(TWO));
+    let records = || group.store(TWO).caller_records(&[]).unwrap().len();
+    // The install leaves its mark, and then waits for this.
+    let (before, lease) = (records(), group.store(TWO).lease_range(&KeyRange::all()).unwrap());
+    tokio::spawn(async move { drop(joining.on_snapshot(vote, meta, snapshot).await) });
+    group.until("the install has begun", async || (records() > before).then_some(())).await;
+    let held_when_stopped = async {
+        group.replica(TWO).stop().await;
+        group.hash(TWO)
+    };
+    let let_go = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        drop(lease);
+    };
+    let (held, ()) = tokio::join!(held_when_stopped, let_go);
+    assert_eq!(held, group.hash(ONE), "what is written later is wiped by nobody who removes it now");
     group.stop().await;
 }
 

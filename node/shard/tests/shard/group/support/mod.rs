@@ -33,6 +33,8 @@ pub struct Switchboard {
     deaf: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Of each message, one way.
     delay: Arc<Mutex<Duration>>,
+    /// What a message with entries takes beyond that.
+    delay_of_entries: Arc<Mutex<Duration>>,
     /// How often a leader was asked up to which entry a read has to see.
     asked: Arc<AtomicU64>,
     /// How often a leader gave a sign of life that is answered, and one that is not.
@@ -100,7 +102,14 @@ impl Transport for Line {
     ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
         let replica = self.to(to)?;
         self.board.heartbeats.fetch_add(u64::from(request.entries.is_empty()), Ordering::SeqCst);
-        self.answered(to, within, replica.on_append_entries(request)).await
+        let delay = *self.board.delay_of_entries.lock().unwrap();
+        let arrived = async {
+            if !request.entries.is_empty() && !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            replica.on_append_entries(request).await
+        };
+        self.answered(to, within, arrived).await
     }
 
     fn sign(&self, to: ReplicaId, _: Member, vote: &Vote) -> bool {
@@ -338,6 +347,11 @@ impl Group {
     /// Every message takes so long from now on, one way.
     pub fn delay(&self, delay: Duration) {
         *self.board.delay.lock().unwrap() = delay;
+    }
+
+    /// Messages with entries take so much longer from now on.
+    pub fn delay_entries(&self, delay: Duration) {
+        *self.board.delay_of_entries.lock().unwrap() = delay;
     }
 
     /// Who leads, as those say who can be reached.
