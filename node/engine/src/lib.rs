@@ -75,7 +75,7 @@ pub use read::point::Record;
 pub use read::range_size::RangeSize;
 pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;
-pub use replica::{ApplyBatch, ApplyEntry, CallerRecord, ExportFile, ExportManifest, LogicalHash};
+pub use replica::{ApplyBatch, ApplyEntry, CallerRecord, ExportFile, ExportManifest, LogicalHash, checksum};
 pub use stats::{EngineStats, Health, LATENCY_LIMITS, LatencySummary, MoveTotal, TierReport};
 pub use tier::{Compression, Medium, Profile, TierId, TierSettings, TierSpec};
 pub use write::batch::{Batch, Condition, Mutation, WriteOutcome};

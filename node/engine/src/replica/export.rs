@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use rocksdb::{Options, SstFileWriter};
-use xxhash_rust::xxh3::xxh3_64;
+use rocksdb::{EnvOptions, SstFileWriter};
 
+use super::checksum::checksum;
 use super::hash::RangeHasher;
 use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
 use crate::engine::Inner;
-use crate::error::{EngineError, IoContext, Result, RocksContext};
+use crate::error::{IoContext, Result, RocksContext};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
@@ -18,6 +18,8 @@ use crate::tier::identity;
 
 /// A file of an export is closed after so many bytes, so that a transfer can resume by file.
 const FILE_BYTES: u64 = 64 << 20;
+/// The device is given a file in parts of this size: left to the end, every sync of a log would wait behind all of it.
+const PART_BYTES: usize = 256 << 10;
 
 /// The open file of one tier.
 struct Open<'a> {
@@ -39,6 +41,10 @@ impl Inner {
         let mut merge = snapshot.merge(range, false, Reach::Whole);
         let tiers = self.database.tier_count();
         let options: Vec<_> = (0..tiers).map(|tier| self.database.tier_options(tier)).collect();
+        let mut in_parts = EnvOptions::default();
+        in_parts.set_writable_file_max_buffer_size(PART_BYTES);
+        in_parts.set_bytes_per_sync(PART_BYTES as u64);
+        in_parts.set_strict_bytes_per_sync(true);
         let mut open: Vec<Option<Open<'_>>> = (0..tiers).map(|_| None).collect();
         let (mut files, mut hasher) = (Vec::new(), RangeHasher::default());
         let (mut records, mut highest_version) = (0, 0);
@@ -59,7 +65,7 @@ impl Inner {
                 None => slot.insert(self.begin_file(
                     folder,
                     merged.tier,
-                    &options[merged.tier],
+                    SstFileWriter::create_with_env_options(&options[merged.tier], &in_parts),
                     files.len() + records as usize,
                 )?),
             };
@@ -90,9 +96,14 @@ impl Inner {
         Ok(manifest)
     }
 
-    fn begin_file<'a>(&self, folder: &Path, tier: usize, options: &'a Options, number: usize) -> Result<Open<'a>> {
+    fn begin_file<'a>(
+        &self,
+        folder: &Path,
+        tier: usize,
+        mut writer: SstFileWriter<'a>,
+        number: usize,
+    ) -> Result<Open<'a>> {
         let name = format!("{:04}-{number:012}.sst", self.tiers[tier].identity.rank);
-        let mut writer = SstFileWriter::create(options);
         writer.open(folder.join(&name)).attempting("create an export file")?;
         Ok(Open { writer, name, records: 0, bytes: 0 })
     }
@@ -100,27 +111,7 @@ impl Inner {
     fn finish_file(&self, folder: &Path, tier: usize, mut file: Open<'_>) -> Result<ExportFile> {
         file.writer.finish().attempting("sync an export file")?;
         let path = folder.join(&file.name);
-        let content = fs::read(&path).on("read back an export file", &path)?;
-        Ok(ExportFile {
-            name: file.name,
-            rank: self.tiers[tier].identity.rank,
-            records: file.records,
-            bytes: content.len() as u64,
-            checksum: xxh3_64(&content),
-        })
+        let (bytes, checksum) = checksum(&path).on("read back an export file", &path)?;
+        Ok(ExportFile { name: file.name, rank: self.tiers[tier].identity.rank, records: file.records, bytes, checksum })
     }
-}
-
-/// Reads an export's manifest.
-pub(super) fn read_manifest(folder: &Path) -> Result<ExportManifest> {
-    let manifest: Option<ExportManifest> = identity::read(&folder.join(FILE))?;
-    let manifest = manifest
-        .ok_or_else(|| EngineError::Invalid(format!("{} has no {FILE}: it is no finished export", folder.display())))?;
-    if manifest.format != FORMAT {
-        return Err(EngineError::Invalid(format!(
-            "the export has format {}, this version reads {FORMAT}",
-            manifest.format
-        )));
-    }
-    Ok(manifest)
 }

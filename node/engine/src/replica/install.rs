@@ -6,7 +6,6 @@ use std::path::Path;
 use rocksdb::WriteBatch;
 
 use super::apply::CallerRecord;
-use super::export::read_manifest;
 use super::manifest::{ExportManifest, HEAT_FILE};
 use super::stage::Staged;
 use crate::aside::aside;
@@ -28,7 +27,7 @@ impl Inner {
     ) -> Result<ExportManifest> {
         self.database.check()?;
         self.check_own(lease)?;
-        let manifest = read_manifest(folder)?;
+        let manifest = ExportManifest::read(folder)?;
         if !lease.covers(&manifest.range) {
             return Err(EngineError::Invalid(format!(
                 "the export has {:?}, the lease covers {:?}",

@@ -1,9 +1,13 @@
 //! What an export consists of.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 use super::LogicalHash;
+use crate::error::{EngineError, Result};
 use crate::range::KeyRange;
+use crate::tier::identity;
 
 /// The version of the export's layout.
 pub(crate) const FORMAT: u32 = 1;
@@ -40,4 +44,24 @@ pub struct ExportManifest {
     pub logical_hash: LogicalHash,
     /// No record has a version above this one.
     pub highest_version: u64,
+}
+
+impl ExportManifest {
+    /// That of the export in a folder.
+    ///
+    /// # Errors
+    /// When there is none, or it is of another format.
+    pub fn read(folder: &Path) -> Result<Self> {
+        let manifest: Option<Self> = identity::read(&folder.join(FILE))?;
+        let manifest = manifest.ok_or_else(|| {
+            EngineError::Invalid(format!("{} has no {FILE}: it is no finished export", folder.display()))
+        })?;
+        if manifest.format != FORMAT {
+            return Err(EngineError::Invalid(format!(
+                "the export has format {}, this version reads {FORMAT}",
+                manifest.format
+            )));
+        }
+        Ok(manifest)
+    }
 }

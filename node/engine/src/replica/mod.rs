@@ -1,6 +1,7 @@
 //! The seam for replicas: apply with given versions, wipe, export, install, logical hash, synced position.
 
 mod apply;
+mod checksum;
 mod export;
 mod hash;
 mod install;
@@ -10,5 +11,6 @@ mod wipe;
 
 pub(crate) use apply::caller_records;
 pub use apply::{ApplyBatch, ApplyEntry, CallerRecord};
+pub use checksum::checksum;
 pub use hash::LogicalHash;
 pub use manifest::{ExportFile, ExportManifest};

@@ -8,9 +8,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::export::read_manifest;
+use super::checksum::checksum;
 use super::manifest::{ExportFile, ExportManifest};
 use crate::engine::Inner;
 use crate::error::{EngineError, IoContext, Result, printable_key};
@@ -46,7 +44,7 @@ impl Inner {
 
     /// As [`install`](Self::install) judges the room for an export.
     pub(crate) fn admits(&self, folder: &Path) -> Result<()> {
-        self.admit_export(folder, &read_manifest(folder)?)
+        self.admit_export(folder, &ExportManifest::read(folder)?)
     }
 
     /// Refuses an export for which a tier has no room: all of it stands beside the old range until that is dropped. What is on
@@ -85,14 +83,13 @@ impl Inner {
         }
         fs::File::open(&staged.path).and_then(|f| f.sync_all()).on("sync", &staged.path)?;
         self.tiers[tier].medium_write(&*self.environment.clock, file.bytes);
-        let content = fs::read(&staged.path).on("read an export file", &staged.path)?;
-        if xxh3_64(&content) != file.checksum {
+        let (_, found) = checksum(&staged.path).on("read an export file", &staged.path)?;
+        if found != file.checksum {
             return Err(EngineError::Invalid(format!(
                 "the export file {} is damaged: its checksum is not the manifest's; export it again",
                 source.display()
             )));
         }
-        drop(content);
         look_through(&staged.path, manifest, file).map_err(|error| match error {
             Unfit::Is(what) => EngineError::Invalid(format!(
                 "the export file {} {what}; nothing was installed, export it again",

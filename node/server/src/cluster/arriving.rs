@@ -9,9 +9,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::Advice;
+use thermocline_engine::checksum;
 use thermocline_proto::replica::v1 as wire;
-
-use super::sending::checksum;
 
 /// A snapshot that is not taken in.
 #[derive(Debug, thiserror::Error)]

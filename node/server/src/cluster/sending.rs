@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thermocline_engine::aside;
+use thermocline_engine::{ExportManifest, checksum};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::host::SendRates;
 use thermocline_shard::machine::{ExportedData, Snapshot};
@@ -162,10 +162,9 @@ impl Sending<'_> {
             Some(folder) => {
                 let listed = tokio::task::spawn_blocking({
                     let folder = folder.clone();
-                    move || aside(|| list(&folder))
+                    move || list(&folder)
                 });
-                let listed = listed.await.unwrap_or_else(|error| Err(error.into()));
-                listed.map_err(|source| SendError::Read { path: folder, source })??
+                listed.await.map_err(|error| SendError::Read { path: folder, source: error.into() })??
             }
             None => Vec::new(),
         };
@@ -298,34 +297,25 @@ impl Sending<'_> {
     }
 }
 
+/// The files of an export. Its tables are not read once more for this: the manifest has their sums.
 fn list(folder: &Path) -> Result<Vec<wire::SnapshotFile>, SendError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| SendError::Read { path, source }
     };
+    let tables = ExportManifest::read(folder).map_err(std::io::Error::other).map_err(failed(folder))?.files;
     let mut files = Vec::new();
     for file in std::fs::read_dir(folder).map_err(failed(folder))? {
         let path = file.map_err(failed(folder))?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
-        let (bytes, checksum) = checksum(&path).map_err(failed(&path))?;
+        let (bytes, checksum) = match tables.iter().find(|table| table.name == name) {
+            Some(table) => (table.bytes, table.checksum),
+            None => checksum(&path).map_err(failed(&path))?,
+        };
         files.push(wire::SnapshotFile { name: name.to_owned(), bytes, checksum });
     }
     files.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(files)
-}
-
-/// The length of a file, and XXH3 of its content.
-pub(super) fn checksum(path: &Path) -> std::io::Result<(u64, u64)> {
-    let mut file = std::fs::File::open(path)?;
-    let (mut hasher, mut bytes, mut buffer) = (Xxh3::new(), 0, vec![0; PART]);
-    loop {
-        let read = file.read(&mut buffer)?;
-        if read == 0 {
-            return Ok((bytes, hasher.digest()));
-        }
-        hasher.update(&buffer[..read]);
-        bytes += read as u64;
-    }
 }
 
 fn read(path: &Path, offset: u64, most: usize) -> std::io::Result<Vec<u8>> {
