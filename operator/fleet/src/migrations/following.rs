@@ -43,6 +43,8 @@ pub struct Following<'a> {
     pub desired: Desired,
     /// Bytes a second; 0: the node's own limit.
     pub bytes_per_second: u64,
+    /// Whether it is as urgent as making a lost copy anew.
+    pub is_critical: bool,
     /// The number of its job.
     pub job: u64,
     /// How long ago it began.
@@ -189,12 +191,15 @@ impl Following<'_> {
         let mut step = step(phase, progress, words.to_owned());
         step.bytes = Some(job.copied_bytes);
         let mut control = v1::ControlJob { job: self.job, paused: None, bytes_per_second: None, cancel: false };
+        // A shard has one job at a time: the repair waits for this one.
+        let to_repair = lost_voter(known, told, self.lost_after).filter(|_| !self.is_critical);
+        let behind_a_pause = to_repair.filter(|_| self.desired == Desired::Pause);
         match self.desired {
             _ if job.cancelled => step.words = "what was begun is undone".to_owned(),
-            // It would wait for that node for ever, and nothing else could be done for the shard meanwhile. After the cut-over its
-            // leader gives that node up by itself.
+            // It would wait for ever, for that node or for whoever paused it, and nothing else could be done for the shard meanwhile.
+            // After the cut-over its leader gives that node up by itself.
             _ if !job.cut_over
-                && let Some(lost) = lost_arrival(known, job, self.lost_after) =>
+                && let Some(lost) = lost_arrival(known, job, self.lost_after).or(behind_a_pause) =>
             {
                 step.words = format!("{lost} is lost: what was begun is undone");
                 step.undone_for = Some(step.words.clone());
@@ -212,8 +217,9 @@ impl Following<'_> {
             Desired::Run if job.paused => control.paused = Some(false),
             _ => {}
         }
-        if job.bytes_per_second != self.bytes_per_second && !job.cancelled && !job.cut_over {
-            control.bytes_per_second = Some(self.bytes_per_second);
+        let pace = if to_repair.is_some() { 0 } else { self.bytes_per_second };
+        if job.bytes_per_second != pace && !job.cancelled && !job.cut_over {
+            control.bytes_per_second = Some(pace);
         }
         let asks = control.cancel || control.paused.is_some() || control.bytes_per_second.is_some();
         if asks && self.asking == AskState::Free {
@@ -274,6 +280,12 @@ fn lost_arrival(known: &Known, job: &v1::ShardJob, after: Duration) -> Option<No
     // Of an exchange the new witness comes to where the data replica was.
     let witness_to = if job.leaving_witness == 0 { 0 } else { job.from };
     [job.to, witness_to].into_iter().find(|node| is_lost(known, *node, after)).map(NodeId)
+}
+
+/// A node that has a voter of a shard, and that is lost.
+fn lost_voter(known: &Known, told: &v1::ShardStatus, after: Duration) -> Option<NodeId> {
+    let mut voters = told.members.iter().filter(|member| member.votes).map(|member| member.node);
+    voters.find(|node| is_lost(known, *node, after)).map(NodeId)
 }
 
 /// How far a job is, by the members of its shard.

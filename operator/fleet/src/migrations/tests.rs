@@ -84,6 +84,7 @@ fn following(change: &Change, desired: Desired) -> Following<'_> {
         seen: false,
         asking: AskState::Free,
         undone_for: None,
+        is_critical: false,
         lost_after: Duration::from_secs(30),
     }
 }

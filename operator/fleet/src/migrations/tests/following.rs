@@ -105,7 +105,8 @@ fn a_move_to_a_node_that_is_lost_is_undone_unless_the_members_have_changed() {
     let undone = following(&MOVE, Desired::Run).next(&lost(known(told.clone()), 3));
     assert!(control(&undone).cancel);
     assert_eq!(undone.words, "node 3 is lost: what was begun is undone");
-    assert_eq!(following(&MOVE, Desired::Run).next(&lost(known(told.clone()), 2)).ask, None, "it is being replaced");
+    let of_lost_source = following(&MOVE, Desired::Run).next(&lost(known(told.clone()), 2));
+    assert!(!control(&of_lost_source).cancel, "it is being replaced");
     let mut heard = lost(known(told.clone()), 3);
     heard.get_mut(&1).unwrap().status.round_trips = vec![v1::RoundTrip { node: 3, micros: 100, heard_ms_ago: 500 }];
     assert_eq!(following(&MOVE, Desired::Run).next(&heard).ask, None, "the other nodes hear it");
@@ -129,6 +130,19 @@ fn a_move_to_a_node_that_is_lost_is_undone_unless_the_members_have_changed() {
     let ended = Following { undone_for: undone.undone_for.as_deref(), ..following(&MOVE, Desired::Run) };
     let ended = ended.next(&known(told));
     assert_eq!((ended.phase, ended.words), (MigrationPhase::Failed, undone.words));
+}
+
+#[test]
+fn no_slow_or_paused_move_keeps_a_shard_from_getting_a_lost_copy_back() {
+    let mut nodes = known(v1::ShardStatus { job: Some(job()), ..shard() });
+    nodes.get_mut(&2).unwrap().ago = Duration::from_secs(31);
+    assert_eq!(control(&following(&MOVE, Desired::Run).next(&nodes)).bytes_per_second, Some(0));
+    let undone = following(&MOVE, Desired::Pause).next(&nodes);
+    assert!(control(&undone).cancel);
+    assert_eq!(undone.words, "node 2 is lost: what was begun is undone");
+    // The repair itself is as slow, or as paused, as a person wants it.
+    let repair = control(&Following { is_critical: true, ..following(&MOVE, Desired::Pause) }.next(&nodes));
+    assert_eq!((repair.cancel, repair.paused, repair.bytes_per_second), (false, Some(true), None));
 }
 
 #[test]
