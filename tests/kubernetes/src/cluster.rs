@@ -14,7 +14,7 @@ use crate::node::{Node, PAUSE};
 use crate::plan::{CONTROL, CONTROL_SPACE, DNS_SERVICE, MOST_NODES, Plan};
 use crate::process::Process;
 use crate::programs::Programs;
-use crate::{control_plane, disks, network};
+use crate::{control_plane, disks, network, weight};
 
 /// For all nodes to be ready.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -56,6 +56,7 @@ impl Cluster {
             }
             self.write_pause()?;
         }
+        weight::give_to_pods(nodes)?;
         network::make_control()?;
         control_plane::start(plan, &self.programs)?;
         self.renew_disks()?;

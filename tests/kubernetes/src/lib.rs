@@ -20,6 +20,7 @@ mod node;
 mod plan;
 mod process;
 mod programs;
+mod weight;
 
 pub use cluster::Cluster;
 pub use gateway::forward;

@@ -34,6 +34,9 @@ const SETTINGS: &str = "THERMOCLINE_SET";
 const AWAY_SECONDS: i64 = 30;
 /// Recovery reads the log; a large one takes minutes.
 const START_ATTEMPTS: i32 = 600;
+/// A container that asks for no processor gets next to none on a busy machine: its leaders are not heard, and are replaced again
+/// and again.
+const PROCESSOR: &str = "100m";
 
 /// What a pod is made of, beside what the node is told.
 #[derive(Debug, Clone, Default)]
@@ -93,10 +96,21 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
         ..PodSpec::default()
     };
     let built = Pod { metadata, spec: Some(spec), ..Pod::default() };
-    match made_of.template.clone() {
+    with_processor(match made_of.template.clone() {
         None => built,
         Some(template) => overlaid(&built, template),
+    })
+}
+
+/// Asks for some of a processor for the node, unless a template has. Of a limit alone Kubernetes makes the request.
+fn with_processor(mut pod: Pod) -> Pod {
+    if let Some(node) = pod.spec.as_mut().and_then(|spec| spec.containers.first_mut()) {
+        let ResourceRequirements { limits, requests, claims: _ } = node.resources.get_or_insert_default();
+        if limits.as_ref().is_none_or(|limits| !limits.contains_key("cpu")) {
+            requests.get_or_insert_default().entry("cpu".to_owned()).or_insert_with(|| Quantity(PROCESSOR.to_owned()));
+        }
     }
+    pod
 }
 
 /// A pod with a template over it. By its labels, its fingerprint and its name in the network it is found: these stay.

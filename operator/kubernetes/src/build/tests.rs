@@ -92,6 +92,19 @@ fn a_template_adds_to_the_pod_and_does_not_take_from_it_by_what_it_is_found() {
 }
 
 #[test]
+fn a_node_asks_for_some_of_a_processor_unless_its_template_says_how_much() {
+    let asked = |resources: serde_json::Value| {
+        let template = serde_json::json!({"spec": {"containers": [{"name": "node", "resources": resources}]}});
+        let template = Some(thermocline_crds::v1alpha1::pod_template::parse(&template).unwrap());
+        let pod = pod(&owner(), &run_of(node(), "an-image"), &NodePod { template, ..NodePod::default() });
+        pod.spec?.containers.remove(0).resources?.requests?.remove("cpu").map(|asked| asked.0)
+    };
+    assert_eq!(asked(serde_json::json!({})).as_deref(), Some("100m"));
+    assert_eq!(asked(serde_json::json!({"requests": {"cpu": "2"}})).as_deref(), Some("2"));
+    assert_eq!(asked(serde_json::json!({"limits": {"cpu": "2"}})), None);
+}
+
+#[test]
 fn clients_find_the_nodes_that_are_ready_and_nodes_find_all() {
     insta::assert_yaml_snapshot!("services", services(&owner(), &node().listen));
     insta::assert_yaml_snapshot!("budget", budget(&owner(), 3, true));

@@ -12,6 +12,10 @@ use std::time::{Duration, Instant};
 pub const QUICKSTART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart");
 /// Generous: the machine is small, others' pods start too, and Kubernetes takes minutes to give up a machine.
 const PATIENCE: Duration = Duration::from_secs(600);
+/// Between two looks: each starts a `kubectl`, on the processors that the stores have.
+const LOOK: Duration = Duration::from_secs(1);
+/// For pods beside the store, which ask for no processor and would get what the nodes leave.
+const SHARE: &str = "---\n{apiVersion: v1, kind: LimitRange, metadata: {name: share}, spec: {limits: [{type: Container, defaultRequest: {cpu: 50m}}]}}";
 
 /// A namespace of its own. It goes with the test, unless that fails.
 pub struct Place {
@@ -27,6 +31,7 @@ impl Place {
         // What a run left that failed.
         run(kubectl().args(["delete", "namespace", namespace, "--ignore-not-found"]), "");
         run(kubectl().args(["create", "namespace", namespace]), "");
+        place.feed(&["create", "-f", "-"], SHARE);
         place
     }
 
@@ -132,7 +137,7 @@ impl Place {
         let until = Instant::now() + PATIENCE;
         while !is_so() {
             assert!(Instant::now() < until, "waited in vain for {what}:\n{}", self.describe());
-            std::thread::sleep(Duration::from_millis(300));
+            std::thread::sleep(LOOK);
         }
     }
 
@@ -157,7 +162,7 @@ impl Place {
                 return String::from_utf8_lossy(&stdout).into_owned();
             }
             assert!(Instant::now() < until, "{command:?}: {}", String::from_utf8_lossy(&stderr));
-            std::thread::sleep(Duration::from_secs(1));
+            std::thread::sleep(LOOK);
         }
     }
 
@@ -273,6 +278,7 @@ fn output(command: &mut Command, input: &str) -> Output {
 fn run(command: &mut Command, input: &str) -> String {
     let output = output(command, input);
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {said}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{command:?}: {said}{printed}");
+    printed
 }
