@@ -62,7 +62,7 @@ pub struct Controller<H> {
     published: Vec<NodeRun>,
     /// How many nodes there are, and whether one of them can be done without, as it was told last.
     protected: Option<(usize, bool)>,
-    prepared: BTreeMap<String, NodeRun>,
+    prepared: BTreeMap<String, Box<NodeRun>>,
     seen: BTreeMap<String, Observed>,
     figures_written: BTreeMap<(Kind, String), Instant>,
     failures: BTreeMap<String, (String, Instant)>,

@@ -12,6 +12,7 @@ use thermocline_proto::v1::admin_client::AdminClient;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::news::is_news;
@@ -31,7 +32,8 @@ const INTERVAL_MS: u32 = 500;
 /// What is heard of one node.
 #[derive(Debug)]
 struct Voice {
-    latest: Option<v1::NodeStatus>,
+    /// Boxed: a map has room for eleven from the first on, and an operator has a map for each store.
+    latest: Option<Box<v1::NodeStatus>>,
     /// When it last said something; before that, since when it is listened to.
     heard: Instant,
 }
@@ -85,7 +87,7 @@ impl Watches {
     #[must_use]
     pub fn latest(&self) -> BTreeMap<String, v1::NodeStatus> {
         let voices = self.voices.lock();
-        voices.iter().filter_map(|(name, voice)| Some((name.clone(), voice.latest.clone()?))).collect()
+        voices.iter().filter_map(|(name, voice)| Some((name.clone(), *voice.latest.clone()?))).collect()
     }
 
     /// What the nodes said last, and when: on a stream that is still open, one that hangs has said nothing for a while.
@@ -93,7 +95,7 @@ impl Watches {
     pub fn heard(&self) -> BTreeMap<String, (v1::NodeStatus, Instant)> {
         let voices = self.voices.lock();
         let heard = voices.iter().filter_map(|(name, voice)| {
-            let status = voice.latest.clone()?;
+            let status = *voice.latest.clone()?;
             Some((name.clone(), (status, voice.heard)))
         });
         heard.collect()
@@ -147,14 +149,18 @@ async fn follow(name: String, uri: String, voices: Voices, changed: Arc<Notify>)
     }
 }
 
-async fn follow_once(name: &str, uri: &str, voices: &Voices, changed: &Notify) -> Result<(), String> {
-    let text = |error: &dyn std::error::Error| error.to_string();
-    let mut client = admin(uri).map_err(|error| text(&error))?;
+/// A node's stream. It outlives its client, whose queues are a third of what a connection takes.
+async fn open(uri: &str) -> Result<Streaming<v1::NodeStatus>, String> {
+    let mut client = admin(uri).map_err(|error| error.to_string())?;
     let request = v1::StatusRequest { interval_ms: INTERVAL_MS, once: false };
-    let answer = tokio::time::timeout(SILENCE, client.status(request)).await.map_err(|error| text(&error))?;
-    let mut stream = answer.map_err(|status| status.message().to_owned())?.into_inner();
+    let answer = tokio::time::timeout(SILENCE, client.status(request)).await.map_err(|error| error.to_string())?;
+    Ok(answer.map_err(|status| status.message().to_owned())?.into_inner())
+}
+
+async fn follow_once(name: &str, uri: &str, voices: &Voices, changed: &Notify) -> Result<(), String> {
+    let mut stream = Box::pin(open(uri)).await?;
     loop {
-        let message = tokio::time::timeout(SILENCE, stream.message()).await.map_err(|error| text(&error))?;
+        let message = tokio::time::timeout(SILENCE, stream.message()).await.map_err(|error| error.to_string())?;
         let Some(status) = message.map_err(|status| status.message().to_owned())? else {
             return Ok(());
         };
@@ -166,7 +172,7 @@ async fn follow_once(name: &str, uri: &str, voices: &Voices, changed: &Notify) -
             if voice.latest.as_ref().is_none_or(|before| is_news(before, &status)) {
                 changed.notify_one();
             }
-            *voice = Voice { latest: Some(status), heard: Instant::now() };
+            *voice = Voice { latest: Some(Box::new(status)), heard: Instant::now() };
         }
     }
 }
@@ -196,7 +202,7 @@ mod tests {
         let mut watches = Watches::default();
         let nodes = [("main-0".to_owned(), "http://127.255.255.254:9".to_owned())].into();
         watches.watch(&nodes);
-        watches.voices.lock().get_mut("main-0").unwrap().latest = Some(v1::NodeStatus::default());
+        watches.voices.lock().get_mut("main-0").unwrap().latest = Some(Box::default());
         watches.tasks["main-0"].1.abort();
         while !watches.tasks["main-0"].1.is_finished() {
             tokio::task::yield_now().await;

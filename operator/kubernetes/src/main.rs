@@ -10,15 +10,18 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use jiff::Timestamp;
 use kube::client::ClientBuilder;
-use kube::runtime::events::{Recorder, Reporter};
 use kube::{Client, Config};
-use thermocline_operator::{Cache, Election, Metrics, Scope, Settings, counted, keep_clusters, rights, serve};
+use thermocline_operator::{Cache, Election, Events, Metrics, Scope, Settings, counted, keep_clusters, rights, serve};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tower::limit::ConcurrencyLimitLayer;
 use tracing_subscriber::EnvFilter;
 
 /// For everything to be read, where that is only tried.
 const CHECK: Duration = Duration::from_secs(30);
+/// Requests that wait for the API server's answer, at most; watches count until they have begun. Each takes a connection with its
+/// buffers, and hundreds of stores would all ask at once.
+const REQUESTS: usize = 16;
 
 /// The Thermocline operator.
 #[derive(Parser)]
@@ -73,21 +76,22 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: Arguments) -> Result<()> {
     let metrics = Arc::new(Metrics::new()?);
+    // Of its own: the lease is renewed in time however many requests of the stores wait.
+    let for_lease = client(&metrics).await.context("find the API server")?;
     let client = client(&metrics).await.context("find the API server")?;
     let scope = arguments.namespace.map_or(Scope::All, Scope::Namespace);
     let election = Election::new(
-        client.clone(),
+        for_lease,
         &arguments.lease_namespace,
         &arguments.lease,
         arguments.identity.as_deref().unwrap_or_default(),
         Timestamp::now,
     );
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let reporter = Reporter { controller: "thermocline-operator".to_owned(), instance: arguments.identity };
     let settings = Settings {
         image: arguments.node_image,
         clock: Timestamp::now,
-        recorder: Recorder::new(client.clone(), reporter),
+        events: Arc::new(Events::new(client.clone(), arguments.identity)),
         metrics: Arc::clone(&metrics),
     };
     if arguments.check {
@@ -124,5 +128,6 @@ async fn run(arguments: Arguments) -> Result<()> {
 /// A client of the API server that this pod or the user's configuration names, whose requests are counted.
 async fn client(metrics: &Metrics) -> Result<Client> {
     let config = Config::infer().await?;
-    Ok(ClientBuilder::try_from(config)?.with_layer(&counted(metrics.api_requests.clone())).build())
+    let limited = ClientBuilder::try_from(config)?.with_layer(&ConcurrencyLimitLayer::new(REQUESTS));
+    Ok(limited.with_layer(&counted(metrics.api_requests.clone())).build())
 }

@@ -21,9 +21,9 @@ impl<H: Home> Controller<H> {
             return Ok(());
         }
         for (name, node) in desired.nodes.iter().filter(|(name, _)| !plan.held.contains_key(*name)) {
-            if self.prepared.get(name) != Some(&node.run) {
+            if self.prepared.get(name).is_none_or(|prepared| **prepared != node.run) {
                 self.home.prepare(&node.run).await?;
-                self.prepared.insert(name.clone(), node.run.clone());
+                self.prepared.insert(name.clone(), Box::new(node.run.clone()));
             }
         }
         self.prepared.retain(|name, _| desired.nodes.contains_key(name));

@@ -16,7 +16,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::core::PartialObjectMetaExt;
-use kube::runtime::events::{EventType, Recorder};
+use kube::runtime::events::EventType;
 use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -33,6 +33,7 @@ use tokio::time::Instant;
 
 use crate::build::{self, NodePod, Owner, Surroundings};
 use crate::cache::{Cache, ClusterKey};
+use crate::events::Events;
 use crate::metrics::Metrics;
 use crate::names::{CLUSTER_LABEL, MANAGER, NODE_LABEL, claim, memory, nodes_service};
 pub use error::HomeError;
@@ -47,7 +48,7 @@ pub struct Settings {
     /// The time now.
     pub clock: fn() -> Timestamp,
     /// Tells events.
-    pub recorder: Recorder,
+    pub events: Arc<Events>,
     /// Where the operator counts.
     pub metrics: Arc<Metrics>,
 }
@@ -478,7 +479,7 @@ impl Home for KubernetesHome {
             action: "Reconcile".to_owned(),
             secondary: None,
         };
-        match self.settings.recorder.publish(&told, &reference).await {
+        match self.settings.events.tell(&told, &reference).await {
             // Nobody will read it.
             Err(kube::Error::Api(status)) if is_of_a_namespace_that_goes(&status) => Ok(()),
             told => told.map_err(failed("tell an event of", &event.name)),

@@ -38,7 +38,7 @@ pub(super) struct Migrations {
     /// When it was last planned.
     planned: Option<Instant>,
     /// By a node's number: its name, what it said last with its load averaged, and when.
-    heard: BTreeMap<u64, (String, v1::NodeStatus, Instant)>,
+    heard: BTreeMap<u64, (String, Box<v1::NodeStatus>, Instant)>,
     averages: BTreeMap<u64, LoadAverage>,
     /// From when to when nodes were last silent.
     away: BTreeMap<u64, (Instant, Instant)>,
@@ -72,13 +72,13 @@ impl Migrations {
             {
                 self.away.insert(status.node_id, (*before, at));
             }
-            self.heard.insert(status.node_id, (name, status, at));
+            self.heard.insert(status.node_id, (name, Box::new(status), at));
         }
         let now = Instant::now();
         // From now on they are waited for.
         for stranger in rebalance::strangers(&self.known()) {
             let status = v1::NodeStatus { node_id: stranger, ..v1::NodeStatus::default() };
-            self.heard.insert(stranger, (format!("node {stranger}"), status, now));
+            self.heard.insert(stranger, (format!("node {stranger}"), Box::new(status), now));
         }
         let members: BTreeSet<u64> = self.members();
         self.heard.retain(|node, (_, _, at)| members.contains(node) || at.elapsed() < FORGOTTEN);
@@ -131,7 +131,7 @@ impl Migrations {
     fn known(&self) -> Known {
         let known = self.heard.iter().map(|(node, (name, status, at))| {
             let away = self.away.get(node).map(|(gone, back)| (gone.elapsed(), back.elapsed()));
-            (*node, Heard { name: name.clone(), status: status.clone(), ago: at.elapsed(), away, is_gone: false })
+            (*node, Heard { name: name.clone(), status: (**status).clone(), ago: at.elapsed(), away, is_gone: false })
         });
         known.collect()
     }
