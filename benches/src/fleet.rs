@@ -50,6 +50,15 @@ impl Fleet {
         self.home.join("nodes").join(name)
     }
 
+    /// Has the fleet restart its nodes one after the other: their pool is given a little more memory.
+    pub fn restart_in_turn(&self) -> anyhow::Result<()> {
+        let mut pool: serde_json::Value = serde_json::from_str(&self.run(&["get", "tcp", "main", "-o", "json"])?)?;
+        pool["spec"]["resources"]["limits"]["memory"] = "1025Mi".into();
+        let file = self.home.with_file_name("pool.yaml");
+        std::fs::write(&file, pool.to_string()).context("write the pool")?;
+        self.run(&["apply", "-f", &file.display().to_string()]).map(drop)
+    }
+
     /// Empties a node, and waits until another one is in its place.
     pub fn drain(&self, name: &str) -> anyhow::Result<()> {
         self.run(&["drain", name]).map(drop)

@@ -2,8 +2,10 @@
 //! nobody is answered when a leader is killed, when the lead is handed over, when a replica moves, when a node is drained, when
 //! every node restarts in turn; what a move at full rate costs those who write meanwhile; how long lost copies take to come back.
 
+mod plain_copy;
 mod writers;
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -45,6 +47,9 @@ pub struct Settings {
     /// default budget, and what the repair of lost copies takes.
     #[arg(long, value_delimiter = ',', default_values_t = [32, 0])]
     paces: Vec<u64>,
+    /// Writes a second of all clients together; by default each writes again as soon as it is answered.
+    #[arg(long)]
+    rate: Option<NonZeroU32>,
     /// Only these promises; all, if none is named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Promise>,
@@ -61,6 +66,8 @@ enum Promise {
     Kills,
     /// Who writes hardly notices a move.
     Moves,
+    /// No promise: what the bytes of a move alone cost those who write, on this machine.
+    PlainCopies,
     /// Lost copies are soon made anew.
     Disks,
     /// Who writes does not notice that a node is emptied and replaced.
@@ -74,7 +81,7 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
         let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the nodes")?;
         let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
         let client = fleet.client(Options { timeout: Duration::from_secs(30), ..Options::default() }).await?;
-        let measured = Measured { bench, fleet, cluster: Cluster::new(client.clone()), client };
+        let measured = Measured { bench, settings, fleet, cluster: Cluster::new(client.clone()), client };
         measured.cluster.whole(SHARDS).await?;
         let wanted = |promise| settings.only.is_empty() || settings.only.contains(&promise);
         if wanted(Promise::HandOvers) {
@@ -92,6 +99,9 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
         if wanted(Promise::Moves) {
             measured.moves(report, &settings.paces).await?;
         }
+        if wanted(Promise::PlainCopies) {
+            measured.plain_copies(report).await?;
+        }
         if wanted(Promise::Disks) {
             measured.disks_lost(report, settings.mebibytes).await?;
         }
@@ -104,17 +114,22 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
 
 struct Measured<'a> {
     bench: &'a Bench,
+    settings: &'a Settings,
     fleet: Fleet,
     cluster: Cluster,
     client: Client,
 }
 
 impl Measured<'_> {
+    fn writers(&self, round: usize) -> Writers {
+        Writers::begin(&self.client, self.bench.seed.wrapping_add(round as u64), self.settings.rate)
+    }
+
     async fn leaders_killed(&self, report: &mut Report, kills: usize) -> anyhow::Result<()> {
         let mut gaps = Vec::new();
         for round in 0..kills {
             let led = self.cluster.led(FIRST_SHARD).await?;
-            let writers = Writers::begin(&self.client, self.bench.seed.wrapping_add(round as u64));
+            let writers = self.writers(round);
             tokio::time::sleep(CALM).await;
             signal(&self.fleet, &led.node, "KILL")?;
             self.cluster.whole(SHARDS).await?;
@@ -153,7 +168,7 @@ impl Measured<'_> {
 
     /// What writers meet within some seconds in the middle of which something is done.
     async fn during(&self, round: usize, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Met> {
-        let writers = Writers::begin(&self.client, self.bench.seed.wrapping_add(round as u64));
+        let writers = self.writers(round);
         tokio::time::sleep(CALM).await;
         work.await?;
         tokio::time::sleep(CALM).await;
@@ -161,14 +176,14 @@ impl Measured<'_> {
     }
 
     async fn restarts(&self, report: &mut Report) -> anyhow::Result<()> {
-        let writers = Writers::begin(&self.client, self.bench.seed);
-        for name in self.fleet.processes()?.into_keys() {
-            let before = self.fleet.processes()?.get(&name).copied();
-            signal(&self.fleet, &name, "TERM")?;
-            until("a node is back", || Ok(self.fleet.processes()?.get(&name).is_some_and(|now| Some(*now) != before)))
-                .await?;
-            self.cluster.whole(SHARDS).await?;
+        let writers = self.writers(0);
+        let before = self.fleet.processes()?;
+        self.fleet.restart_in_turn()?;
+        for (name, old) in &before {
+            until("a node is back", || Ok(self.fleet.processes()?.get(name).is_some_and(|now| now != old))).await?;
         }
+        self.cluster.whole(SHARDS).await?;
+        tokio::time::sleep(CALM).await;
         let met = writers.end().await?;
         eprintln!("every node restarted in turn: {met:?}");
         let noticed = [(met.failed + met.long) as f64];
@@ -216,6 +231,24 @@ impl Measured<'_> {
             });
             let name = "p99 of writes during the move, against a calm run";
             report.pair(name, "ms", &p99, "<= 1.1 x", |ratio| ratio <= 1.1);
+        }
+        Ok(())
+    }
+
+    async fn plain_copies(&self, report: &mut Report) -> anyhow::Result<()> {
+        let Settings { paces, mebibytes, .. } = self.settings;
+        for pace in paces.iter().filter(|pace| **pace > 0) {
+            let mut p99 = Vec::new();
+            for round in 0..self.bench.rounds {
+                let (writers, begun) = (self.writers(round), Instant::now());
+                let _file =
+                    plain_copy::copy(&self.bench.folder, mebibytes << 20, pace << 20).context("copy plainly")?;
+                let copied = writers.end().await?;
+                let calm = self.during(round, wait(begun.elapsed().saturating_sub(2 * CALM))).await?;
+                p99.push((seconds(copied.p99) * 1e3, seconds(calm.p99) * 1e3));
+            }
+            let name = format!("p99 of writes beside a plain copy at {pace} MiB/s, against a calm run");
+            report.pair(&name, "ms", &p99, "-", |_| true);
         }
         Ok(())
     }
@@ -274,7 +307,7 @@ impl Measured<'_> {
         let node = other.context("there is no other data replica")?.node;
         let told = self.cluster.statuses().await;
         let (_, status) = told.iter().find(|(_, status)| status.node_id == node).context("the node does not answer")?;
-        let (writers, begun) = (Writers::begin(&self.client, self.bench.seed), Instant::now());
+        let (writers, begun) = (self.writers(0), Instant::now());
         let before = self.fleet.processes()?;
         // Away before it ends, so that it cannot be started from them again.
         let folder = self.fleet.node_folder(&status.node);

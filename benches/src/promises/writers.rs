@@ -1,5 +1,6 @@
-//! Clients that write without pause, and when they were answered.
+//! Clients that write without pause or at a rate, and when they were answered.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -44,12 +45,13 @@ pub struct Met {
 }
 
 impl Writers {
-    /// Begins to write.
-    pub fn begin(client: &Client, seed: u64) -> Self {
+    /// Begins to write; with a `rate`, no more often a second.
+    pub fn begin(client: &Client, seed: u64, rate: Option<NonZeroU32>) -> Self {
+        let apart = rate.map(|rate| Duration::from_secs(CLIENTS) / rate.get());
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for number in 0..CLIENTS {
-            tasks.spawn(write(client.clone(), Arc::clone(&stop), seed, number));
+            tasks.spawn(write(client.clone(), Arc::clone(&stop), seed, number, apart));
         }
         Self { stop, tasks, begun: Instant::now() }
     }
@@ -76,7 +78,7 @@ impl Writers {
     }
 }
 
-async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64) -> Vec<Answer> {
+async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64, apart: Option<Duration>) -> Vec<Answer> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     random.set_stream(number);
     let mut answers = Vec::new();
@@ -91,6 +93,10 @@ async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64) ->
             }
         };
         answers.push(Answer { at: Instant::now(), took: begun.elapsed(), failed });
+        if let Some(apart) = apart {
+            // By chance, or all would fall into step.
+            tokio::time::sleep_until((begun + apart.mul_f64(random.random_range(0.5..1.5))).into()).await;
+        }
     }
     answers
 }
