@@ -5,6 +5,7 @@ mod averages;
 mod busy;
 mod failures;
 mod imbalance;
+mod level;
 mod policies;
 mod state;
 #[cfg(test)]
@@ -14,6 +15,7 @@ pub use averages::LoadAverage;
 pub use busy::BusyShards;
 pub use failures::Failures;
 pub use imbalance::{Balance, disk_imbalance};
+pub use level::LevelDisks;
 pub use policies::policies;
 pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_counted_on, is_empty, is_lost, led, named,

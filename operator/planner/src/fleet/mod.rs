@@ -24,6 +24,8 @@ pub struct FleetParts {
     pub open: Vec<OpenMove>,
     /// Moves that ended, of the last day at least; the newest [`HISTORY_LIMIT`] are kept.
     pub history: Vec<MoveRecord>,
+    /// Pools whose disks differ so little and since so short a time that compactions may level them: they are not rebalanced by bytes.
+    pub wavering: Vec<PoolName>,
 }
 
 /// A fleet that contradicts itself nowhere. Nodes and shards are in the order of their ids.
@@ -87,6 +89,13 @@ impl FleetState {
         self.parts
     }
 
+    /// The same, of which these pools are [wavering](FleetParts::wavering).
+    #[must_use]
+    pub fn with_wavering(mut self, pools: Vec<PoolName>) -> Self {
+        self.parts.wavering = pools;
+        self
+    }
+
     /// The nodes, in the order of their ids.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
@@ -127,6 +136,11 @@ impl FleetState {
     #[must_use]
     pub fn pools(&self) -> &[PoolName] {
         &self.pools
+    }
+
+    /// Whether a pool is [wavering](FleetParts::wavering).
+    pub(crate) fn wavers(&self, pool: &PoolName) -> bool {
+        self.parts.wavering.contains(pool)
     }
 
     /// A node's place in the order of nodes.

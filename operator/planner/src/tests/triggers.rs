@@ -21,6 +21,17 @@ fn a_fleet_in_order_is_left_alone() {
 }
 
 #[test]
+fn disks_that_waver_are_left_to_their_compactions() {
+    let mut shards: Vec<_> = (1..=9).map(|id| shard(id, &[[1, 2, 3], [2, 3, 1], [3, 1, 2]][id as usize % 3])).collect();
+    shards.iter_mut().for_each(|shard| shard.bytes[0].1 = 4 * GIB);
+    let mut parts = fleet(vec![node(1), node(2), node(3), node(4)], shards);
+    parts.nodes.iter_mut().for_each(|node| node.load.cpu_used = 0.0);
+    assert!(!by(&planned(parts.clone(), &auto()), Reason::Rebalance).is_empty());
+    parts.wavering.push(parts.nodes[0].pool.clone());
+    assert!(by(&planned(parts, &auto()), Reason::Rebalance).is_empty());
+}
+
+#[test]
 fn an_overloaded_node_gives_leaders_away_first() {
     let mut shards: Vec<_> = (1..=9).map(|id| shard(id, &[1, 2, 3])).collect();
     shards.iter_mut().for_each(|shard| shard.load.cpu = 1.0);

@@ -23,7 +23,8 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
         let policy = view.policies.of(&view.pools[pool]);
         // Load first: leaders are moved before replicas.
         for resource in [Resource::Load, Resource::Disk] {
-            if ledger.deviation(pool, resource).percent <= policy.triggers.imbalance_percent {
+            let may_pass = resource == Resource::Disk && view.fleet.wavers(&view.pools[pool]);
+            if may_pass || ledger.deviation(pool, resource).percent <= policy.triggers.imbalance_percent {
                 continue;
             }
             match pool_is_open(view, policy, &view.pools[pool], Priority::Normal, Reason::Rebalance) {

@@ -44,6 +44,7 @@ pub(super) struct Migrations {
     away: BTreeMap<u64, (Instant, Instant)>,
     busy: BusyShards,
     failures: Failures,
+    level: rebalance::LevelDisks,
     asking: Asking,
     /// When a refusal of a kind was told.
     told: BTreeMap<RefusalKind, Instant>,

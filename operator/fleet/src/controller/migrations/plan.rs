@@ -54,7 +54,9 @@ impl<H: Home> Controller<H> {
         if scene.desired.paused {
             return;
         }
-        let plan = thermocline_planner::plan(&fleet, &rebalance::policies(scene.desired), scene.moment());
+        let policies = rebalance::policies(scene.desired);
+        let wavering = self.migrations.level.wavering(&fleet, &policies, scene.moment());
+        let plan = thermocline_planner::plan(&fleet.with_wavering(wavering), &policies, scene.moment());
         self.tell_refusals(&plan, scene).await;
         let cluster = objects.iter().find(|object| object.kind() == Kind::StorageCluster).map(Object::name);
         let Some(cluster) = cluster else { return };
