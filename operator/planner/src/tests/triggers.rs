@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::{
     Figure, Moment, NodeId, Policies, Policy, Priority, ReplicaId, ShardId, TierRank, Zone,
-    fleet::{Availability, Role, ShardLoad, SplitKey},
+    fleet::{Availability, MoveRecord, Replica, Role, ShardLoad, SplitKey},
     policy::Mode,
     test_fleet::{GIB, auto, fleet, node, policy, replica, settle, shard, tier, unbalanced},
 };
@@ -20,12 +20,34 @@ fn a_fleet_in_order_is_left_alone() {
     assert!(plan.refusals.is_empty(), "{:#?}", plan.refusals);
 }
 
-#[test]
-fn disks_that_waver_are_left_to_their_compactions() {
+/// Three nodes with as many bytes each, a fourth with none, and no load.
+fn one_empty_node() -> FleetParts {
     let mut shards: Vec<_> = (1..=9).map(|id| shard(id, &[[1, 2, 3], [2, 3, 1], [3, 1, 2]][id as usize % 3])).collect();
     shards.iter_mut().for_each(|shard| shard.bytes[0].1 = 4 * GIB);
     let mut parts = fleet(vec![node(1), node(2), node(3), node(4)], shards);
     parts.nodes.iter_mut().for_each(|node| node.load.cpu_used = 0.0);
+    parts
+}
+
+#[test]
+fn for_balance_no_replica_goes_back_to_where_it_was_within_an_hour() {
+    let moves_after = |minutes| {
+        let mut parts = one_empty_node();
+        for shard in &parts.shards {
+            let Replica { id: replica, node: to, role, .. } = shard.replicas[0];
+            let change = Change::MoveReplica { shard: shard.id, replica, role, from: NodeId(4), to, exchange: None };
+            let ended = NOW - Duration::from_mins(minutes);
+            parts.history.push(MoveRecord { ended, change, reason: Reason::Rebalance, bytes: 0, completed: true });
+        }
+        by(&planned(parts, &auto()), Reason::Rebalance).len()
+    };
+    assert_eq!(moves_after(59), 0);
+    assert!(moves_after(60) > 0);
+}
+
+#[test]
+fn disks_that_waver_are_left_to_their_compactions() {
+    let mut parts = one_empty_node();
     assert!(!by(&planned(parts.clone(), &auto()), Reason::Rebalance).is_empty());
     parts.wavering.push(parts.nodes[0].pool.clone());
     assert!(by(&planned(parts, &auto()), Reason::Rebalance).is_empty());

@@ -1,5 +1,7 @@
 //! Takes something off a node: leaders first, which costs nothing, then replicas.
 
+use std::time::Duration;
+
 use crate::{
     Change, NodeId, Priority, Reason, Refusal,
     admission::{self, Candidate},
@@ -16,6 +18,8 @@ const SHARDS_TRIED: usize = 64;
 const SLIGHT: f64 = 10.0;
 /// Nodes that a replica is tried on, the least used first.
 const TARGETS_TRIED: usize = 16;
+/// For balance alone no replica goes back to a node that it has left within so long.
+const NO_RETURN: Duration = Duration::from_secs(3600);
 
 /// What to take off a node.
 #[derive(Debug, Clone, Copy)]
@@ -193,6 +197,7 @@ fn find_place(
 ) -> Result<crate::Proposal, Refusal> {
     let mut last = Refusal::NoTarget { shard: burden.shard.id, because: None };
     let ways = targets.iter().filter_map(|place| burden.to(view.fleet.nodes()[*place].id));
+    let ways = ways.filter(|change| relief.reason != Reason::Rebalance || !goes_back(view, change));
     for change in ways.take(TARGETS_TRIED) {
         let candidate = Candidate::new(change, relief.priority, relief.reason).levelling(relief.resource);
         match admission::admit(view, ledger, candidate) {
@@ -204,4 +209,14 @@ fn find_place(
         }
     }
     Err(last)
+}
+
+/// Whether a change would undo a recent move of a replica.
+fn goes_back(view: &View<'_>, change: &Change) -> bool {
+    let Change::MoveReplica { shard, to, .. } = *change else { return false };
+    let mut recent = view.fleet.history().iter().rev().take_while(|moved| view.now.since(moved.ended) < NO_RETURN);
+    let has_left =
+        |moved: &Change| matches!(*moved, Change::MoveReplica { shard: of, from, .. } if (of, from) == (shard, to));
+    // Most shards have not moved, and the history is long.
+    view.moves_of(shard) > 0 && recent.any(|moved| moved.completed && has_left(&moved.change))
 }
