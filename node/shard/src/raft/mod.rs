@@ -19,6 +19,7 @@ mod network;
 mod pace;
 mod replaced;
 mod replica;
+mod shrink;
 mod state_machine;
 mod types;
 

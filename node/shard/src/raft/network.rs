@@ -18,6 +18,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 use thermocline_engine::give_way;
 
+use super::shrink::shrink_away;
 use super::state_machine::SnapshotData;
 use super::types::{Member, Payload, SnapshotMeta, TypeConfig, Vote};
 use crate::ReplicaId;
@@ -287,7 +288,7 @@ impl Drop for Sent {
     fn drop(&mut self) {
         self.copying.end(self.to, self.number);
         let folder = std::mem::take(&mut self.folder);
-        let remove = move || {
+        let remove = |folder: PathBuf| {
             if let Err(error) = std::fs::remove_dir_all(&folder)
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -295,12 +296,14 @@ impl Drop for Sent {
             }
         };
         if !self.waits {
-            return remove();
+            return remove(folder);
         }
         // Gigabytes take a while to go, and this is where requests are answered.
         let begun = std::thread::Builder::new().name("sent-snapshot".to_owned()).spawn(move || {
             give_way();
-            remove();
+            // What is left goes at once, and is told if it does not.
+            let _ = shrink_away(&folder);
+            remove(folder);
         });
         if let Err(error) = begun {
             tracing::warn!(%error, "a snapshot that was sent stays until the replica is started again");
