@@ -19,7 +19,7 @@ spec:
         - name: load
           image: thermocline/thermocline:0.1.0
           command: [/bin/thermoctl, --endpoints, demo-nodes]
-          args: [bench, hotspot, --records=20000, --value-size=1000, --rate=2000, --duration=3m, --keep]
+          args: [bench, hotspot, --records=20000, --value-size=1000, --rate=1000, --duration=3m, --keep]
           resources:
             requests:
               cpu: 100m

@@ -37,6 +37,9 @@ enum What {
         /// Seconds they call.
         #[arg(long, default_value_t = 20)]
         seconds: u64,
+        /// Milliseconds between two calls of a client, at most.
+        #[arg(long, default_value_t = 8)]
+        pause: u64,
         /// Repeats the calls.
         #[arg(long, default_value_t = 42)]
         seed: u64,
@@ -76,7 +79,20 @@ async fn main() -> anyhow::Result<()> {
     match Arguments::parse().what {
         What::Check { history, timeout } => judge(&history, Duration::from_secs(timeout)),
         What::Stop { port } => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map(drop).context("reach the recording"),
-        What::Record { endpoints, nodes, out, clients, seconds, seed, prefixes, run, minimum, tell, stop_port } => {
+        What::Record {
+            endpoints,
+            nodes,
+            out,
+            clients,
+            seconds,
+            pause,
+            seed,
+            prefixes,
+            run,
+            minimum,
+            tell,
+            stop_port,
+        } => {
             let stop = stop_port.map(stopped_at).transpose()?.unwrap_or_default();
             let endpoints = match endpoints {
                 Some(file) => Endpoints::read(&file)?,
@@ -93,7 +109,7 @@ async fn main() -> anyhow::Result<()> {
                 seed,
                 length: Duration::from_secs(seconds),
                 keys: Keys { prefixes, each: 3, lifetime: Duration::from_secs(5) },
-                pause: Duration::from_millis(8),
+                pause: Duration::from_millis(pause),
                 patience: Duration::from_secs(60),
             };
             let history = record_until(stores, &plan, stop).await?;

@@ -31,8 +31,8 @@ impl<'a> Recording<'a> {
             ["run", "recording", &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
         let record =
             ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
-        // It ends by itself where the test has failed.
-        let bounds = ["--seconds=1200", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
+        // It ends by itself where the test has failed, and leaves Kubernetes some of the processors to do what is recorded.
+        let bounds = ["--seconds=1200", "--pause=50", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
         place.kubectl(&[&arguments[..], &record, &bounds].concat());
         // Something happens under load, not before it.
         place.wait_for("the recording to begin", || place.field("pod/recording", "{.status.phase}") == "Running");
