@@ -18,7 +18,7 @@ scope:
   namespace: ""
 
 crds:
-  # Whether the definitions of the six kinds come with the chart. They stay when it is uninstalled.
+  # Whether the definitions of the six kinds are applied, by a Job with an account and rights of its own. They are never taken back or removed.
   install: true
 
 serviceAccount:

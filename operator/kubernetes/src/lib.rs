@@ -7,11 +7,13 @@
 //! - `build`: from what a node is to run to the objects of Kubernetes. Pure.
 //! - [`Election`]: of several operators one acts (`lease` decides, and is pure).
 //! - [`keep_clusters`]: a fleet for each StorageCluster.
+//! - [`define`]: the definitions of our kinds, never older ones than are there.
 
 mod affinity;
 mod build;
 mod cache;
 mod clusters;
+mod definitions;
 mod election;
 mod events;
 mod home;
@@ -23,6 +25,7 @@ mod rights;
 
 pub use cache::{Cache, Scope};
 pub use clusters::keep_clusters;
+pub use definitions::{DefinitionError, define};
 pub use election::{Election, ElectionError};
 pub use events::Events;
 pub use home::{HomeError, KubernetesHome, Settings};

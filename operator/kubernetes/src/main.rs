@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,9 @@ use clap::Parser;
 use jiff::Timestamp;
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
-use thermocline_operator::{Cache, Election, Events, Metrics, Scope, Settings, counted, keep_clusters, rights, serve};
+use thermocline_operator::{
+    Cache, Election, Events, Metrics, Scope, Settings, counted, define, keep_clusters, rights, serve,
+};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tower::limit::ConcurrencyLimitLayer;
@@ -40,7 +43,7 @@ struct Arguments {
     #[arg(long, env = "THERMOCLINE_OPERATOR_LEASE", default_value = "thermocline-operator")]
     lease: String,
     /// This operator's name among them.
-    #[arg(long, env = "POD_NAME", required_unless_present = "rights")]
+    #[arg(long, env = "POD_NAME", required_unless_present_any = ["rights", "define"])]
     identity: Option<String>,
     /// Where metrics and health are told.
     #[arg(long, env = "THERMOCLINE_OPERATOR_HTTP", default_value = "0.0.0.0:8080")]
@@ -51,6 +54,12 @@ struct Arguments {
     /// Print the rights that the operator needs, and end.
     #[arg(long)]
     rights: bool,
+    /// Apply the definitions of kinds in these files, unless those of a newer chart are there, and end.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    define: Vec<PathBuf>,
+    /// The version of the chart that they are of.
+    #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
+    chart_version: semver::Version,
     /// Which logs are written.
     #[arg(long, env = "THERMOCLINE_LOG", default_value = "info")]
     log: String,
@@ -79,6 +88,12 @@ async fn run(arguments: Arguments) -> Result<()> {
     // Of its own: the lease is renewed in time however many requests of the stores wait.
     let for_lease = client(&metrics).await.context("find the API server")?;
     let client = client(&metrics).await.context("find the API server")?;
+    if !arguments.define.is_empty() {
+        for file in &arguments.define {
+            define(client.clone(), file, &arguments.chart_version).await?;
+        }
+        return Ok(());
+    }
     let scope = arguments.namespace.map_or(Scope::All, Scope::Namespace);
     let election = Election::new(
         for_lease,

@@ -85,6 +85,9 @@ fn upgrade_rollback_and_uninstall_leave_the_stores_as_they_are_and_a_new_install
     let pods = || place.pods();
     let before = pods();
     let (folder, first) = (tempfile::tempdir().expect("a folder"), revision());
+    // Or no later run on this cluster could change them.
+    let of_any_chart = ["annotate", "crd", "--all", "thermocline.dev/chart-version-"];
+    let _as_before = Afterwards(|| drop(place.kubectl(&of_any_chart)));
     let has_new_field = || place.field("crd/storageclusters.thermocline.dev", "{.spec}").contains("novelty");
     helm(&["upgrade", "thermocline", &newer_chart(folder.path()), "--reuse-values", "--set", "log=debug", "--wait"]);
     assert!(has_new_field());
@@ -93,6 +96,7 @@ fn upgrade_rollback_and_uninstall_leave_the_stores_as_they_are_and_a_new_install
     assert!(has_new_field(), "an older chart took the definition back");
     for revision in [newer, first] {
         helm(&["rollback", "thermocline", &revision, "--wait"]);
+        assert!(has_new_field(), "a rollback took the definition back");
     }
     let image =
         Place::there("thermocline").field("deployment/thermocline", "{.spec.template.spec.containers[0].image}");
@@ -101,7 +105,7 @@ fn upgrade_rollback_and_uninstall_leave_the_stores_as_they_are_and_a_new_install
     assert_eq!(place.field("storagecluster/demo", "{.spec.version}"), "0.1.0", "definitions and objects stay");
     let (repository, tag) = image.rsplit_once(':').expect("an image has a tag");
     let image = format!("image.repository={repository},image.tag={tag}");
-    helm(&["install", "thermocline", CHART, "--set", &image, "--wait", "--take-ownership"]);
+    helm(&["install", "thermocline", CHART, "--set", &image, "--wait"]);
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
     assert!(pods().starts_with(&before), "a node was restarted: {before} before, {} now", pods());
