@@ -9,6 +9,7 @@ mod engine_profile;
 mod migration;
 mod migration_policy;
 pub mod pod_template;
+mod pool_defaults;
 mod storage_cluster;
 mod storage_node;
 mod storage_pool;
@@ -24,6 +25,7 @@ pub use migration_policy::{
     Budget, Day, MigrationPolicy, MigrationPolicySpec, MigrationPolicyStatus, Mode, Temperature, Tiering, Trigger,
     Triggers, ValidatedBudget, ValidatedPolicy, ValidatedTemperature, ValidatedTriggers, ValidatedWindow, Window,
 };
+pub use pool_defaults::{PoolDefaults, ValidatedDefaults};
 pub use storage_cluster::{
     DeletionPolicy, Durability, Listeners, StorageCluster, StorageClusterSpec, StorageClusterStatus, ValidatedCluster,
 };

@@ -5,7 +5,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::FieldError;
+use super::{FieldError, PoolDefaults, ValidatedDefaults};
 use crate::names::{ClusterName, name_rule};
 use crate::schema::count;
 
@@ -52,6 +52,9 @@ pub struct StorageClusterSpec {
     #[x_kube(validation = Rule::new("self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http")
         .message("listeners must have different ports: kv, admin, http and peer"))]
     pub listeners: Listeners,
+    /// What every pool has, unless it says otherwise. A change restarts one node after the other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<PoolDefaults>,
     /// On Kubernetes: what becomes of the volumes when this object is deleted. A change holds once they have it as their owner, or have none.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
@@ -176,7 +179,7 @@ pub struct StorageClusterStatus {
 }
 
 /// A [`StorageClusterSpec`] that can be followed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ValidatedCluster {
     /// The version that the nodes run.
     pub version: String,
@@ -194,6 +197,8 @@ pub struct ValidatedCluster {
     pub http_port: u16,
     /// Port of the replicas.
     pub peer_port: u16,
+    /// What its pools have unless they say otherwise.
+    pub defaults: ValidatedDefaults,
 }
 
 impl TryFrom<&StorageClusterSpec> for ValidatedCluster {
@@ -215,6 +220,7 @@ impl TryFrom<&StorageClusterSpec> for ValidatedCluster {
             admin_port: port("admin", spec.listeners.admin)?,
             http_port: port("http", spec.listeners.http)?,
             peer_port: port("peer", spec.listeners.peer)?,
+            defaults: spec.defaults.as_ref().map(ValidatedDefaults::try_from).transpose()?.unwrap_or_default(),
         })
     }
 }

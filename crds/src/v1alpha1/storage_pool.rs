@@ -32,7 +32,7 @@ const LEAST_MEMORY: &str = "64Mi";
     scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"),
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "A group of like nodes of one cluster. They hold the cluster's shards together, each shard on several of them. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.",
+    doc = "A group of like nodes of one cluster. The nodes of all its pools hold the cluster's shards together, each shard on several of them. Those of a pool that is deleted give what they hold to the others, and go; those of the last pool stop, and their disks stay. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
@@ -51,7 +51,8 @@ pub struct StoragePoolSpec {
     #[serde(default = "default_replicas")]
     #[schemars(range(max = 32))]
     pub replicas: i32,
-    /// How often data is kept; by default twice, with a witness. It can be changed.
+    /// How often data is kept; by default twice, with a witness. It can be changed. Of several pools the one that asks for the
+    /// most copies decides.
     #[serde(default)]
     pub replication: Replication,
     /// The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added, and one that holds
@@ -169,6 +170,13 @@ pub struct Resources {
     /// Upper limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<ResourceLimits>,
+}
+
+impl Resources {
+    pub(super) fn memory_limit(&self) -> Result<Option<ByteSize>, FieldError> {
+        let memory = self.limits.as_ref().and_then(|limits| limits.memory.as_ref());
+        memory.map(|text| sized("spec.resources.limits.memory", text, LEAST_MEMORY, None)).transpose()
+    }
 }
 
 /// Upper limits of a node.
@@ -294,20 +302,13 @@ impl TryFrom<&StoragePool> for ValidatedPool {
                 storage_class: tier.storage_class_name.clone(),
             });
         }
-        let memory = spec
-            .resources
-            .as_ref()
-            .and_then(|resources| resources.limits.as_ref())
-            .and_then(|limits| limits.memory.as_ref());
         Ok(Self {
             name: field("metadata.name", pool.metadata.name.as_deref().unwrap_or_default())?,
             cluster: field("spec.cluster", &spec.cluster)?,
             replicas,
             tiers,
             replication: ValidatedReplication::try_from((&spec.replication, replicas))?,
-            memory_limit: memory
-                .map(|text| sized("spec.resources.limits.memory", text, LEAST_MEMORY, None))
-                .transpose()?,
+            memory_limit: spec.resources.as_ref().map_or(Ok(None), Resources::memory_limit)?,
             spread: spec.spread,
             pod_template: spec.pod_template.as_ref().map(pod_template::parse).transpose()?.map(Box::new),
         })

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use thermocline_crds::Object;
 use thermocline_proto::v1;
 
 use crate::reconcile::serves;
@@ -22,11 +23,20 @@ pub enum Begin {
     Initialize(String),
 }
 
-/// What is next for the nodes of a pool; `begun_by` stands on the cluster object.
+/// Whether the cluster object or a node shows that there is a cluster.
+pub fn has_begun(objects: &[Object], statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
+    let is_claimed = |object: &Object| match object {
+        Object::StorageCluster(cluster) => cluster.status.as_ref().is_some_and(|status| status.begun_on.is_some()),
+        _ => false,
+    };
+    objects.iter().any(is_claimed) || statuses.values().any(|status| !status.shards.is_empty())
+}
+
+/// What is next for the nodes of a cluster; `begun_by` stands on the cluster object.
 #[must_use]
 pub fn next(nodes: &[&str], begun_by: Option<&str>, statuses: &BTreeMap<String, v1::NodeStatus>) -> Begin {
-    let of_pool = || nodes.iter().filter_map(|name| statuses.get(*name));
-    let shards = || of_pool().flat_map(|status| &status.shards);
+    let heard = || nodes.iter().filter_map(|name| statuses.get(*name));
+    let shards = || heard().flat_map(|status| &status.shards);
     // The meta group and a shard of the users' first keys: both, or it was begun by half. A shard without an epoch has a replica
     // and no range yet.
     if shards().any(|shard| shard.shard == 0) && shards().any(|shard| shard.shard != 0 && shard.epoch != 0) {

@@ -131,14 +131,15 @@ impl<H: Home> Controller<H> {
         let statuses = self.watches.latest();
         self.migrations.hear(self.watches.heard());
         self.memory.begin_anew_for(&objects);
+        self.memory.has_begun |= crate::begin::has_begun(&objects, &statuses);
         if act {
             self.end_what_comes_again(&mut objects).await?;
         }
         self.keep_ahead(&statuses, &objects);
         let mut desired = desired::desired(&objects, &*self.home, &mut self.memory);
         if act && !desired.paused {
-            let policies = rebalance::policies(&desired);
-            let is_empty = |node: &str| self.migrations.is_empty(node, &policies);
+            let lost_after = rebalance::policy(&desired).triggers.node_lost_after;
+            let is_empty = |node: &str| self.migrations.is_empty(node, lost_after);
             desired.release(&mut self.memory.rosters, is_empty, |node| reconcile::serves(statuses.get(node)));
         }
         // A node that was struck off must not be back, nor one be made twice, whenever this ends.
@@ -260,7 +261,7 @@ impl<H: Home> Controller<H> {
         self.watches.watch(&running.collect());
     }
 
-    /// Removes the objects of nodes that nothing asks for, once they have ended. What is on the disks of one whose pool was deleted
+    /// Removes the objects of nodes that nothing asks for, once they have ended. What is on the disks of those of the last pool
     /// stays, for the pool may come back; one that was struck off never does.
     async fn forget_gone(
         &mut self,
@@ -315,9 +316,9 @@ impl<H: Home> Controller<H> {
         | Action::SetTiers(name)) = action;
         if let Action::Stop(name) = action {
             self.home.stop(name).await?;
-            let why = match roster::is_listed(&self.memory.rosters, name) {
-                true => "its pool is gone; what is on its disks stays",
-                false => "it has given away everything",
+            let why = match roster::is_struck_off(&self.memory.rosters, name) {
+                true => "it has given away everything",
+                false => "its pool is gone; what is on its disks stays",
             };
             self.note(Kind::StorageNode, name, "Stopping", why).await;
             return Ok(());

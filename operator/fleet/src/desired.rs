@@ -1,7 +1,6 @@
 //! What the nodes should run, from the objects. Pure.
 //!
-//! A fleet has one cluster with one pool, whose shards cover the whole key space. [`refusals`] says so before an object is
-//! accepted.
+//! A fleet has one cluster; [`refusals`] says so before an object is accepted. The nodes of all its pools share all keys (ADR 0015).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +14,12 @@ use thermocline_proto::v1;
 
 use crate::followed;
 use crate::home::{NodeRun, Observed, Placement};
-use crate::parts::{Parts, contradictions, first_pool};
+use crate::parts::{Parts, contradictions};
 use crate::policy_message::policy_message;
+use crate::pools;
 use crate::render::{self, NodeSource};
 use crate::revision::{self, Memory};
-use crate::roster::{self, Roster, Rosters, node_name, place_of, pool_of};
+use crate::roster::{self, Rosters, node_name, place_of, pool_of};
 
 /// What one node should be.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,11 +32,11 @@ pub struct DesiredNode {
     pub policy: v1::Policy,
     /// The settings of its tiers.
     pub tiers: v1::SetTiersRequest,
-    /// The MigrationPolicy that governs its pool; none where the defaults do.
+    /// The MigrationPolicy that governs moves between nodes; none where the defaults do.
     pub governed_by: Option<ValidatedPolicy>,
-    /// How often its pool keeps data.
+    /// How often the cluster keeps data.
     pub replication: ValidatedReplication,
-    /// Whether it is to give away everything and go: it is `offline` or a `misfit`, or its pool has become smaller.
+    /// Whether it is to give away everything and go: it is `offline` or a `misfit`, or its pool has become smaller or was deleted.
     pub leaves: bool,
     /// Whether a person wants it to go.
     pub offline: bool,
@@ -76,6 +76,19 @@ impl Desired {
         });
     }
 
+    /// The pools by one name: to the planner they are one, for a shard may be on any of their nodes.
+    #[must_use]
+    pub fn joint_pool(&self) -> String {
+        let pools: BTreeSet<&str> = self.nodes.values().map(|node| node.pool.as_str()).collect();
+        Vec::from_iter(pools).join(" + ")
+    }
+
+    /// The pool on whose object is told what concerns all of them.
+    #[must_use]
+    pub fn first_pool(&self) -> &str {
+        self.nodes.values().find(|node| !node.leaves).map_or("", |node| &node.pool)
+    }
+
     /// Why an object cannot be followed, where that is so.
     #[must_use]
     pub fn why_invalid(&self, kind: Kind, name: &str) -> Option<&str> {
@@ -110,23 +123,18 @@ impl DesiredNode {
 pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memory) -> Desired {
     let parts = Parts::of(objects);
     let mut desired = Desired { invalid: parts.invalid.clone(), ..Desired::default() };
-    let pools = objects.iter().filter(|object| object.kind() == Kind::StoragePool).map(|pool| pool.name().to_owned());
-    desired.unfollowed = pools.collect();
-    desired.paused = parts.clusters.values().any(|cluster| cluster.pause);
-    let (first, contradictions) = (first_pool(objects), contradictions(objects));
+    let declared = objects.iter().filter(|object| object.kind() == Kind::StoragePool);
+    let declared: BTreeSet<String> = declared.map(|pool| pool.name().to_owned()).collect();
+    desired.unfollowed.clone_from(&declared);
+    roster::recall(&mut memory.rosters, parts.offline.keys().copied());
+    // Also where the rest of the cluster cannot be followed.
+    desired.paused =
+        objects.iter().any(|object| matches!(object, Object::StorageCluster(cluster) if cluster.spec.pause));
+    let contradictions = contradictions(objects);
     for pool in parts.pools.values() {
         let Some(cluster) = parts.clusters.get(pool.cluster.as_str()) else {
             continue;
         };
-        if let Some(first) = first.filter(|first| *first != pool.name.as_str()) {
-            let why = format!("{ONE_POOL}: it has {first} already, and this one needs a cluster of its own");
-            desired.invalid.push((Kind::StoragePool, pool.name.to_string(), why));
-            // What was never followed has nodes only where somebody else made them.
-            if !parts.offline.keys().any(|node| pool_of(node) == Some(pool.name.as_str())) {
-                desired.unfollowed.remove(pool.name.as_str());
-            }
-            continue;
-        }
         let is_contradicted = why(&contradictions, Kind::StoragePool, pool.name.as_str()).is_some();
         match parts.tiers_of(pool) {
             Ok(_) if is_contradicted => {}
@@ -144,25 +152,48 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
         }
     }
     for name in desired.unfollowed.clone() {
-        let last = followed::last(&memory.followed, &name, objects);
-        let parts = Parts::of(&last);
-        let Some(pool) = parts.pools.get(name.as_str()) else { continue };
-        if let (Some(cluster), Ok(tiers)) = (parts.clusters.get(pool.cluster.as_str()), parts.tiers_of(pool)) {
-            add_pool(&mut desired, &parts, cluster, pool, &tiers, placement, memory);
+        add_as_followed_last(
+            &mut desired,
+            &followed::last(&memory.followed, &name, objects),
+            &name,
+            None,
+            placement,
+            memory,
+        );
+    }
+    // Without a pool that stays there is nowhere to go for what they hold.
+    if !desired.nodes.is_empty() {
+        for name in pools::to_be_emptied(memory, &declared) {
+            let mut last = followed::last(&memory.followed, &name, objects);
+            // The cluster as it is now takes the place of what it was, if it can be followed.
+            last.extend(objects.iter().filter(|object| object.kind() == Kind::StorageCluster).cloned());
+            add_as_followed_last(&mut desired, &last, &name, Some(0), placement, memory);
         }
     }
-    memory
-        .followed
-        .retain(|pool, _| objects.iter().any(|object| object.kind() == Kind::StoragePool && object.name() == pool));
+    pools::join(&mut desired, &declared);
     desired
+}
+
+/// Adds a pool as it was when it could last be followed; with another number of `replicas`, where one is given.
+fn add_as_followed_last(
+    desired: &mut Desired,
+    last: &[Object],
+    name: &str,
+    replicas: Option<usize>,
+    placement: &impl Placement,
+    memory: &mut Memory,
+) {
+    let parts = Parts::of(last);
+    let Some(pool) = parts.pools.get(name) else { return };
+    let pool = ValidatedPool { replicas: replicas.unwrap_or(pool.replicas), ..pool.clone() };
+    if let (Some(cluster), Ok(tiers)) = (parts.clusters.get(pool.cluster.as_str()), parts.tiers_of(&pool)) {
+        add_pool(desired, &parts, cluster, &pool, &tiers, placement, memory);
+    }
 }
 
 fn why<'a>(invalid: &'a [(Kind, String, String)], kind: Kind, name: &str) -> Option<&'a str> {
     invalid.iter().find(|(of, named, _)| *of == kind && named == name).map(|(_, _, why)| why.as_str())
 }
-
-/// A shard may be on any nodes of its cluster.
-const ONE_POOL: &str = "a cluster has one StoragePool, whose nodes share all keys";
 
 fn add_pool(
     desired: &mut Desired,
@@ -173,6 +204,7 @@ fn add_pool(
     placement: &impl Placement,
     memory: &mut Memory,
 ) {
+    let pool = &cluster.defaults.under(pool.clone());
     let pool_name = pool.name.as_str();
     let candidates = parts.policies_for(pool);
     let chosen = candidates.first();
@@ -187,12 +219,7 @@ fn add_pool(
     let settings = tiers.iter().map(setting).collect::<Vec<_>>();
     let tiers_generation = revision::generation(&mut memory.tiers, pool_name, format!("{settings:?}"));
     let place = |number| placement.place(&node_name(pool_name, number), number, pool);
-    // What was remembered may be lost.
-    let known = || {
-        let places = parts.offline.keys().filter_map(|node| place_of(node));
-        Roster::of(places.filter(|(of, _)| *of == pool_name).map(|(_, number)| number))
-    };
-    let roster = memory.rosters.entry(pool_name.to_owned()).or_insert_with(known);
+    let roster = roster::of_pool(&mut memory.rosters, pool_name);
     for (node, offline) in &parts.offline {
         if let Some((_, number)) = place_of(node).filter(|(of, _)| *of == pool_name) {
             roster.hear(number, *offline);
@@ -275,18 +302,14 @@ fn setting(tier: &ValidatedTier) -> v1::TierSetting {
 /// Why a fleet cannot take these objects, beyond what the schemas say.
 #[must_use]
 pub fn refusals(objects: &[Object]) -> Vec<String> {
-    let named =
-        |kind: Kind| objects.iter().filter(|object| object.kind() == kind).map(Object::name).collect::<Vec<_>>();
-    let (clusters, pools) = (named(Kind::StorageCluster), named(Kind::StoragePool));
+    let clusters = objects.iter().filter(|object| object.kind() == Kind::StorageCluster);
+    let clusters: Vec<&str> = clusters.map(Object::name).collect();
     let mut refused = Vec::new();
     if clusters.len() > 1 {
         refused.push(format!(
             "a fleet holds one StorageCluster, these are {}: give the other a fleet of its own (--home DIR)",
             clusters.join(", ")
         ));
-    }
-    if pools.len() > 1 {
-        refused.push(format!("{ONE_POOL}; these are {}", pools.join(", ")));
     }
     refused
 }
@@ -307,7 +330,9 @@ pub fn ignored(object: &Object) -> Vec<String> {
     }
     match object {
         Object::StorageCluster(cluster) => {
-            let StorageClusterSpec { image, deletion_policy, .. } = &cluster.spec;
+            let StorageClusterSpec { image, deletion_policy, defaults, .. } = &cluster.spec;
+            let has_template = defaults.as_ref().is_some_and(|defaults| defaults.pod_template.is_some());
+            fields.extend(has_template.then_some("spec.defaults.podTemplate"));
             fields.extend(image.is_some().then_some("spec.image"));
             fields.extend((*deletion_policy != DeletionPolicy::Retain).then_some("spec.deletionPolicy"));
         }

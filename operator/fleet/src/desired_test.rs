@@ -331,17 +331,6 @@ fn where_it_is_not_remembered_which_nodes_there_are_their_objects_say_it() {
 }
 
 #[test]
-fn of_two_pools_the_older_one_is_followed_and_the_other_says_why_it_is_not() {
-    let second = "---\n{apiVersion: thermocline.dev/v1alpha1, kind: StoragePool, metadata: {name: another, creationTimestamp: 2026-01-02T00:00:00Z}, spec: {cluster: demo, tiers: [{name: hot}]}}\n";
-    let first = REPLICATED.replace("{name: main}", "{name: main, creationTimestamp: 2026-01-01T00:00:00Z}");
-    let desired = of(&objects(&format!("{first}{second}")), &mut Memory::default());
-    assert!(desired.nodes.len() == 4 && desired.nodes.keys().all(|name| name.starts_with("main-")));
-    let [(Kind::StoragePool, name, why)] = desired.invalid.as_slice() else { panic!("{:?}", desired.invalid) };
-    assert!(name == "another" && why.contains("it has main already"), "{why}");
-    assert!(desired.unfollowed.is_empty(), "it has no nodes that could stay as they are");
-}
-
-#[test]
 fn a_node_is_in_the_zone_of_its_pool_unless_it_is_in_one_of_its_own() {
     let mut memory = Memory::default();
     let mut zones = |objects: &[Object]| {

@@ -30,6 +30,7 @@ pub mod moves;
 mod news;
 pub mod parts;
 pub mod policy_message;
+mod pools;
 pub mod rebalance;
 pub mod reconcile;
 pub mod render;

@@ -9,8 +9,6 @@ use thermocline_crds::v1alpha1::{
 use thermocline_crds::validate::{self, Violation};
 use thermocline_crds::{Kind, Object, Validated};
 
-use crate::roster::pool_of;
-
 /// The objects.
 pub(crate) struct Parts<'a> {
     pub(crate) clusters: BTreeMap<&'a str, ValidatedCluster>,
@@ -113,21 +111,6 @@ pub fn is_for(policy: &MigrationPolicy, cluster: &str, pool: &str) -> bool {
 pub fn precedence(policy: &MigrationPolicy) -> (bool, Option<Timestamp>, Option<String>) {
     let born = policy.metadata.creation_timestamp.as_ref().map(|time| time.0);
     (policy.spec.pools.is_empty(), born, policy.metadata.name.clone())
-}
-
-/// The pool that is followed where there are more than one: that on which the cluster began, else the oldest. Where objects are judged before they are kept there are not.
-pub(crate) fn first_pool(objects: &[Object]) -> Option<&str> {
-    let pools = objects.iter().filter(|object| object.kind() == Kind::StoragePool);
-    let age = |pool: &&Object| {
-        let born = pool.metadata().creation_timestamp.as_ref().map(|time| time.0);
-        (born, pool.name().to_owned())
-    };
-    let begun_on = objects.iter().find_map(|object| match object {
-        Object::StorageCluster(cluster) => cluster.status.as_ref()?.begun_on.as_deref(),
-        _ => None,
-    });
-    let has_data = |pool: &&Object| begun_on.and_then(pool_of) == Some(pool.name());
-    pools.min_by_key(|pool| (!has_data(pool), age(pool))).map(Object::name)
 }
 
 /// What objects say of each other and is not so: kind, name, why. An API server takes them all the same.

@@ -19,6 +19,8 @@ use crate::roster::Rosters;
 pub struct Memory {
     /// The id of the data that all of this is about.
     pub data: Option<String>,
+    /// Whether nodes may hold data: one was to begin the cluster, or has told of a shard.
+    pub has_begun: bool,
     /// Per pool, the policy that was wanted last.
     pub policies: BTreeMap<String, Revision>,
     /// Per pool, the settings of tiers that were wanted last.

@@ -85,6 +85,28 @@ pub fn pool_of(node: &str) -> Option<&str> {
 /// The rosters of all pools, by name.
 pub type Rosters = BTreeMap<String, Roster>;
 
+/// Gives pools of which nothing is remembered the nodes that there are objects of.
+pub fn recall<'a>(rosters: &mut Rosters, nodes: impl Iterator<Item = &'a str>) {
+    let places: Vec<(&str, u32)> = nodes.filter_map(place_of).collect();
+    for (pool, _) in &places {
+        let numbers = places.iter().filter(|(of, _)| of == pool).map(|(_, number)| *number);
+        rosters.entry((*pool).to_owned()).or_insert_with(|| Roster::of(numbers));
+    }
+}
+
+/// The roster of a pool, whose next node has a number that none of any pool has had: a home may make an address of it.
+pub fn of_pool<'a>(rosters: &'a mut Rosters, pool: &str) -> &'a mut Roster {
+    let next = rosters.values().map(|roster| roster.next).max().unwrap_or_default();
+    let roster = rosters.entry(pool.to_owned()).or_default();
+    roster.next = next;
+    roster
+}
+
+/// The nodes on all rosters.
+pub fn listed(rosters: &Rosters) -> impl Iterator<Item = String> {
+    rosters.iter().flat_map(|(pool, roster)| roster.numbers().map(|number| node_name(pool, number)))
+}
+
 /// Whether a node is on its pool's roster.
 #[must_use]
 pub fn is_listed(rosters: &Rosters, node: &str) -> bool {

@@ -8,6 +8,8 @@ pub const MANAGER: &str = "thermocline";
 pub const CLUSTER_LABEL: &str = "thermocline.dev/cluster";
 /// The StorageNode that a pod, a volume or a configuration is of.
 pub const NODE_LABEL: &str = "thermocline.dev/node";
+/// On pods, the StoragePool that they are of.
+pub const POOL_LABEL: &str = "thermocline.dev/pool";
 /// On volumes, the id of the cluster whose data is on them: it outlives the StorageCluster.
 pub const CLUSTER_ID_LABEL: &str = "thermocline.dev/cluster-id";
 /// On volumes, the tier that is on them.

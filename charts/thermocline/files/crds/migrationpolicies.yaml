@@ -37,7 +37,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.
+        description: When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Where pools have different policies, each tiers by its own, and the one with the most cautious mode governs all moves between nodes. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.
         properties:
           spec:
             description: What a person declares of a policy.

@@ -42,6 +42,29 @@ spec:
           spec:
             description: What a person declares of a cluster.
             properties:
+              defaults:
+                description: What every pool has, unless it says otherwise. A change restarts one node after the other.
+                properties:
+                  podTemplate:
+                    description: 'On Kubernetes: as `podTemplate` of a StoragePool, which is laid over this one.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  resources:
+                    description: What every node may use.
+                    properties:
+                      limits:
+                        description: Upper limits.
+                        properties:
+                          memory:
+                            description: Memory, at least `64Mi`; caches and write buffers are scaled to it. By default the limit of its control group, or the machine's.
+                            pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
+                            type: string
+                            x-kubernetes-validations:
+                            - message: must be at least 64Mi
+                              rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''64Mi'')) >= 0'
+                        type: object
+                    type: object
+                type: object
               deletionConfirmation:
                 description: 'With `deletionPolicy: Delete`, the name of this cluster: whoever writes it means this one.'
                 maxLength: 40

@@ -31,7 +31,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A group of like nodes of one cluster. They hold the cluster's shards together, each shard on several of them. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.
+        description: A group of like nodes of one cluster. The nodes of all its pools hold the cluster's shards together, each shard on several of them. Those of a pool that is deleted give what they hold to the others, and go; those of the last pool stop, and their disks stay. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.
         properties:
           spec:
             description: What a person declares of a pool.
@@ -60,7 +60,9 @@ spec:
                 default:
                   data: 2
                   witness: true
-                description: How often data is kept; by default twice, with a witness. It can be changed.
+                description: |-
+                  How often data is kept; by default twice, with a witness. It can be changed. Of several pools the one that asks for the
+                  most copies decides.
                 properties:
                   data:
                     default: 2

@@ -1,4 +1,4 @@
-//! `delete`: an object; of a pool that holds data only where somebody says that it is meant.
+//! `delete`: an object; the last pool, if it holds data, only where somebody says that it is meant.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -17,7 +17,9 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     let deleting = || format!("deleting {kind}/{name}");
     let objects = store.list().map_err(fleet::failure(deleting()))?;
     let exists = objects.iter().any(|object| object.kind() == kind && object.name() == name);
-    let folders = if exists && kind == Kind::StoragePool { data_folders(&layout, name) } else { Vec::new() };
+    let is_pool = exists && kind == Kind::StoragePool;
+    let is_last = objects.iter().all(|object| object.kind() != kind || object.name() == name);
+    let folders = if is_pool && is_last { data_folders(&layout, name) } else { Vec::new() };
     if !folders.is_empty() && !yes {
         let about = about(name, keys(&objects, name), &folders);
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -38,6 +40,9 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
             "its data stays in {}: apply the pool again as it was (name and tiers) to get it back, or remove these folders to be rid of it once its nodes have stopped",
             listed(&folders)
         ));
+    }
+    if is_pool && !is_last {
+        context.printer.remark("its nodes give what they hold to the others, and go: `thermoctl get tcn` shows them");
     }
     fleet::remind(context, &layout);
     Ok(ExitCode::Success)

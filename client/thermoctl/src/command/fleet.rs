@@ -187,12 +187,15 @@ pub(super) fn refuse_idle(context: &Context, policies: &[Object]) -> Result<(), 
 
 /// Why a policy would govern nothing beside what is there; `None` where it would, or where there is no pool yet.
 fn idle(new: &Object, all: &[Object]) -> Option<String> {
+    let of_pools = all.iter().filter(|object| object.kind() == Kind::StoragePool).map(|pool| idle_in(pool, new, all));
+    let reasons: Vec<String> = of_pools.collect::<Option<_>>()?;
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// Why a policy would not govern a pool.
+fn idle_in(pool: &Object, new: &Object, all: &[Object]) -> Option<String> {
     let Object::MigrationPolicy(new) = new else { return None };
-    let pool = all.iter().find_map(|object| match object {
-        Object::StoragePool(pool) => Some((pool.spec.cluster.as_str(), object.name())),
-        _ => None,
-    });
-    let (cluster, pool) = pool?;
+    let (cluster, pool) = (pool.cluster(), pool.name());
     if !parts::is_for(new, cluster, pool) {
         return Some(format!(
             "the fleet's pool is {pool} of {cluster}, which this policy is not for: name it in spec.pools and spec.cluster, or leave spec.pools out"

@@ -79,10 +79,19 @@ pub(super) async fn run(context: &Context, arguments: &MoveArguments) -> Ended {
             Err(error) => failures.push(error),
         }
     }
+    // The nodes of a pool without the tier keep the range where it is.
+    let is_complete = |part: &MoveView| part.state == "completed";
+    if moves.iter().any(is_complete) && !moves.iter().all(is_complete) {
+        for (node, (_, status)) in client.nodes().iter().zip(context.statuses(&client).await) {
+            if status.is_ok_and(|status| status.tiers.iter().all(|tier| tier.name != arguments.to)) {
+                moves.retain(|part| part.node != node.name);
+            }
+        }
+    }
     let ended = moves.iter().map(|part: &MoveView| format!("the move at node {} ended as {}", part.node, part.state));
     CommandError::unless_all(&ended.collect::<Vec<_>>(), failures)?;
     context.printer.print(&moves, |moves| table(context, moves))?;
-    match moves.iter().find(|entry| entry.state != "completed") {
+    match moves.iter().find(|entry| !is_complete(entry)) {
         None => Ok(ExitCode::Success),
         Some(entry) => Err(CommandError::Move(format!(
             "the move at node {} ended as {}: {}",

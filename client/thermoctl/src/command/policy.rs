@@ -145,7 +145,7 @@ async fn set_on_nodes(context: &Context, policy: &ValidatedPolicy) -> Ended {
     let policies = statuses
         .iter()
         .map(|status| {
-            resolve(policy, status, generation)
+            resolve(&for_node(policy, status, &statuses), status, generation)
                 .map_err(|detail| CommandError::Manifest { what: "the policy".to_owned(), detail })
         })
         .collect::<Result<Vec<_>, _>>()?;
@@ -170,6 +170,17 @@ async fn send(context: &Context, client: &Client, policies: Vec<Policy>) -> Resu
         }
     }
     CommandError::unless_all(&done, failures)
+}
+
+/// The policy without the temperatures that only the nodes of other pools have a use for.
+fn for_node(policy: &ValidatedPolicy, node: &NodeStatus, all: &[NodeStatus]) -> ValidatedPolicy {
+    let uses = |node: &NodeStatus, name: &str| {
+        let slowest = node.tiers.iter().map(|tier| tier.rank).max();
+        node.tiers.iter().any(|tier| tier.name == name && Some(tier.rank) != slowest)
+    };
+    let mut policy = policy.clone();
+    policy.temperatures.retain(|tier, _| uses(node, tier.as_str()) || !all.iter().any(|any| uses(any, tier.as_str())));
+    policy
 }
 
 /// The policy with tiers in the node's order.
@@ -208,6 +219,15 @@ mod tests {
         format!(
             "{{apiVersion: thermocline.dev/v1alpha1, kind: MigrationPolicy, metadata: {{name: by-heat}}, spec: {{cluster: demo, {spec}}}}}"
         )
+    }
+
+    #[test]
+    fn a_temperature_is_left_out_for_a_node_without_a_use_for_it_where_another_has_one() {
+        let policy = parse(&manifest("temperatures: {warm: {reads: 1, per: 1m, readWithin: 1m}}")).unwrap();
+        let mut all = [node(), node()];
+        all[1].tiers.pop();
+        assert_eq!([0, 1].map(|node| for_node(&policy, &all[node], &all).temperatures.len()), [1, 0]);
+        assert!(resolve(&for_node(&policy, &all[1], &all[1..]), &all[1], 1).is_err());
     }
 
     #[test]

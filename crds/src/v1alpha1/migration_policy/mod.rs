@@ -33,7 +33,7 @@ use crate::time_span::TimeSpan;
     status = "MigrationPolicyStatus",
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.",
+    doc = "When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Where pools have different policies, each tiers by its own, and the one with the most cautious mode governs all moves between nodes. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Tiering", type_ = "string", json_path = ".spec.tiering"),

@@ -1,7 +1,5 @@
 //! The part of a round that begins a cluster with shards.
 
-use std::collections::BTreeMap;
-
 use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 
@@ -9,6 +7,7 @@ use super::Controller;
 use crate::begin::{self, Begin};
 use crate::desired::Desired;
 use crate::home::Home;
+use crate::roster;
 use crate::watch::{self, CALL};
 
 /// Beginning makes two groups, each of which elects a leader.
@@ -20,10 +19,10 @@ impl<H: Home> Controller<H> {
         if desired.paused {
             return Ok(false);
         }
-        let mut pools: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (name, node) in &desired.nodes {
-            pools.entry(&node.pool).or_default().push(name);
-        }
+        // Also those of pools that are not declared now, where they could have the data.
+        let counts = |node: &String| self.memory.has_begun || desired.nodes.contains_key(node);
+        let listed: Vec<String> = roster::listed(&self.memory.rosters).filter(counts).collect();
+        let nodes: Vec<&str> = listed.iter().map(String::as_str).collect();
         let cluster = objects.iter().find_map(|object| match object {
             Object::StorageCluster(cluster) => Some(cluster),
             _ => None,
@@ -31,19 +30,17 @@ impl<H: Home> Controller<H> {
         let Some(cluster) = cluster else { return Ok(false) };
         let name = cluster.metadata.name.clone().unwrap_or_default();
         let begun_on = cluster.status.as_ref().and_then(|status| status.begun_on.clone());
-        for nodes in pools.values() {
-            match begin::next(nodes, begun_on.as_deref(), &self.watches.latest()) {
-                Begin::Nothing => {}
-                Begin::Claim(node) => {
-                    self.home.claim_beginning(&name, &node).await?;
-                    return Ok(true);
-                }
-                Begin::Initialize(node) => {
-                    let id = cluster.metadata.uid.clone().unwrap_or_default();
-                    match self.initialize(&node, id).await {
-                        Ok(()) => self.note(Kind::StorageCluster, &name, "Begun", &format!("on {node}")).await,
-                        Err(reason) => self.failed(Kind::StorageCluster, &name, "BeginRefused", &reason).await,
-                    }
+        match begin::next(&nodes, begun_on.as_deref(), &self.watches.latest()) {
+            Begin::Nothing => {}
+            Begin::Claim(node) => {
+                self.home.claim_beginning(&name, &node).await?;
+                return Ok(true);
+            }
+            Begin::Initialize(node) => {
+                let id = cluster.metadata.uid.clone().unwrap_or_default();
+                match self.initialize(&node, id).await {
+                    Ok(()) => self.note(Kind::StorageCluster, &name, "Begun", &format!("on {node}")).await,
+                    Err(reason) => self.failed(Kind::StorageCluster, &name, "BeginRefused", &reason).await,
                 }
             }
         }

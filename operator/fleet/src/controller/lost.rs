@@ -35,11 +35,11 @@ impl<H: Home> Controller<H> {
         statuses: &BTreeMap<String, v1::NodeStatus>,
     ) {
         self.missed.note(desired.nodes.keys().filter(|name| !reconcile::serves(statuses.get(*name))));
-        for (name, node) in &desired.nodes {
+        for name in desired.nodes.keys() {
             let hindrance = observed.get(name).and_then(|seen| seen.hindrance.as_ref());
             let Some(Hindrance { reason, machine_is_away: true }) = hindrance else { continue };
             // What the home says only adds evidence.
-            let lost_after = rebalance::policies(desired).of(&node.pool.as_str().into()).triggers.node_lost_after;
+            let lost_after = rebalance::policy(desired).triggers.node_lost_after;
             let is_lost = !statuses.contains_key(name) && self.migrations.are_the_silent_lost(lost_after);
             if is_lost && !self.missed.may_come_back(name) {
                 self.give_up(name, desired, reason).await;

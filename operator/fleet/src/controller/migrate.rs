@@ -8,7 +8,7 @@ use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 
 use super::Controller;
-use crate::desired::Desired;
+use crate::desired::{Desired, DesiredNode};
 use crate::home::{Home, Observed, Presence};
 use crate::migration::{self, Step};
 use crate::moves;
@@ -106,7 +106,11 @@ impl<H: Home> Controller<H> {
         (range, to_tier): (&ValidatedKeyRange, &str),
         desired: &Desired,
     ) -> Step {
-        let nodes: Vec<String> = desired.nodes.keys().cloned().collect();
+        // A pool without the tier keeps the range where it is. Where none has it, the nodes say so.
+        let has_tier = |node: &DesiredNode| node.run.config.tiers.iter().any(|tier| tier.name == to_tier);
+        let is_nowhere = !desired.nodes.values().any(has_tier);
+        let nodes = desired.nodes.iter().filter(|(_, node)| is_nowhere || has_tier(node));
+        let nodes: Vec<String> = nodes.map(|(name, _)| name.clone()).collect();
         if desired.nodes.is_empty() {
             return Step {
                 begin: Vec::new(),

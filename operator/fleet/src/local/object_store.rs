@@ -162,7 +162,9 @@ impl ObjectStore {
             all.retain(|old| (old.kind(), old.name()) != (new.kind(), new.name()));
             all.push(new.clone());
         }
-        wrong.extend(texts(&validate::set(&all)));
+        // Nodes are the fleet's, and outlive their pool until they are empty.
+        let declared: Vec<Object> = all.iter().filter(|object| object.kind() != Kind::StorageNode).cloned().collect();
+        wrong.extend(texts(&validate::set(&declared)));
         wrong.extend(desired::refusals(&all));
         for (new, change) in &planned {
             match new.validated() {

@@ -47,7 +47,6 @@ fn where_one_object_is_refused_none_is_changed() {
     let larger = TIER.replace("1Gi", "2Gi");
     for bad in [
         POOL.replace("cluster: demo", "cluster: other"),
-        POOL.replace("name: main", "name: other"),
         POOL.replace("{name: hot}", "{name: missing}"),
         CLUSTER.replace("demo", "second"),
         "{apiVersion: thermocline.dev/v1alpha1, kind: StorageNode, metadata: {name: main-0}, spec: {cluster: demo, pool: main}}".to_owned(),

@@ -1,15 +1,14 @@
 //! The Migrations as the planner has to know them: those that are open, one a shard, and those that have ended.
 
 use thermocline_crds::v1alpha1::Mode;
-use thermocline_planner::ShardId;
 use thermocline_planner::fleet::{MoveRecord, OpenMove, OpenPhase};
 
 use super::{Item, change};
 use crate::rebalance::{Known, Moves, one_a_shard};
 
-/// The Migrations for the planner; `mode` is that of a shard's pool.
+/// The Migrations for the planner; `mode` is that of the cluster.
 #[must_use]
-pub fn moves(items: &[Item], known: &Known, mode: impl Fn(ShardId) -> Mode) -> Moves {
+pub fn moves(items: &[Item], known: &Known, mode: Mode) -> Moves {
     let mut open: Vec<OpenMove> = Vec::new();
     let mut moves = Moves::default();
     for item in items {
@@ -23,7 +22,7 @@ pub fn moves(items: &[Item], known: &Known, mode: impl Fn(ShardId) -> Mode) -> M
         }
         let phase = if item.has_begun() {
             OpenPhase::Running
-        } else if item.needs_approval(mode(item.shard)) {
+        } else if item.needs_approval(mode) {
             OpenPhase::Proposed
         } else {
             OpenPhase::Approved

@@ -16,7 +16,7 @@ pub use busy::BusyShards;
 pub use failures::Failures;
 pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;
-pub use policies::policies;
+pub use policies::{policies, policy};
 pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
     one_a_shard, strangers, was_away,

@@ -1,7 +1,5 @@
 //! What the planner is to keep to, from the objects.
 
-use std::collections::BTreeMap;
-
 use thermocline_crds::v1alpha1::{self, Trigger, ValidatedBudget, ValidatedPolicy, ValidatedTriggers, ValidatedWindow};
 use thermocline_planner::Reason;
 use thermocline_planner::policy::{
@@ -13,12 +11,16 @@ use crate::desired::{Desired, DesiredNode};
 /// What the nodes can carry out.
 const ABILITIES: Abilities = Abilities { exchanges: true, read_replicas: true, merges: true, tier_changes: false };
 
-/// The policies of the pools.
+/// What holds for all shards of the cluster.
+#[must_use]
+pub fn policy(desired: &Desired) -> Policy {
+    desired.nodes.values().next().map(policy_of).unwrap_or_default()
+}
+
+/// The same as the planner takes it, with what nodes can do.
 #[must_use]
 pub fn policies(desired: &Desired) -> Policies {
-    let by_pool: BTreeMap<_, _> =
-        desired.nodes.values().map(|node| (node.pool.as_str().into(), policy_of(node))).collect();
-    Policies { by_pool, fallback: Policy::default(), abilities: ABILITIES }
+    Policies { by_pool: [].into(), fallback: policy(desired), abilities: ABILITIES }
 }
 
 fn policy_of(node: &DesiredNode) -> Policy {

@@ -168,15 +168,10 @@ pub fn is_counted_on(known: &Known, name: &str) -> bool {
 /// What the planner judges.
 #[must_use]
 pub fn fleet_parts(desired: &Desired, known: &Known, moves: &Moves, now: Moment) -> FleetParts {
-    // One that nothing asks for any more may still hold data, and so may one that only others know.
-    let some_pool = desired.nodes.values().next().map(|node| node.pool.as_str());
-    let pool_of = |heard: &Heard| {
-        let of_name = crate::roster::pool_of(&heard.name).or(some_pool);
-        of_name.unwrap_or_default().to_owned()
-    };
+    let pool = desired.joint_pool();
     let leaves = |heard: &Heard| desired.nodes.get(&heard.name).is_some_and(|node| node.leaves);
     let nodes = known.values().map(|heard| {
-        let mut node = node(&pool_of(heard), heard, known, now);
+        let mut node = node(&pool, heard, known, now);
         if node.availability == Availability::Live && leaves(heard) {
             node.availability = Availability::Draining { cancelled: false };
         }
@@ -195,7 +190,7 @@ pub fn fleet_parts(desired: &Desired, known: &Known, moves: &Moves, now: Moment)
     }
     let mut parts = FleetParts { nodes, ..FleetParts::default() };
     for (told, by) in without_outdated(shards.into_values().collect()) {
-        let shard = shard(told, &pool_of(by), by, known);
+        let shard = shard(told, &pool, by, known);
         // A node of which nothing at all is known leaves the planner nothing to judge by.
         if shard.replicas.iter().all(|replica| parts.nodes.iter().any(|node| node.id == replica.node)) {
             // Of what has begun and has an object, the object knows more; a job of nobody's holds up what waits for its shard.

@@ -236,7 +236,9 @@ impl View<'_> {
             status.imbalance_percent = Some(balance.imbalance_percent.ceil() as i64);
             status.moves_back = Some(count(balance.moves_back));
         }
-        let invalid = pools.iter().find_map(|pool| self.desired.why_invalid(Kind::StoragePool, pool));
+        let of_pools = || pools.iter().find_map(|pool| self.desired.why_invalid(Kind::StoragePool, pool));
+        let name = cluster.metadata.name.as_deref().unwrap_or_default();
+        let invalid = self.desired.why_invalid(Kind::StorageCluster, name).or_else(of_pools);
         // One that is yet to be restarted may be of the version before.
         let settled = nodes.iter().filter(|(name, node)| self.runs_as_declared(name, node));
         let mut told = settled.filter_map(|(name, _)| self.statuses.get(*name));

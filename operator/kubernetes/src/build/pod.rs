@@ -6,18 +6,19 @@ use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapKeySelector, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
     EnvVarSource, HTTPGetAction, KeyToPath, PersistentVolumeClaimVolumeSource, Pod, PodAffinity, PodAffinityTerm,
-    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext,
-    Toleration, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+    PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
+    SecurityContext, Toleration, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use thermocline_crds::v1alpha1::{Evenly, Spread};
 use thermocline_fleet::home::NodeRun;
+use thermocline_fleet::roster::pool_of;
 
 use super::Owner;
 use super::configuration::{FILE, ZONE};
-use crate::names::{FINGERPRINT, claim, labels, nodes_service};
+use crate::names::{FINGERPRINT, POOL_LABEL, claim, labels, nodes_service};
 
 /// Where a node finds what it is told, its log, and its tiers.
 pub const CONFIGURATION: &str = "/etc/thermocline";
@@ -63,6 +64,8 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
     let anywhere = |evenly: Evenly| made_of.is_settled || evenly == Evenly::Preferred;
     let mut metadata = owner.metadata(run.name.clone(), Some(&run.name));
     metadata.annotations = Some([(FINGERPRINT.to_owned(), run.fingerprint.clone())].into());
+    let pool = BTreeMap::from([(POOL_LABEL.to_owned(), pool_of(&run.name).unwrap_or_default().to_owned())]);
+    metadata.labels.get_or_insert_default().extend(pool.clone());
     let spec = PodSpec {
         containers: vec![container(run, made_of)],
         volumes: Some(volumes(run, made_of)),
@@ -84,11 +87,7 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), ..SeccompProfile::default() }),
             ..PodSecurityContext::default()
         }),
-        affinity: made_of
-            .replaces
-            .as_ref()
-            .filter(|_| !anywhere(made_of.spread.machines))
-            .map(|node| beside(owner, node)),
+        affinity: (!anywhere(made_of.spread.machines)).then(|| affinity(owner, pool, made_of.replaces.as_deref())),
         topology_spread_constraints: Some(vec![
             spread(owner, "topology.kubernetes.io/zone", anywhere(made_of.spread.zones)),
             spread(owner, MACHINE_LABEL, anywhere(made_of.spread.machines)),
@@ -281,16 +280,23 @@ fn spread(owner: &Owner, key: &str, anyway: bool) -> TopologySpreadConstraint {
     }
 }
 
-/// Where every machine has a node already, a new one is best beside the one that goes: then they are spread as before.
-fn beside(owner: &Owner, node: &str) -> Affinity {
-    let selector = LabelSelector { match_labels: Some(labels(&owner.cluster, Some(node))), ..LabelSelector::default() };
-    let pod_affinity_term = PodAffinityTerm {
-        label_selector: Some(selector),
-        topology_key: MACHINE_LABEL.to_owned(),
-        ..PodAffinityTerm::default()
+/// Where every machine has a node already, a new one is best beside one that goes: the one it replaces, or one of another pool.
+fn affinity(owner: &Owner, pool: BTreeMap<String, String>, replaces: Option<&str>) -> Affinity {
+    let on_machine = |labels, weight| {
+        let pod_affinity_term = PodAffinityTerm {
+            label_selector: Some(LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }),
+            topology_key: MACHINE_LABEL.to_owned(),
+            ..PodAffinityTerm::default()
+        };
+        Some(vec![WeightedPodAffinityTerm { pod_affinity_term, weight }])
     };
-    let preferred = Some(vec![WeightedPodAffinityTerm { pod_affinity_term, weight: 100 }]);
-    let pods =
-        PodAffinity { preferred_during_scheduling_ignored_during_execution: preferred, ..PodAffinity::default() };
-    Affinity { pod_affinity: Some(pods), ..Affinity::default() }
+    let beside = replaces.map(|node| PodAffinity {
+        preferred_during_scheduling_ignored_during_execution: on_machine(labels(&owner.cluster, Some(node)), 100),
+        ..PodAffinity::default()
+    });
+    let apart = PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: on_machine(pool, 25),
+        ..PodAntiAffinity::default()
+    };
+    Affinity { pod_affinity: beside, pod_anti_affinity: Some(apart), ..Affinity::default() }
 }

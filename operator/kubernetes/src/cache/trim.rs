@@ -19,6 +19,8 @@ pub(super) fn pod(pod: &mut Pod) {
     let PodSpec { node_name, mut volumes, .. } = pod.spec.take().unwrap_or_default();
     if let Some(volumes) = &mut volumes {
         volumes.retain(|volume| volume.persistent_volume_claim.is_some());
+        // Each has room for every kind of volume that there is: kilobytes.
+        volumes.shrink_to_fit();
     }
     pod.spec = Some(PodSpec { node_name, volumes, ..PodSpec::default() });
 }

@@ -125,7 +125,8 @@ impl KubernetesHome {
             }
         }
         let rosters = nodes.into_iter().map(|(pool, numbers)| (pool, Roster::of(numbers)));
-        Memory { rosters: rosters.collect(), ..Memory::default() }
+        let has_begun = self.cache.claims.of(&self.key()).iter().any(|claim| observe::is_bound(claim));
+        Memory { rosters: rosters.collect(), has_begun, ..Memory::default() }
     }
 
     fn key(&self) -> ClusterKey {

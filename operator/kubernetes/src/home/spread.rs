@@ -26,8 +26,10 @@ impl KubernetesHome {
             let machine = pod.spec.as_ref()?.node_name.as_ref()?;
             Some((machine, taken.insert(machine, pod.name_any())?, pod.name_any()))
         })?;
-        let pool = self.pool_of(&one).filter(|pool| pool.spread.machines == Evenly::Required)?;
-        (pods.len() <= pool.replicas.min(self.cache.machines.all().len())).then(|| {
+        self.pool_of(&one).filter(|pool| pool.spread.machines == Evenly::Required)?;
+        let pools = self.cache.pools.of(&self.key());
+        let wanted: usize = pools.iter().filter_map(|pool| usize::try_from(pool.spec.replicas).ok()).sum();
+        (pods.len() <= wanted.min(self.cache.machines.all().len())).then(|| {
             format!("{one} and {other} are both on {machine}, and would be lost together: drain one of them once another machine has volumes for it")
         })
     }

@@ -6,16 +6,19 @@ use super::Ledger;
 
 impl Ledger {
     /// On which tiers of a node a copy would be, with the bytes on each; `None` where it does not fit. A tier that is
-    /// full, degraded or missing sends what is meant for it to the next slower one.
+    /// full, degraded or missing sends what is meant for it to the next slower one; the slowest takes what was on slower ones still.
     pub fn fit(&self, view: &View<'_>, place: usize, shard: &Shard) -> Option<Vec<(usize, u64)>> {
         let node = &view.fleet.nodes()[place];
         let highest = view.policy_of_node(place).triggers.disk_usage_percent;
+        let slowest = node.tiers.last()?.rank;
         let mut placed: Vec<(usize, u64)> = Vec::with_capacity(shard.bytes.len());
         for (rank, bytes) in shard.bytes.iter().filter(|(_, bytes)| *bytes > 0) {
             let number = node.tiers.iter().enumerate().position(|(number, tier)| {
                 let so_far: u64 = placed.iter().filter(|(at, _)| *at == number).map(|(_, bytes)| bytes).sum();
                 let after = self.accounts[place].tiers[number].saturating_add(so_far).saturating_add(*bytes);
-                tier.rank >= *rank && !tier.degraded && tier.percent(after) <= tier.high_percent.min(highest)
+                tier.rank >= slowest.min(*rank)
+                    && !tier.degraded
+                    && tier.percent(after) <= tier.high_percent.min(highest)
             })?;
             placed.push((number, *bytes));
         }

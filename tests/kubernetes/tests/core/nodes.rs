@@ -40,6 +40,21 @@ fn a_pool_grows_and_shrinks_and_loses_nothing() {
 }
 
 #[test]
+fn the_nodes_of_a_pool_that_is_deleted_give_all_to_those_of_another_and_go() {
+    let place = Place::with_store("pools");
+    let written = place.fill(2000);
+    place.kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/pools")]);
+    place.wait_for("six nodes", || place.field("storagecluster/demo", "{.status.nodes}") == "6/6");
+    let recording = Recording::begin(&place);
+    place.kubectl(&["delete", "storagepool/main"]);
+    place.wait_for("its nodes to go", || place.nodes() == ["flash-3", "flash-4", "flash-5"]);
+    place.wait_ready();
+    place.holds(&written);
+    recording.judge();
+    place.wait_for("their volumes to go", || !place.kubectl(&["get", "pvc", "-o", "name"]).contains("main-"));
+}
+
+#[test]
 fn a_pod_or_a_service_that_is_deleted_comes_back() {
     let place = Place::with_store("pods");
     let written = place.fill(2000);

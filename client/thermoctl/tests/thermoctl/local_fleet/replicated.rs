@@ -182,6 +182,38 @@ async fn a_node_is_drained_and_replaced_another_is_wanted_again_and_the_pool_shr
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pool_that_is_deleted_gives_all_to_one_with_other_tiers_while_writes_go_on() {
+    let fleet = Fleet::new();
+    replicated(&fleet, 3);
+    whole(&fleet, FIRST).await;
+    let apply = |example| fleet.ok(&["apply", "-f", examples(example).to_str().unwrap()]);
+    apply("pools");
+    until("all nodes serve", || (fleet.get(&["tc", "demo"])["status"]["nodes"] == "6/6").then_some(()));
+    let client = fleet.client().await;
+    for number in 0..300 {
+        client.put(format!("logs/{number:04}"), "x".repeat(500)).await.unwrap();
+    }
+    // To a tier that the new pool does not have.
+    apply("migrations/archive-logs.yaml");
+    until("they are cold", || (fleet.get(&["tcm", "archive-logs"])["status"]["phase"] == "Completed").then_some(()));
+    fleet.ok(&["move", "--prefix", "other/", "--to", "cold"]);
+    let (stop, written) = writing(&client);
+    fleet.ok(&["delete", "tcp", "main"]);
+    // Nodes without a pool keep nothing from being applied.
+    apply("pools");
+    for left in (0..3).rev() {
+        let folders = || (0..3).filter(|number| fleet.layout().node(&format!("main-{number}")).exists()).count();
+        until("another node is gone with its disks", || (folders() <= left).then_some(()));
+    }
+    stop.store(true, Ordering::SeqCst);
+    let during = (0..written.await.unwrap()).step_by(7).map(|number| format!("during{number:06}"));
+    whole(&fleet, FIRST).await;
+    for key in during.chain((0..300).map(|number| format!("logs/{number:04}"))) {
+        assert!(client.get(key.clone()).await.unwrap().is_some(), "{key}");
+    }
+}
+
 /// Waits until the users' shard has so many members, each with its data.
 async fn until_copies(fleet: &Fleet, copies: usize) {
     until_members(fleet, FIRST, |all| all.len() == copies && all.iter().all(|member| !member.witness)).await;

@@ -42,8 +42,8 @@ impl<H: Home> Controller<H> {
                 begun += 1;
                 self.remember_begun(&item);
                 let words = scene.in_words(&migrations::change(&item, &scene.known));
-                let pool = scene.pool(&item);
-                self.note(Kind::StoragePool, &pool, "Moving", &format!("{words} ({})", item.name)).await;
+                let pool = scene.desired.first_pool();
+                self.note(Kind::StoragePool, pool, "Moving", &format!("{words} ({})", item.name)).await;
                 // Those that are judged after it see that it runs.
                 scene.items[place].status = status.clone();
             }
@@ -62,21 +62,15 @@ impl<H: Home> Controller<H> {
 
 impl Scene<'_> {
     fn waiting(&self, item: &Item) -> Waiting {
-        let mode = self.mode(item.shard);
+        let mode = self.mode();
         Waiting {
             planner_made: item.planner_made,
             approved: item.valid.approved,
             needs_approval: item.needs_approval(mode),
-            unwanted: item.unwanted(mode, &self.policy(item.shard).disabled),
+            unwanted: item.unwanted(mode, &self.policy().disabled),
             desired: item.valid.desired,
             age: Duration::try_from(self.now.duration_since(item.created)).unwrap_or_default(),
         }
-    }
-
-    fn pool(&self, item: &Item) -> String {
-        let leader = rebalance::led(&self.known, item.shard.0).and_then(|told| self.known.get(&told.leader));
-        let pool = leader.and_then(|leader| crate::roster::pool_of(&leader.name));
-        pool.unwrap_or_default().to_owned()
     }
 
     /// Whether a move may begin now, and what it will take and do.

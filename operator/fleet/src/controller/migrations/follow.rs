@@ -36,7 +36,7 @@ impl<H: Home> Controller<H> {
     fn step_of_shard(&self, item: &Item, scene: &Scene<'_>) -> Step {
         let change = migrations::change(item, &scene.known);
         let planned = item.status.planned.as_ref();
-        let policy = scene.policy(item.shard);
+        let policy = scene.policy();
         let following = Following {
             change: &change,
             desired: item.valid.desired,

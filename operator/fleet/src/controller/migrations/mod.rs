@@ -16,17 +16,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{MigrationStatus, Mode};
 use thermocline_crds::{Kind, Object};
-use thermocline_planner::{FleetError, FleetParts, FleetState, Moment, Policies, Policy, RefusalKind, ShardId};
+use thermocline_planner::{FleetError, FleetParts, FleetState, Moment, Policy, RefusalKind};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 
 use super::Controller;
 use crate::chain::chain;
-use crate::desired::{Desired, DesiredNode};
+use crate::desired::Desired;
 use crate::home::Home;
 use crate::migrations::{self, Item};
 use crate::rebalance::{self, Balance, BusyShards, Failures, Heard, Known, LoadAverage, Moves};
-use crate::roster::{self, pool_of};
+use crate::roster;
 use asking::Asking;
 
 /// A silent node that has no members is forgotten after so long.
@@ -99,9 +99,8 @@ impl Migrations {
     }
 
     /// Whether a node was emptied.
-    pub(super) fn is_empty(&self, node: &str, policies: &Policies) -> bool {
-        let policy = policies.of(&pool_of(node).unwrap_or_default().into());
-        rebalance::is_empty(&self.known(), node, policy.triggers.node_lost_after)
+    pub(super) fn is_empty(&self, node: &str, lost_after: Duration) -> bool {
+        rebalance::is_empty(&self.known(), node, lost_after)
     }
 
     /// Whether a shard may have a member on a node.
@@ -139,29 +138,19 @@ impl Migrations {
 }
 
 impl Scene<'_> {
-    /// A node of a shard's pool.
-    fn of_pool(&self, shard: ShardId) -> Option<&DesiredNode> {
-        let leader = rebalance::led(&self.known, shard.0).map(|told| told.leader);
-        let name = leader.and_then(|leader| self.known.get(&leader)).map(|heard| heard.name.as_str());
-        let pool = name.and_then(pool_of);
-        self.desired.nodes.values().find(|node| pool.is_none_or(|pool| node.pool == pool))
-    }
-
-    /// The mode of a shard's pool.
-    fn mode(&self, shard: ShardId) -> Mode {
-        let policy = self.of_pool(shard).and_then(|node| node.governed_by.as_ref());
+    /// Who decides on moves between nodes.
+    fn mode(&self) -> Mode {
+        let policy = self.desired.nodes.values().find_map(|node| node.governed_by.as_ref());
         policy.map(|policy| policy.mode).unwrap_or_default()
     }
 
-    /// What the planner keeps to in a shard's pool.
-    fn policy(&self, shard: ShardId) -> Policy {
-        let policies = rebalance::policies(self.desired);
-        let policy = self.of_pool(shard).map_or(&policies.fallback, |node| policies.of(&node.pool.as_str().into()));
-        policy.clone()
+    /// What the planner keeps to.
+    fn policy(&self) -> Policy {
+        rebalance::policy(self.desired)
     }
 
     fn moves(&self) -> Moves {
-        migrations::moves(&self.items, &self.known, |shard| self.mode(shard))
+        migrations::moves(&self.items, &self.known, self.mode())
     }
 
     fn moment(&self) -> Moment {

@@ -90,8 +90,7 @@ impl<H: Home> Controller<H> {
 
     /// Tells what the planner would do and must not, of each kind once in a while; what nobody could do, once.
     async fn tell_refusals(&mut self, plan: &Plan, scene: &Scene<'_>) {
-        let pool = scene.desired.nodes.values().next().map(|node| node.pool.clone());
-        let pool = pool.unwrap_or_default();
+        let pool = scene.desired.first_pool();
         self.migrations.refusals.retain(|kind, _| plan.refusals.iter().any(|(refused, ..)| refused == *kind));
         let wished = |kind: RefusalKind| matches!(kind, RefusalKind::Paused | RefusalKind::Disabled);
         for (kind, count, examples) in plan.refusals.iter().filter(|(kind, ..)| !wished(*kind)) {
@@ -105,7 +104,7 @@ impl<H: Home> Controller<H> {
             if due {
                 self.migrations.told.insert(kind, Instant::now());
                 let more = if count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
-                self.warn(Kind::StoragePool, &pool, &format!("{kind:?}"), &format!("{words}{more}")).await;
+                self.warn(Kind::StoragePool, pool, &format!("{kind:?}"), &format!("{words}{more}")).await;
             }
         }
     }

@@ -76,7 +76,7 @@ fn the_planner_sees_one_open_move_a_shard_and_those_that_have_ended() {
     let mut objects = made(&propose(&two[..1], &[], NOW));
     objects.extend(made(&propose(&two[1..], &[], NOW)));
     let open = |objects: &[Object], mode| {
-        let seen = moves(&items(objects), &known(shard()), |_| mode);
+        let seen = moves(&items(objects), &known(shard()), mode);
         seen.open.iter().map(|open| (open.reason, open.phase)).collect::<Vec<_>>()
     };
     assert_eq!(open(&objects, Mode::Propose), [(Reason::NodeOverload, OpenPhase::Proposed)]);
@@ -87,7 +87,7 @@ fn the_planner_sees_one_open_move_a_shard_and_those_that_have_ended() {
     first.status.get_or_insert_default().started_at = Some(Time(NOW));
     assert_eq!(open(&objects, Mode::Propose), [(Reason::Rebalance, OpenPhase::Running)]);
     ended(&mut objects[..1], MigrationPhase::Completed, later(5));
-    let seen = moves(&items(&objects), &known(shard()), |_| Mode::Propose);
+    let seen = moves(&items(&objects), &known(shard()), Mode::Propose);
     let (job, record) = &seen.ended[0];
     assert_eq!((*job, record.reason, record.completed), (items(&objects)[0].job(), Reason::Rebalance, true));
     assert_eq!(seen.open.len(), 1);

@@ -1,0 +1,8 @@
+# expect: whole number of bytes
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: demo
+spec:
+  version: 0.1.0
+  defaults: {resources: {limits: {memory: lots}}}
