@@ -10,7 +10,7 @@ ARG VERSION
 RUN ${VERSION:+env THERMOCLINE_VERSION="$VERSION"} cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
 # What they are linked to, by the names under which they look for it.
 RUN mkdir -p /image/bin /image/tmp && chmod 1777 /image/tmp \
-    && cp target/release/thermocline-node target/release/thermocline-operator target/release/thermoctl /image/bin/ \
+    && scripts/image-programs target/release /image/bin \
     && ldd /image/bin/* | grep -o '/[^ :]*' | grep -v '^/image' | sort -u | xargs -I '{}' cp --parents -L '{}' /image/
 
 FROM scratch

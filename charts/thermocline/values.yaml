@@ -12,7 +12,7 @@ imagePullSecrets: []
 replicas: 2
 
 scope:
-  # `Cluster`: follow the objects of all namespaces. `Namespace`: those of one.
+  # `Cluster`: follow the objects of all namespaces. `Namespace`: those of one; several need a release each.
   kind: Cluster
   # With `Namespace`: which; by default the release's own.
   namespace: ""
@@ -40,6 +40,10 @@ approval:
 podDisruptionBudget:
   # Whether an operator stays while machines are drained.
   enabled: true
+  # How many stay, or which percentage.
+  minAvailable: 1
+  # Whether one that is not ready may always be evicted: `AlwaysAllow` or `IfHealthyBudget`.
+  unhealthyPodEvictionPolicy: AlwaysAllow
 
 networkPolicy:
   # Lets others reach the operator's metrics and health alone. Needs a network that enforces policies.
@@ -67,6 +71,8 @@ monitoring:
     labels: {}
     # Where a browser finds this project's files, with a slash at its end: put before the runbooks' paths.
     source: ""
+    # By alert, what is laid over its rule, such as `for` or `labels`; `disabled: true` leaves it out.
+    overrides: {}
   dashboards:
     # Makes a ConfigMap of each dashboard, which Grafana's sidecar finds by its label.
     enabled: false

@@ -16,6 +16,7 @@ tests:
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+0.1x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '7x60'}
       - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '5x60'}
+      - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '2x60'}
       - {series: 'thermocline_operator_leader{pod="one"}', values: '1x60'}
       - {series: 'thermocline_operator_leader{pod="two"}', values: '0x60'}
       - {series: 'thermocline_operator_reconciles_total{namespace="b",outcome="ok"}', values: '0+60x60'}
@@ -31,6 +32,7 @@ tests:
       - {<<: *quiet, alertname: ThermoclineWritersHeldUp}
       - {<<: *quiet, alertname: ThermoclineOverloaded}
       - {<<: *quiet, alertname: ThermoclineMigrationsFail}
+      - {<<: *quiet, alertname: ThermoclineMovesLoop}
       - {<<: *quiet, alertname: ThermoclineOperatorAway}
       - {<<: *quiet, alertname: ThermoclineOperatorFails}
   - name: one in which everything is wrong
@@ -47,6 +49,7 @@ tests:
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+30x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '0+60x60'}
       - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '0x40 6x20'}
+      - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '12x60'}
       - {series: 'thermocline_operator_leader{pod="two"}', values: '0x60'}
       - {series: 'thermocline_operator_reconciles_total{namespace="b",outcome="ok"}', values: '0+6x60'}
       - {series: 'thermocline_operator_reconciles_total{namespace="b",outcome="error"}', values: '0+2x60'}
@@ -111,3 +114,8 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: b, severity: warning}
             exp_annotations: {summary: 30 rounds of the operator have failed within a quarter of an hour, runbook_url: docs/runbooks.md#thermoclineoperatorfails}
+      - eval_time: 50m
+        alertname: ThermoclineMovesLoop
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: 12 moves of the last day brought a shard back to where it had been', runbook_url: docs/runbooks.md#thermoclinemovesloop}

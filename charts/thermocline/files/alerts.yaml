@@ -83,6 +83,14 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} migrations have failed within an hour'
           runbook_url: docs/runbooks.md#thermoclinemigrationsfail
 
+      - alert: ThermoclineMovesLoop
+        expr: max by (namespace, cluster) (thermocline_cluster_moves_back) > 10
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} moves of the last day brought a shard back to where it had been'
+          runbook_url: docs/runbooks.md#thermoclinemovesloop
+
       - alert: ThermoclineOperatorAway
         # Stores go on without it. What they do not get is a node in the place of one that is lost.
         expr: absent(thermocline_operator_leader == 1)

@@ -23,5 +23,6 @@ machines:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get]}
   - {apiGroups: ["storage.k8s.io"], resources: [storageclasses], verbs: [get, list, watch]}
+  - {apiGroups: ["apiextensions.k8s.io"], resources: [customresourcedefinitions], verbs: [get]}
 lease:
   - {apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, create, update]}

@@ -6,7 +6,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "thermocline.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: 1
+  minAvailable: {{ .Values.podDisruptionBudget.minAvailable }}
+  unhealthyPodEvictionPolicy: {{ .Values.podDisruptionBudget.unhealthyPodEvictionPolicy }}
   selector:
     matchLabels: {{- include "thermocline.selector" . | nindent 6 }}
 {{- end }}

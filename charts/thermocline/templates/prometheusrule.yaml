@@ -9,5 +9,14 @@ metadata:
     {{- with .Values.monitoring.rules.labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-spec: {{- .Files.Get "files/alerts.yaml" | replace "docs/runbooks.md#" (printf "%sdocs/runbooks.md#" .Values.monitoring.rules.source) | fromYaml | toYaml | nindent 2 }}
+{{- $spec := .Files.Get "files/alerts.yaml" | replace "docs/runbooks.md#" (printf "%sdocs/runbooks.md#" .Values.monitoring.rules.source) | fromYaml }}
+{{- range $group := $spec.groups }}
+{{- $rules := list }}
+{{- range $group.rules }}
+{{- $override := get $.Values.monitoring.rules.overrides .alert | default dict }}
+{{- if not $override.disabled }}{{ $rules = append $rules (mergeOverwrite . (omit $override "disabled")) }}{{ end }}
+{{- end }}
+{{- $_ := set $group "rules" $rules }}
+{{- end }}
+spec: {{- toYaml $spec | nindent 2 }}
 {{- end }}

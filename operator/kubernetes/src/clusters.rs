@@ -1,6 +1,7 @@
 //! A fleet for each StorageCluster: begun when something names it, ended when nothing does.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,13 +68,13 @@ async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, set
         let rest = match outcome {
             Ok(is_settled) => {
                 pause = FIRST_PAUSE;
-                if is_settled { CALM } else { busy }
+                if is_settled { jittered(CALM, &key) } else { busy }
             }
             Err(error) => {
                 tracing::warn!(namespace = key.0, cluster = key.1, error = %chain(&error), "a round failed and is tried again");
                 pause = (pause * 2).min(LONGEST_PAUSE);
                 // Whatever is heard: it may be the API server that has too much to do.
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(jittered(pause, &key)).await;
                 continue;
             }
         };
@@ -90,6 +91,12 @@ async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, set
         busy = if was_heard { BUSY } else { (busy * 2).min(CALM) };
     }
     key
+}
+
+/// Up to a tenth shorter, by cluster: all begin together when an operator takes over, and are not to stay in step.
+fn jittered(pause: Duration, key: &ClusterKey) -> Duration {
+    let [share, ..] = BuildHasherDefault::<DefaultHasher>::default().hash_one(key).to_le_bytes();
+    pause.mul_f64(1.0 - f64::from(share) / 2560.0)
 }
 
 /// One round; whether nothing is left to do.

@@ -9,6 +9,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use semver::Version;
+use serde_json::{Value, json};
+use thermocline_crds::generate::definitions;
 
 use crate::names::MANAGER;
 
@@ -33,6 +35,12 @@ pub enum DefinitionError {
     /// The API server takes it, and does not serve it.
     #[error("{0} is not established: `kubectl describe crd {0}` says why")]
     NotEstablished(String),
+    /// The API server does not show it.
+    #[error("read the definition {0}")]
+    Get(String, #[source] Box<kube::Error>),
+    /// It is older than this operator.
+    #[error("the definition {0} has no field {1}: apply files/crds of this operator's chart, or set crds.install")]
+    Outdated(String, String),
 }
 
 /// Applies the definition in a file as one of the chart of this version, and waits until its kind is served.
@@ -45,7 +53,7 @@ pub async fn define(client: Client, file: &Path, version: &Version) -> Result<()
         serde_yaml::from_str(&text).map_err(|source| DefinitionError::Parse(file.into(), source))?;
     let name = definition.name_any();
     let failed = |source| DefinitionError::Apply(name.clone(), Box::new(source));
-    let api = Api::<DynamicObject>::all_with(client, &ApiResource::erase::<CustomResourceDefinition>(&()));
+    let api = api(client);
     let installed = api.get_opt(&name).await.map_err(failed)?;
     if let Some(newer) = installed.as_ref().and_then(chart_version).filter(|installed| installed > version) {
         tracing::info!(name, %newer, "the definition of a newer chart stays");
@@ -65,6 +73,42 @@ pub async fn define(client: Client, file: &Path, version: &Version) -> Result<()
     Err(DefinitionError::NotEstablished(name))
 }
 
+/// Checks that the API server has every field that this operator knows: it would drop the others in silence.
+///
+/// # Errors
+/// The first one that is missing, or that a definition cannot be read.
+pub async fn check_definitions(client: Client) -> Result<(), DefinitionError> {
+    let api = api(client);
+    for ours in definitions() {
+        let name = ours.name_any();
+        let served = api.get(&name).await.map_err(|source| DefinitionError::Get(name.clone(), Box::new(source)))?;
+        for version in &ours.spec.versions {
+            let mut versions = served.data["spec"]["versions"].as_array().into_iter().flatten();
+            let served = versions.find(|served| served["name"] == version.name).unwrap_or(&Value::Null);
+            if let Some(field) =
+                missing(&json!(version.schema)["openAPIV3Schema"], &served["schema"]["openAPIV3Schema"])
+            {
+                return Err(DefinitionError::Outdated(name, field));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The way to the first field of one schema that another lacks.
+fn missing(ours: &Value, served: &Value) -> Option<String> {
+    let mut fields = ours["properties"].as_object().into_iter().flatten();
+    let of_fields = fields.find_map(|(name, ours)| match served["properties"].get(name) {
+        Some(served) => Some(format!(".{name}{}", missing(ours, served)?)),
+        None => Some(format!(".{name}")),
+    });
+    of_fields.or_else(|| ["items", "additionalProperties"].iter().find_map(|of| missing(ours.get(of)?, &served[of])))
+}
+
+fn api(client: Client) -> Api<DynamicObject> {
+    Api::all_with(client, &ApiResource::erase::<CustomResourceDefinition>(&()))
+}
+
 /// Without what follows a `+`: Flux puts a commit there, which says nothing of age.
 fn chart_version(definition: &DynamicObject) -> Option<Version> {
     definition.annotations().get(CHART_VERSION)?.split('+').next()?.parse().ok()
@@ -73,4 +117,16 @@ fn chart_version(definition: &DynamicObject) -> Option<Version> {
 fn is_established(definition: &DynamicObject) -> bool {
     let mut conditions = definition.data["status"]["conditions"].as_array().into_iter().flatten();
     conditions.any(|condition| condition["type"] == "Established" && condition["status"] == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_schema_lacks_a_field_and_a_newer_one_none() {
+        let of_tiers = |fields: Value| json!({"properties": {"tiers": {"items": {"properties": fields}}}});
+        let (older, newer) = (of_tiers(json!({"name": {}})), of_tiers(json!({"name": {}, "size": {}})));
+        assert_eq!([missing(&newer, &older), missing(&older, &newer)], [Some(".tiers.size".to_owned()), None]);
+    }
 }

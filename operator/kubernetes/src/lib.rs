@@ -25,7 +25,7 @@ mod rights;
 
 pub use cache::{Cache, Scope};
 pub use clusters::keep_clusters;
-pub use definitions::{DefinitionError, define};
+pub use definitions::{DefinitionError, check_definitions, define};
 pub use election::{Election, ElectionError};
 pub use events::Events;
 pub use home::{HomeError, KubernetesHome, Settings};

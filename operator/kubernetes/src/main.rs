@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use thermocline_operator::{
-    Cache, Election, Events, Metrics, Scope, Settings, counted, define, keep_clusters, rights, serve,
+    Cache, Election, Events, Metrics, Scope, Settings, check_definitions, counted, define, keep_clusters, rights, serve,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -110,6 +110,7 @@ async fn run(arguments: Arguments) -> Result<()> {
         metrics: Arc::clone(&metrics),
     };
     if arguments.check {
+        check_definitions(client.clone()).await?;
         let read = tokio::time::timeout(CHECK, Cache::watch(&client, &scope)).await;
         return read.context("not everything can be read; the log says what")?.map(drop).context("read the objects");
     }
@@ -117,6 +118,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let work = async {
         // The others watch too, so that whoever takes over knows everything at once.
         let cache = Cache::watch(&client, &scope).await.context("read the objects")?;
+        check_definitions(client.clone()).await?;
         read.send_replace(true);
         election.win().await;
         metrics.leader.set(1);

@@ -61,6 +61,8 @@ impl Node {
         fs::write(self.path("kubelet.json"), kubelet.to_string())?;
         let proxy = json!({
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
+            // Before 1.31 it is off by default.
+            "featureGates": {"NFTablesProxyMode": true},
             "clientConnection": {"kubeconfig": self.plan.certificates().join("kube-proxy.conf")},
             "clusterCIDR": PODS, "hostnameOverride": self.node.name(), "conntrack": {"maxPerCore": 0},
             "healthzBindAddress": "127.0.0.1:10256", "metricsBindAddress": "127.0.0.1:10249",

@@ -37,6 +37,7 @@ struct Gauges {
     nodes: GaugeVec,
     prices: GaugeVec,
     imbalance: GaugeVec,
+    moves_back: GaugeVec,
     migrations: GaugeVec,
 }
 
@@ -79,6 +80,11 @@ impl Gauges {
                 "The most that a node deviates from the mean of its pool; absent while that asks for nothing.",
                 &[],
             )?,
+            moves_back: gauge(
+                "thermocline_cluster_moves_back",
+                "Moves of the last day that brought a shard back to a node that it had left within that day.",
+                &[],
+            )?,
             migrations: gauge("thermocline_cluster_migrations", "Migrations that there are, by phase.", &["phase"])?,
         })
     }
@@ -96,6 +102,7 @@ impl Gauges {
             if let Some(percent) = status.and_then(|status| status.imbalance_percent) {
                 self.imbalance.with_label_values(&at).set(percent as f64 / 100.0);
             }
+            self.moves_back.with_label_values(&at).set(status.and_then(|status| status.moves_back).unwrap_or(0) as f64);
             let ours = |of: Option<String>, cluster: &str| of.as_deref() == Some(at[0]) && cluster == at[1];
             let mut tiers: Vec<_> = tiers.iter().filter(|tier| ours(tier.namespace(), &tier.spec.cluster)).collect();
             tiers.sort_by_key(|tier| tier.spec.rank);
@@ -127,9 +134,9 @@ impl Gauges {
         }
     }
 
-    const fn all(&self) -> [&GaugeVec; 5] {
-        let Self { ready, nodes, prices, imbalance, migrations } = self;
-        [ready, nodes, prices, imbalance, migrations]
+    const fn all(&self) -> [&GaugeVec; 6] {
+        let Self { ready, nodes, prices, imbalance, moves_back, migrations } = self;
+        [ready, nodes, prices, imbalance, moves_back, migrations]
     }
 }
 
@@ -185,7 +192,7 @@ mod tests {
                 clusters: vec![object(&kind(
                     "StorageCluster",
                     "demo",
-                    &format!("spec: {{version: 0.1.0}}, status: {{imbalancePercent: 25, {ready}}}"),
+                    &format!("spec: {{version: 0.1.0}}, status: {{imbalancePercent: 25, movesBack: 2, {ready}}}"),
                 ))],
                 tiers: vec![
                     object(&kind("StorageTier", "cold", "spec: {cluster: demo, rank: 20, medium: HDD, size: 1Gi}")),
@@ -222,6 +229,7 @@ mod tests {
         });
         let has = |line: &str| assert!(text.lines().any(|told| told == line), "{line} is missing:\n{text}");
         has(r#"thermocline_cluster_ready{cluster="demo",namespace="a"} 1"#);
+        has(r#"thermocline_cluster_moves_back{cluster="demo",namespace="a"} 2"#);
         has(r#"thermocline_cluster_imbalance_ratio{cluster="demo",namespace="a"} 0.25"#);
         has(r#"thermocline_cluster_nodes{cluster="demo",namespace="a",state="wanted"} 3"#);
         has(r#"thermocline_cluster_nodes{cluster="demo",namespace="a",state="serving"} 1"#);

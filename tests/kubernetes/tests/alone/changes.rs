@@ -16,6 +16,7 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     assert_eq!(place.pods(), before);
     place.declare("storagetier/hot", r#"{"profile":{"cache":"32Mi"}}"#);
     place.wait_for("a node to be restarted", || place.pods() != before);
+    crate::kill_operator();
     place.declare("storagepool/main", r#"{"podTemplate":{"metadata":{"labels":{"team":"a"}}}}"#);
     place.wait_for("all nodes to be restarted", || {
         let leaving = place.field("pods", "{.items[*].metadata.deletionTimestamp}");
@@ -82,6 +83,47 @@ fn a_node_stays_while_nobody_can_take_what_it_holds_and_is_replaced_on_its_own_m
     place.plugin(&["drain", "main-1"]);
     place.wait_for("another node in its place", || place.nodes() == ["main-0", "main-2", "main-4"]);
     assert_eq!(machine_of(&place, "main-4").1, used[1]);
+    recording.judge();
+    place.holds(&written);
+}
+
+#[test]
+fn a_pool_that_is_to_shrink_keeps_its_node_where_that_is_taken_back_in_time() {
+    let place = Place::with_store("shrinking");
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
+    place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
+    place.move_leader("main-3", "32Mi");
+    place.wait_for("data on it", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
+    // So that there is time.
+    place.declare("migrationpolicy/by-heat", r#"{"mode":"Paused"}"#);
+    let pods = place.pods();
+    for (replicas, state) in [("--replicas=3", "Draining"), ("--replicas=4", "Ready")] {
+        place.kubectl(&["scale", "storagepool/main", replicas]);
+        place.wait_for(state, || place.field("storagenode/main-3", "{.status.state}") == state);
+    }
+    place.wait_ready();
+    assert_eq!(place.pods(), pods);
+    recording.judge();
+    place.holds(&written);
+}
+
+#[test]
+fn nodes_are_replaced_where_their_volumes_cannot_grow_to_what_is_declared() {
+    let place = Place::with_store("sizes");
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    let patch = |object: &str, change: &str| drop(place.kubectl(&["patch", object, "--type=merge", "-p", change]));
+    patch("storageclass/local-ssd", r#"{"allowVolumeExpansion":false}"#);
+    let _as_before = Afterwards(|| patch("storageclass/local-ssd", r#"{"allowVolumeExpansion":true}"#));
+    // The class gets larger disks.
+    for machine in 1..=4 {
+        patch(&format!("pv/n{machine}-hdd-4"), r#"{"spec":{"storageClassName":"local-ssd"}}"#);
+    }
+    place.declare("storagetier/cold", r#"{"size":"6Gi"}"#);
+    place.wait_for("another node", || place.nodes().contains(&"main-3".to_owned()));
+    crate::kill_operator();
+    place.wait_for("three other nodes", || place.nodes() == ["main-3", "main-4", "main-5"]);
+    place.wait_ready();
     recording.judge();
     place.holds(&written);
 }

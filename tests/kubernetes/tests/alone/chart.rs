@@ -68,6 +68,11 @@ fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alo
     let count = |kinds| system.kubectl(&["get", kinds, "-o", "name"]).lines().count();
     set("monitoring.podMonitors.enabled=true,monitoring.rules.enabled=true,monitoring.dashboards.enabled=true");
     assert_eq!(count("podmonitors,prometheusrules"), 3);
+    set(
+        "monitoring.rules.overrides.ThermoclineMovesLoop.disabled=true,monitoring.rules.overrides.ThermoclineOverloaded.for=77m",
+    );
+    let rules = system.field("prometheusrule/thermocline", "{.spec}");
+    assert!(rules.contains("77m") && !rules.contains("ThermoclineMovesLoop"), "{rules}");
     set("monitoring.podMonitors.enabled=false,monitoring.serviceMonitors.enabled=true,networkPolicy.enabled=true");
     assert_eq!(count("servicemonitors,networkpolicies"), 3);
     set("scope.kind=Namespace,scope.namespace=inside");

@@ -67,6 +67,7 @@ fn a_node_is_replaced_whose_machine_was_deleted() {
     let ((machine, name), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
     machine.kill().expect("it dies");
     place.kubectl(&["delete", "node", &name]);
+    kill_operator_while_a_node_is_replaced(&place);
     place.wait_replaced(&lost);
     recording.judge();
     place.holds(&written);
@@ -88,6 +89,7 @@ fn a_node_is_replaced_whose_cordoned_machine_is_declared_out_of_service() {
         place.kubectl(&["taint", "node", &name, &format!("{TAINT}-")]);
         place.kubectl(&["uncordon", &name]);
     });
+    kill_operator_while_a_node_is_replaced(&place);
     place.wait_replaced(&lost);
     recording.judge();
     place.holds(&written);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use thermocline_faults::FakeClock;
 
 use crate::place::Place;
@@ -82,7 +83,7 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
             name,
         ]);
         clock.arrange(&mut command);
-        let running = Operator(command.spawn().expect("it starts"));
+        let mut running = Operator(command.spawn().expect("it starts"));
         // Twice as long as a lease outlives its renewals.
         for _ in 0..30 {
             sleep(Duration::from_secs(1));
@@ -95,8 +96,12 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
             sleep(Duration::from_secs(1));
             assert_eq!(holder(), name, "another one took the lease although it acts");
         }
-        drop(running);
+        let process = Pid::from_child(&running.0);
+        kill_process(process, Signal::STOP).expect("it is frozen");
         system.wait_for("one in the cluster to act", || ![name, ""].contains(&holder().as_str()));
+        kill_process(process, Signal::CONT).expect("it thaws");
+        system.wait_for("the deposed one to end", || running.0.try_wait().expect("it is a child").is_some());
+        assert_ne!(holder(), name);
     }
     assert_ne!(holder(), first, "those were ended");
     assert_eq!(place.pods(), pods, "no node was restarted");
@@ -129,7 +134,11 @@ fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_agai
         let image = place.field("pod/main-0", "{.spec.containers[0].image}");
         place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
         place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
+        place.move_leader("main-3", "32Mi");
+        place.wait_for("the move to end", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
+        place.kubectl(&["delete", "pod", "main-2"]);
         place.set_image(Some(&format!("{image}-next")));
+        place.declare("storagepool/main", r#"{"tiers":[{"name":"hot"},{"name":"cold"}]}"#);
         place.kubectl(&["patch", "storagenode/main-1", "--type=merge", "-p", r#"{"spec":{"offline":true}}"#]);
         place.wait_for("another node in the place of main-1", || {
             place.nodes() == ["main-0", "main-2", "main-3", "main-4"]

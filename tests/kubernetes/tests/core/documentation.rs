@@ -38,13 +38,19 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
     };
     run("kubectl config set-context --current --namespace=documentation");
     let page = std::fs::read_to_string(Path::new(ROOT).join("docs/kubernetes.md")).expect("the page");
-    let commands = commands(&page);
+    let runbooks = std::fs::read_to_string(Path::new(ROOT).join("docs/runbooks.md")).expect("the runbooks");
+    let runbooks = runbooks.replace("NS", "documentation").replace("NODE", "main-0");
+    let (commands, of_runbooks) = (commands(&page), commands(&runbooks));
+    run("kubectl create secret generic not-for-reports --from-literal=word=mum");
     assert!(commands.len() > 20, "{commands:#?}");
     for line in commands.iter().filter(|line| !LEFT_OUT.iter().any(|left_out| line.starts_with(left_out))) {
         let said = run(line);
         match *line {
             get if get.ends_with("get greeting") => assert_eq!(said.trim(), "hello"),
-            "kubectl thermocline status" => assert!(said.contains("main-0"), "{said}"),
+            "kubectl thermocline status" => {
+                assert!(said.contains("main-0"), "{said}");
+                assert!(of_runbooks.iter().all(|line| !run(line).is_empty()));
+            }
             "kubectl thermocline explain greeting" => {
                 // The policy of the load may have moved it down by now.
                 let is_in = |tier| said.lines().any(|line| line.starts_with(tier) && line.ends_with(" 5 B"));
@@ -53,6 +59,7 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
             "kubectl thermocline report" => {
                 let archive = Path::new(ROOT).join("thermocline-report.tar");
                 let listed = run(&format!("tar -tf {} && tar -xOf {0} missing.txt >&2", archive.display()));
+                assert!(!run(&format!("tar -xOf {}", archive.display())).contains("not-for-reports"));
                 std::fs::remove_file(archive).expect("it was written");
                 for part in ["objects.yaml", "events.txt", "logs/main-0.txt", "metrics/main-0.txt"] {
                     assert!(listed.contains(part), "{part} is missing: {listed}");

@@ -102,6 +102,15 @@ fn a_store_whose_tier_is_deleted_says_so_and_goes_on_as_it_was() {
     place.holds(&written);
     place.feed(&["create", "-f", "-"], &tier);
     place.wait_ready();
+    // Nor do other things that cannot be followed touch a node.
+    let pods = place.pods();
+    place.kubectl(&["apply", "-f", &format!("{CORPUS}/bad/migration-range-backwards-in-bytes.yaml")]);
+    place.wait_until_told("migration/archive-logs", "Ready", "must be before its end");
+    place.declare("storagecluster/demo", r#"{"defaults":{"podTemplate":{"spek":1}}}"#);
+    place.wait_until_told("storagecluster/demo", "Ready", "spec.defaults.podTemplate.spek");
+    place.declare("storagecluster/demo", r#"{"defaults":{"podTemplate":{"spek":null,"spec":{"dnsPolicy":"Odd"}}}}"#);
+    place.wait_until_told("storagecluster/demo", "Degraded", "dnsPolicy");
+    assert_eq!(place.pods(), pods);
 }
 
 #[test]

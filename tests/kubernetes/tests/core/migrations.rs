@@ -10,6 +10,7 @@ fn a_migration_runs_once_although_a_tool_deletes_it_and_makes_it_anew() {
     let place = Place::with_store("migrations");
     let lines: String = (0..2000).map(|number| format!("{{\"key\":\"logs/{number:06}\",\"value\":\"v\"}}\n")).collect();
     place.thermoctl(&["import", "-"], &lines);
+    let recording = Recording::begin(&place);
     let phase = || place.field("migration/archive-logs", "{.status.phase}");
     place.kubectl(&["apply", "-f", ARCHIVE]);
     place.wait_for("it to be done", || phase() == "Completed");
@@ -20,6 +21,7 @@ fn a_migration_runs_once_although_a_tool_deletes_it_and_makes_it_anew() {
     place.wait_for("it to be known", || phase() == "Completed");
     let outcome = place.field("migration/archive-logs", "{.status.outcome}");
     assert!(outcome.contains("it has ended before"), "{outcome}");
+    recording.judge();
 }
 
 #[test]
@@ -33,13 +35,9 @@ fn a_move_between_nodes_is_held_goes_on_and_is_cancelled() {
     };
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
-    let (from, recording) = (place.leader(), Recording::begin(&place));
+    let recording = Recording::begin(&place);
     // So slow that it is under way for as long as is needed.
-    let by_hand = format!(
-        "{{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {{name: by-hand}},
-        spec: {{cluster: demo, kind: MoveReplica, shard: 1, from: {from}, to: main-3, bytesPerSecond: 4Ki}}}}"
-    );
-    place.feed(&["apply", "-f", "-"], &by_hand);
+    place.move_leader("main-3", "4Ki");
     place.wait_for("it to run", || phase() == "Running");
     declare("Pause");
     place.wait_for("it to be held", || phase() == "Paused");

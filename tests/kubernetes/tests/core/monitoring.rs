@@ -71,6 +71,12 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     for name in words.filter(|word| word.starts_with("thermocline_")).collect::<BTreeSet<_>>() {
         assert!(!ask(&format!("count({name})")).trim().is_empty(), "nobody tells {name}");
     }
+    let rules: Value = serde_yaml::from_str(&alerts).expect("they are YAML");
+    for group in rules["groups"].as_array().expect("there are groups") {
+        for rule in group["rules"].as_array().expect("a group has rules") {
+            ask(rule["expr"].as_str().expect("a rule has a query"));
+        }
+    }
     let firing = ask("ALERTS{alertstate=\"firing\",namespace=\"monitoring\"}");
     assert_eq!(firing.trim(), "", "a store that is well");
     load.join().expect("the load ends");

@@ -111,6 +111,16 @@ impl Place {
         leader.expect("it was waited for")
     }
 
+    /// Declares the Migration `by-hand` of the leader's replica to a node.
+    pub fn move_leader(&self, to: &str, bytes_per_second: &str) {
+        let from = self.leader();
+        let by_hand = format!(
+            "{{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {{name: by-hand}},
+            spec: {{cluster: demo, kind: MoveReplica, shard: 1, from: {from}, to: {to}, bytesPerSecond: {bytes_per_second}}}}}"
+        );
+        self.feed(&["apply", "-f", "-"], &by_hand);
+    }
+
     /// Waits until `main-3` has taken the place of one of the first three nodes, and the store is ready.
     pub fn wait_replaced(&self, node: &str) {
         let others: Vec<_> =

@@ -24,6 +24,13 @@ fn a_store_of_the_quick_start_keeps_what_is_written_and_its_volumes_outlive_it()
     place.holds(&written);
     let tiers = place.thermoctl(&["tiers"], "");
     assert!(["hot", "warm", "cold"].iter().all(|tier| tiers.contains(tier)), "{tiers}");
+    let reasons = place.field("events", "{.items[?(@.involvedObject.kind==\"StorageCluster\")].reason}");
+    assert!(reasons.contains("Begun"), "{reasons}");
+    let first: u64 = place.field("storagenode/main-0", "{.status.policyGeneration}").parse().expect("a number");
+    place.declare("migrationpolicy/by-heat", r#"{"hysteresis":3}"#);
+    place.wait_for("all nodes to confirm the policy", || {
+        place.field("storagenodes", "{.items[*].status.policyGeneration}") == format!("{0} {0} {0}", first + 1)
+    });
 
     place.kubectl(&["delete", "-f", QUICKSTART]);
     place.wait_for("the nodes to go", || place.kubectl(&["get", "pods,storagenodes", "-o", "name"]).is_empty());

@@ -57,11 +57,13 @@ fn a_tier_is_added_and_taken_away_again_with_its_volumes() {
 #[test]
 fn a_volume_whose_class_lets_it_grow_is_asked_to_and_no_node_is_replaced() {
     let place = Place::with_store("growing");
+    let recording = Recording::begin(&place);
     place.kubectl(&["patch", "storagetier/hot", "--type=merge", "-p", r#"{"spec":{"size":"9Gi"}}"#]);
     let sizes =
         ["get", "pvc", "-l", "thermocline.dev/tier=hot", "-o", "jsonpath={.items[*].spec.resources.requests.storage}"];
     place.wait_for("the claims to ask for more", || place.kubectl(&sizes) == "9Gi 9Gi 9Gi");
     place.wait_until_told("storagecluster/demo", "Degraded", "has not grown");
+    recording.judge();
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
 }
