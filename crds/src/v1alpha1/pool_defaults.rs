@@ -52,7 +52,7 @@ impl TryFrom<&PoolDefaults> for ValidatedDefaults {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[allow(clippy::unwrap_used, clippy::unwrap_in_result)]
 mod tests {
     use super::*;
     use crate::v1alpha1::StoragePool;

@@ -59,10 +59,12 @@ pub struct Controller<H> {
     memory: Memory,
     /// The memory as the home has it.
     remembered: Memory,
-    published: Vec<NodeRun>,
+    /// Digests of the nodes as others were told of them last.
+    published: Vec<String>,
     /// How many nodes there are, and whether one of them can be done without, as it was told last.
     protected: Option<(usize, bool)>,
-    prepared: BTreeMap<String, Box<NodeRun>>,
+    /// Per node, the digest of what it would be started with.
+    prepared: BTreeMap<String, String>,
     seen: BTreeMap<String, Observed>,
     figures_written: BTreeMap<(Kind, String), Instant>,
     failures: BTreeMap<String, (String, Instant)>,

@@ -38,6 +38,7 @@ pub mod restart;
 pub mod revision;
 pub mod roster;
 pub mod status;
+mod status_codec;
 pub mod watch;
 
 pub use chain::chain;

@@ -12,10 +12,13 @@ use thermocline_proto::v1::admin_client::AdminClient;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tonic::Streaming;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Streaming};
 
 use crate::news::is_news;
+use crate::status_codec::StatusCodec;
 
 /// A node says something every 5 s; after three times that it is not there.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -53,11 +56,15 @@ pub struct Watches {
 /// # Errors
 /// That the URI is none.
 pub fn admin(uri: &str) -> Result<AdminClient<Channel>, tonic::transport::Error> {
+    channel(uri).map(AdminClient::new)
+}
+
+fn channel(uri: &str) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(uri.to_owned())?
         .connect_timeout(CONNECT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(CALL);
-    Ok(AdminClient::new(endpoint.connect_lazy()))
+    Ok(endpoint.connect_lazy())
 }
 
 impl Watches {
@@ -151,9 +158,12 @@ async fn follow(name: String, uri: String, voices: Voices, changed: Arc<Notify>)
 
 /// A node's stream. It outlives its client, whose queues are a third of what a connection takes.
 async fn open(uri: &str) -> Result<Streaming<v1::NodeStatus>, String> {
-    let mut client = admin(uri).map_err(|error| error.to_string())?;
+    let mut client = Grpc::new(channel(uri).map_err(|error| error.to_string())?);
+    client.ready().await.map_err(|error| error.to_string())?;
     let request = v1::StatusRequest { interval_ms: INTERVAL_MS, once: false };
-    let answer = tokio::time::timeout(SILENCE, client.status(request)).await.map_err(|error| error.to_string())?;
+    let call =
+        client.server_streaming(Request::new(request), PathAndQuery::from_static(StatusCodec::METHOD), StatusCodec);
+    let answer = tokio::time::timeout(SILENCE, call).await.map_err(|error| error.to_string())?;
     Ok(answer.map_err(|status| status.message().to_owned())?.into_inner())
 }
 

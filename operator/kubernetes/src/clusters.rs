@@ -9,6 +9,7 @@ use kube::Client;
 use thermocline_crds::reasons::Reason;
 use thermocline_fleet::chain;
 use thermocline_fleet::controller::Controller;
+use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
@@ -26,17 +27,20 @@ const TOGETHER: Duration = Duration::from_millis(50);
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// ... up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Rounds under way, at most. Each holds a copy of its cluster's objects, and all are due at once when an operator takes over.
+const ROUNDS: usize = 16;
 
 /// Keeps all clusters as they are declared, until it is dropped. Returns only where the work for one of them has panicked: the others
 /// could go on, but nobody would see that one is left alone.
 pub async fn keep_clusters(client: Client, cache: Arc<Cache>, settings: Settings) -> JoinError {
     let mut kept: JoinSet<ClusterKey> = JoinSet::new();
     let mut under_way: BTreeSet<ClusterKey> = BTreeSet::new();
+    let turns = Arc::new(Semaphore::new(ROUNDS));
     loop {
         for key in cache.named_clusters() {
             if under_way.insert(key.clone()) {
                 let home = KubernetesHome::new(client.clone(), Arc::clone(&cache), key.clone(), settings.clone());
-                kept.spawn(keep(Arc::new(home), Arc::clone(&cache), key, settings.clone()));
+                kept.spawn(keep(Arc::new(home), Arc::clone(&cache), key, settings.clone(), Arc::clone(&turns)));
             }
         }
         settings.metrics.clusters.set(i64::try_from(under_way.len()).unwrap_or(i64::MAX));
@@ -54,15 +58,27 @@ pub async fn keep_clusters(client: Client, cache: Arc<Cache>, settings: Settings
 }
 
 /// Keeps one cluster, until nothing of it is left.
-async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, settings: Settings) -> ClusterKey {
+async fn keep(
+    home: Arc<KubernetesHome>,
+    cache: Arc<Cache>,
+    key: ClusterKey,
+    settings: Settings,
+    turns: Arc<Semaphore>,
+) -> ClusterKey {
     let changes = cache.changes_of(&key);
     let (mut controller, mut pause, mut busy, id) = (None, FIRST_PAUSE, BUSY, home.object_id());
-    // One that is created anew has nothing of what was known of the one before.
-    while home.is_named() && home.object_id() == id {
-        let began = Instant::now();
+    loop {
         settings.metrics.queue_depth.inc();
+        let turn = turns.acquire().await;
+        // One that is created anew has nothing of what was known of the one before.
+        if !home.is_named() || home.object_id() != id {
+            settings.metrics.queue_depth.dec();
+            return key;
+        }
+        let began = Instant::now();
         // Boxed, or a cluster at rest would hold the memory of its largest step.
         let outcome = Box::pin(round(&home, &mut controller, &settings)).await;
+        drop(turn);
         settings.metrics.queue_depth.dec();
         settings.metrics.looked(if outcome.is_ok() { "ok" } else { "error" }, began.elapsed());
         let rest = match outcome {
@@ -90,7 +106,6 @@ async fn keep(home: Arc<KubernetesHome>, cache: Arc<Cache>, key: ClusterKey, set
         let was_heard = tokio::time::timeout(rest, heard).await.is_ok();
         busy = if was_heard { BUSY } else { (busy * 2).min(CALM) };
     }
-    key
 }
 
 /// Up to a tenth shorter, by cluster: all begin together when an operator takes over, and are not to stay in step.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Controller;
 use crate::copies;
-use crate::desired::Desired;
+use crate::desired::{Desired, fingerprint};
 use crate::home::{Home, NodeRun, Observed};
 use crate::reconcile::Plan;
 
@@ -21,18 +21,20 @@ impl<H: Home> Controller<H> {
             return Ok(());
         }
         for (name, node) in desired.nodes.iter().filter(|(name, _)| !plan.held.contains_key(*name)) {
-            if self.prepared.get(name).is_none_or(|prepared| **prepared != node.run) {
+            let wanted = digest(&node.run);
+            if self.prepared.get(name) != Some(&wanted) {
                 self.home.prepare(&node.run).await?;
-                self.prepared.insert(name.clone(), Box::new(node.run.clone()));
+                self.prepared.insert(name.clone(), wanted);
             }
         }
         self.prepared.retain(|name, _| desired.nodes.contains_key(name));
         // Of nodes whose pool cannot be followed it is not known what to write; the routing stays.
         let runs: Vec<NodeRun> =
             desired.nodes.iter().map(|(name, node)| node.run_as_seen(observed.get(name))).collect();
-        if (runs != self.published || !self.home.is_published()) && desired.unfollowed.is_empty() {
+        let digests: Vec<String> = runs.iter().map(digest).collect();
+        if (digests != self.published || !self.home.is_published()) && desired.unfollowed.is_empty() {
             self.home.publish(&runs).await?;
-            self.published = runs;
+            self.published = digests;
         }
         Ok(())
     }
@@ -53,4 +55,9 @@ impl<H: Home> Controller<H> {
         }
         Ok(())
     }
+}
+
+/// Of everything that a node is run with: kept in the place of a copy, which has kilobytes.
+fn digest(run: &NodeRun) -> String {
+    fingerprint(&format!("{run:?}"))
 }

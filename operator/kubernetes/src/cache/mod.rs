@@ -21,6 +21,7 @@ use thermocline_crds::v1alpha1::{Migration, MigrationPolicy, StorageCluster, Sto
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+pub(crate) use trim::claimed;
 pub(crate) use watched::Watched;
 
 use crate::names::CLUSTER_LABEL;

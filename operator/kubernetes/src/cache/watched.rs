@@ -20,6 +20,8 @@ use super::{Changes, ClusterKey, trim};
 
 /// After a write its watch has caught up within milliseconds; nobody waits for longer than this.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
+/// Objects that are listed at once; they are whole until they are kept.
+const PAGE: u32 = 100;
 
 /// The objects of one kind.
 pub(crate) struct Watched<K: Resource<DynamicType = ()> + Clone + 'static>
@@ -105,7 +107,7 @@ where
             _ => {}
         };
         let changes = Arc::clone(changes);
-        let events = watcher(api, config).default_backoff().modify(move |object| {
+        let events = watcher(api, config.page_size(PAGE)).default_backoff().modify(move |object| {
             trim::metadata(object.meta_mut());
             leave_out(object);
         });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Volume};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Resource, ResourceExt};
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::{HomeError, KubernetesHome, failed, observe};
 use crate::build::{self, Fate};
+use crate::cache::claimed;
 use crate::names::{MANAGER, NODE_LABEL, ROOT_LABEL, TIER_LABEL, claim, memory};
 
 /// A volume that may not grow is asked for more again after so long.
@@ -129,7 +130,7 @@ impl KubernetesHome {
         let is_named = pool.tiers.iter().any(|tier| tier.name.as_str() == of);
         let holds_log = claim.labels().contains_key(ROOT_LABEL);
         let pod = self.cache.pods.get(&self.namespace, node).filter(|pod| observe::is_ready(pod));
-        let has = |pod: &Pod| volumes_of(pod).any(|volume| volume.name == *of);
+        let has = |pod: &Pod| claimed(pod).any(|(volume, _)| volume == of);
         !is_named && !holds_log && pod.is_some_and(|pod| !has(&pod))
     }
 
@@ -137,8 +138,7 @@ impl KubernetesHome {
     async fn end_those_without_claims(&self) -> Result<(), HomeError> {
         for pod in self.cache.pods.of(&self.key()) {
             let waits = pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_none());
-            let mut claims = volumes_of(&pod).filter_map(|volume| volume.persistent_volume_claim.as_ref());
-            let lacks = claims.any(|claim| self.cache.claims.get(&self.namespace, &claim.claim_name).is_none());
+            let lacks = claimed(&pod).any(|(_, claim)| self.cache.claims.get(&self.namespace, claim).is_none());
             if waits && lacks && pod.metadata.deletion_timestamp.is_none() {
                 self.remove::<Pod>(&pod.name_any()).await?;
             }
@@ -211,8 +211,4 @@ impl KubernetesHome {
             changed => changed.map(drop).map_err(failed(attempt, name)),
         }
     }
-}
-
-fn volumes_of(pod: &Pod) -> impl Iterator<Item = &Volume> {
-    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
 }

@@ -24,7 +24,7 @@ pub struct Metrics {
     pub leader: IntGauge,
     /// Clusters that are looked after.
     pub clusters: IntGauge,
-    /// Clusters whose look has begun and not ended.
+    /// Clusters whose look is due and has not ended.
     pub queue_depth: IntGauge,
     migrations: IntCounterVec,
     migrated: IntCounter,
@@ -52,7 +52,7 @@ impl Metrics {
         let metrics = Self {
             leader: gauge("thermocline_operator_leader", "1 while this operator acts, 0 while another one does.")?,
             clusters: gauge("thermocline_operator_clusters", "Clusters that this operator looks after.")?,
-            queue_depth: gauge("thermocline_operator_queue_depth", "Clusters whose look has begun and not ended.")?,
+            queue_depth: gauge("thermocline_operator_queue_depth", "Clusters whose look is due and has not ended.")?,
             rounds: counters(
                 "thermocline_operator_reconciles_total",
                 "Looks at a cluster, by what came of them.",
