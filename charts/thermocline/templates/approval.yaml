@@ -20,7 +20,7 @@ spec:
   validations:
     - expression: >-
         !variables.approves ||
-        authorizer.group('thermocline.dev').resource('migrations').namespace(object.metadata.namespace).name(object.metadata.name).check('approve').allowed()
+        authorizer.group('thermocline.dev').resource('migrations').namespace(request.namespace).name(object.metadata.name).check('approve').allowed()
       message: "spec.approved: true needs the right to approve: the verb approve on migrations.thermocline.dev"
       reason: Forbidden
 ---

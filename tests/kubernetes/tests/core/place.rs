@@ -278,6 +278,8 @@ fn output(command: &mut Command, input: &str) -> Output {
     let mut stdin = child.stdin.take().expect("it reads");
     let input = input.to_owned();
     // Beside reading: each may wait for the other.
+    // An older kubectl takes whatever begins with a brace for JSON.
+    let input = if input.trim_start().starts_with("{apiVersion") { format!("---\n{input}") } else { input };
     let writing = std::thread::spawn(move || stdin.write_all(input.as_bytes()));
     let output = child.wait_with_output().expect("it ends");
     // One that ends early reads no further.
