@@ -107,12 +107,6 @@ pub fn listed(rosters: &Rosters) -> impl Iterator<Item = String> {
     rosters.iter().flat_map(|(pool, roster)| roster.numbers().map(|number| node_name(pool, number)))
 }
 
-/// Whether a node is on its pool's roster.
-#[must_use]
-pub fn is_listed(rosters: &Rosters, node: &str) -> bool {
-    place_of(node).is_some_and(|(pool, number)| rosters.get(pool).is_some_and(|roster| roster.nodes.contains(&number)))
-}
-
 /// Whether a node was on its pool's roster and never will be again.
 #[must_use]
 pub fn is_struck_off(rosters: &Rosters, node: &str) -> bool {
@@ -143,7 +137,7 @@ mod tests {
         let mut rosters: Rosters = [("main".to_owned(), Roster::default())].into();
         let fill = |rosters: &mut Rosters| rosters.entry("main".to_owned()).or_default().fill(3, all_wanted);
         assert_eq!(fill(&mut rosters), [(0, false), (1, false), (2, false)]);
-        assert!(strike_off(&mut rosters, "main-2") && !is_listed(&rosters, "main-2"));
+        assert!(strike_off(&mut rosters, "main-2") && listed(&rosters).eq(["main-0", "main-1"]));
         let struck_off = |node| is_struck_off(&rosters, node);
         assert!(struck_off("main-2") && !struck_off("main-1") && !struck_off("main-3") && !struck_off("other-0"));
         assert_eq!(fill(&mut rosters), [(0, false), (1, false), (3, false)]);

@@ -82,7 +82,7 @@ pub(super) async fn run(context: &Context, arguments: &MoveArguments) -> Ended {
     // The nodes of a pool without the tier keep the range where it is.
     let is_complete = |part: &MoveView| part.state == "completed";
     if moves.iter().any(is_complete) && !moves.iter().all(is_complete) {
-        for (node, (_, status)) in client.nodes().iter().zip(context.statuses(&client).await) {
+        for (node, status) in context.statuses(&client).await {
             if status.is_ok_and(|status| status.tiers.iter().all(|tier| tier.name != arguments.to)) {
                 moves.retain(|part| part.node != node.name);
             }
