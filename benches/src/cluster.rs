@@ -62,7 +62,7 @@ impl Cluster {
         bail!("nobody leads shard {shard} after {PATIENCE:?}")
     }
 
-    /// Waits until so many shards, with that of the cluster itself, have all members, sound, on nodes that are there.
+    /// Waits until all shards, with that of the cluster itself at least so many, have all members, sound, on nodes that are there.
     pub async fn whole(&self, shards: usize) -> anyhow::Result<()> {
         let begun = Instant::now();
         while begun.elapsed() < PATIENCE {
@@ -75,7 +75,10 @@ impl Cluster {
                 shard.leads && shard.job.is_none() && shard.members.len() == VOTERS && shard.members.iter().all(sound)
             });
             let whole: BTreeSet<u64> = whole.map(|shard| shard.shard).collect();
-            if whole.len() == shards {
+            // A load splits them.
+            let all: BTreeSet<u64> =
+                told.iter().flat_map(|(_, status)| &status.shards).map(|shard| shard.shard).collect();
+            if whole == all && all.len() >= shards {
                 return Ok(());
             }
             tokio::time::sleep(LOOK).await;

@@ -52,8 +52,8 @@ pub struct Settings {
     /// Keys of one transaction, 1 for single puts; each number is measured. More than 128 are refused by etcd.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 100], value_parser = clap::value_parser!(u8).range(1..=128))]
     keys: Vec<u8>,
-    /// Shards that the users' keys are cut into: each has a log of its own, over one writer to disk a node.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
+    /// Shards that the users' keys are cut into: each has a log of its own, over one writer to disk a node. etcd has one group.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
     shards: u8,
     /// Where samples of all processors go while Thermocline is measured, the last load's; `scripts/profile` reads them.
     /// Needs perf.
@@ -101,7 +101,10 @@ async fn measure(bench: &Bench, report: &mut Report, settings: &Settings) -> any
             } else {
                 (format!("transactions of {batch}"), ">= 10 x etcd", 10.0)
             };
-            let name = format!("{what}, {VALUE_BYTES} B, {clients} clients, synced, by two of three");
+            let name = format!(
+                "{what}, {VALUE_BYTES} B, {clients} clients, synced by two of three, shards: {}",
+                settings.shards
+            );
             report.pair(&name, "keys/s", &pairs, goal, |ratio| ratio >= least);
         }
     }

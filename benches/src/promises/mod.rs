@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
+use futures::{StreamExt, TryStreamExt, stream};
 use thermocline_client::{Batch, Client, Options};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
@@ -196,14 +197,14 @@ impl Measured<'_> {
     async fn load(&self, mebibytes: u64) -> anyhow::Result<()> {
         let mut random = self.bench.random();
         let records = (mebibytes << 20) / RECORD_BYTES as u64;
-        for first in (0..records).step_by(128) {
+        let batches = (0..records).step_by(128).map(|first| {
             let mut batch = Batch::with_capacity(128);
             for number in first..(first + 128).min(records) {
                 batch.push_put([b"z", key(number).as_slice()].concat(), value(&mut random, RECORD_BYTES));
             }
-            self.client.write(batch).await.context("load")?;
-        }
-        Ok(())
+            self.client.write(batch)
+        });
+        stream::iter(batches).buffer_unordered(4).try_for_each(|_| async { Ok(()) }).await.context("load")
     }
 
     /// A replica goes to a node without one, and writers go on: the leader's, so that the lead moves too.
@@ -319,9 +320,13 @@ impl Measured<'_> {
         until("another node runs in its place", is_replaced).await?;
         Cluster::new(self.fleet.client(Options::default()).await?).whole(SHARDS).await?;
         let took = seconds(begun.elapsed());
+        let stored = |status: &v1::NodeStatus| status.tiers.iter().map(|tier| tier.used_bytes).sum::<u64>() >> 20;
+        let stored = stored(status);
         let met = writers.end().await?;
         eprintln!("disks lost: {met:?}");
-        let name = format!("from the loss of a node with its disks to all copies again, {mebibytes} MiB");
+        let name = format!(
+            "from the loss of a node with its disks to all copies again, {mebibytes} MiB of records, {stored} MiB on its disks"
+        );
         let allowed = 30.0 * mebibytes as f64 / 1024.0;
         report.single(&name, "s", &[took], "<= 30 s a GiB", |took| took <= allowed);
         Ok(())

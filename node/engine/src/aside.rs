@@ -19,7 +19,7 @@ pub fn give_way() {
 ///
 /// # Errors
 /// When no thread can be started, or the work panicked.
-pub fn aside<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+pub(crate) fn aside<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let work = || {
             give_way();

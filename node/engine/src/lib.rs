@@ -58,7 +58,7 @@ mod temperature;
 mod tier;
 mod write;
 
-pub use aside::{aside, give_way};
+pub use aside::give_way;
 pub use engine::{AuditReport, CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, is_in_use};
 pub use environment::{Clock, CrashHook, CrashPoint, DeviceProbe, DeviceSpace, Environment, SystemClock, SystemProbe};
 pub use error::{EngineError, Result, chain, printable_key};
@@ -71,11 +71,15 @@ pub use limits::{
 pub use mover::{Backlog, Cancel, MoveReason, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
 pub use range::KeyRange;
+pub use read::held::{HeldSnapshot, RangeSnapshot};
 pub use read::point::Record;
 pub use read::range_size::RangeSize;
 pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;
-pub use replica::{ApplyBatch, ApplyEntry, CallerRecord, ExportFile, ExportManifest, LogicalHash, checksum};
+pub use replica::{
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash,
+    StagedExport, checksum,
+};
 pub use stats::{EngineStats, Health, LATENCY_LIMITS, LatencySummary, MoveTotal, TierReport};
 pub use tier::{Compression, Medium, Profile, TierId, TierSettings, TierSpec};
 pub use write::batch::{Batch, Condition, Mutation, WriteOutcome};

@@ -25,8 +25,8 @@ pub enum Command {
     Begin(ShardDescriptor),
     /// A change of the members begins, is controlled or ends.
     Job(JobChange),
-    /// Every data replica hashes what the shard holds here.
-    Verify,
+    /// These data replicas hash what the shard holds here; all, where none is named.
+    Verify(Vec<ReplicaId>),
     /// A part of the log is no longer needed.
     Release(Release),
     /// The shard takes nothing more, so that its left neighbour can absorb it.
@@ -140,7 +140,9 @@ impl Command {
             Self::Split(split) => wire::command::Kind::Split(split.into()),
             Self::Begin(descriptor) => wire::command::Kind::Begin(descriptor.into()),
             Self::Job(change) => wire::command::Kind::Job(change.into()),
-            Self::Verify => wire::command::Kind::Verify(wire::Verify {}),
+            Self::Verify(compared) => wire::command::Kind::Verify(wire::Verify {
+                replicas: compared.iter().map(|replica| replica.0).collect(),
+            }),
             Self::Release(release) => wire::command::Kind::Release(wire::Release {
                 upto: release.upto,
                 lacking: release.lacking.iter().map(|replica| replica.0).collect(),
@@ -150,6 +152,14 @@ impl Command {
             Self::Absorb(absorb) => wire::command::Kind::Absorb(absorb.into()),
         };
         wire::Command { kind: Some(kind) }.encode_to_vec().into()
+    }
+
+    /// Whether what [`encode`](Self::encode) wrote is [`Writes`](Self::Writes), without reading it.
+    #[must_use]
+    pub fn is_writes(bytes: &[u8]) -> bool {
+        /// Field 1, with a length.
+        const TAG: u8 = 1 << 3 | 2;
+        bytes.first() == Some(&TAG)
     }
 
     /// Reads what [`encode`](Self::encode) wrote. Keys and values share the memory of `bytes`.
@@ -168,7 +178,9 @@ impl Command {
                 let known = JobChange::of(change);
                 Ok(Self::Job(known.ok_or(DecodeError::Content("a job that this version does not know"))?))
             }
-            Some(wire::command::Kind::Verify(wire::Verify {})) => Ok(Self::Verify),
+            Some(wire::command::Kind::Verify(wire::Verify { replicas })) => {
+                Ok(Self::Verify(replicas.into_iter().map(ReplicaId).collect()))
+            }
             Some(wire::command::Kind::Release(wire::Release { upto, lacking })) => {
                 Ok(Self::Release(Release { upto, lacking: lacking.into_iter().map(ReplicaId).collect() }))
             }

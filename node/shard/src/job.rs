@@ -8,6 +8,8 @@ mod encoding;
 
 use std::collections::VecDeque;
 
+use thermocline_engine::Effort;
+
 use crate::{Epoch, NodeId, ReplicaId, Role, ShardId};
 
 /// Jobs that ended and are remembered, at most.
@@ -280,6 +282,12 @@ impl Jobs {
     #[must_use]
     pub const fn running(&self) -> Option<&Job> {
         self.running.as_ref()
+    }
+
+    /// How a copy of the shard is checked and compared: lightly for a job with a budget, else as fast as it goes.
+    #[must_use]
+    pub fn effort(&self) -> Effort {
+        Effort::of_budget(self.running.map_or(0, |job| job.bytes_per_second))
     }
 
     /// The last that ended, the newest last.

@@ -107,8 +107,7 @@ pub struct Route {
 impl Call {
     /// A snapshot on its way.
     pub fn install(to: ReplicaId, vote: Vote, meta: SnapshotMeta, snapshot: Snapshot) -> Self {
-        let mut bytes =
-            message::install_request(wire::SnapshotOffer::default(), &vote, &meta, &snapshot).encode_to_vec();
+        let mut bytes = message::install_request(&vote, &meta, &snapshot).encode_to_vec();
         if let ExportedData::Records(records) = &snapshot.data {
             for (key, record) in records {
                 bytes.extend_from_slice(key);

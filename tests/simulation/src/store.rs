@@ -1,12 +1,11 @@
 //! A node's data and records on a simulated device: what was applied survives the process; a power loss takes it back to what
 //! was synced, or to any moment since.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thermocline_engine::{ApplyEntry, CallerRecord, EngineError, KeyRange, LogicalHash, WriteOutcome};
+use thermocline_engine::{ApplyEntry, CallerRecord, Effort, EngineError, KeyRange, LogicalHash, WriteOutcome};
 use thermocline_shard::NodeId;
 use thermocline_shard::machine::{Exported, ExportedData, HashDone, MemoryStore, RangeOf, ShardStore, StoredRecord};
 
@@ -122,13 +121,13 @@ impl ShardStore for Store {
         self.held.lock().now.logical_hash(range)
     }
 
-    fn hash_later(&self, range: KeyRange, done: HashDone) {
+    fn hash_later(&self, range: KeyRange, _: Effort, done: HashDone) {
         let hash = self.logical_hash(&range);
         done(hash);
     }
 
-    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>, folder: &Path) -> Result<Exported, EngineError> {
-        self.held.lock().now.export(prefixes, range, folder)
+    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>) -> Result<Exported, EngineError> {
+        self.held.lock().now.export(prefixes, range)
     }
 
     fn install(&self, range: &KeyRange, data: &ExportedData, records: &[CallerRecord]) -> Result<(), EngineError> {

@@ -33,6 +33,7 @@ use crate::error::{EngineError, Result};
 use crate::lease::{Fences, Leases};
 use crate::mover::{Bucket, MoverControl};
 use crate::prefetch::Prefetch;
+use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
@@ -68,6 +69,7 @@ pub(crate) struct Inner {
     pub(crate) loads: Loads,
     pub(crate) row_cache: RowCache,
     pub(crate) readers: Readers,
+    pub(crate) held_ranges: HeldRanges,
     pub(crate) leases: Arc<Leases>,
     pub(crate) fences: Fences,
     pub(crate) space: Space,

@@ -21,6 +21,7 @@ use crate::lease::{Fences, Leases};
 use crate::mover::{Bucket, MoverControl, forget_swept};
 use crate::options::EngineOptions;
 use crate::prefetch::Prefetch;
+use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
@@ -181,6 +182,7 @@ fn open_inner(
         loads: Loads::default(),
         row_cache: RowCache::new(row_cache_bytes),
         readers: Readers::default(),
+        held_ranges: HeldRanges::default(),
         fences: Fences::default(),
         space: Space::new(Arc::clone(&environment.probe), watched),
         stats: Stats::default(),

@@ -1,6 +1,7 @@
 //! The seam for replicas: what a replicated shard asks of its store.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -10,7 +11,8 @@ use crate::error::Result;
 use crate::lease::{Holder, RangeLease};
 use crate::options::Durability;
 use crate::range::KeyRange;
-use crate::replica::{ApplyBatch, ApplyEntry, CallerRecord, ExportManifest, LogicalHash};
+use crate::read::held::HeldSnapshot;
+use crate::replica::{ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, StagedExport};
 use crate::write::batch::WriteOutcome;
 
 impl Engine {
@@ -73,7 +75,16 @@ impl Engine {
     /// # Errors
     /// When the folder exists or cannot be written.
     pub fn export(&self, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        self.inner.export(range, folder)
+        self.snapshot()?.export(range, folder)
+    }
+
+    /// The store as it is now, for an [`Export`](crate::Export) or a hash that takes its time. The store's folders are in use until
+    /// it is dropped.
+    ///
+    /// # Errors
+    /// When buffered writes cannot be written first.
+    pub fn hold_snapshot(&self) -> Result<HeldSnapshot> {
+        HeldSnapshot::take(Arc::clone(&self.inner))
     }
 
     /// Replaces the leased range by an export, with the caller's records, atomically.
@@ -85,12 +96,21 @@ impl Engine {
         self.inner.install(lease, folder, meta)
     }
 
-    /// Whether the devices have room for an export, as [`install`](Self::install) judges it before it begins.
+    /// The first part of an [`install`](Self::install), which takes long and changes nothing: brings the files of an export to the
+    /// devices of their tiers, and checks them.
     ///
     /// # Errors
-    /// Where one has not, or the export cannot be read.
-    pub fn admits(&self, export: &Path) -> Result<()> {
-        self.inner.admits(export)
+    /// Where a device has no room for them, or the export is damaged.
+    pub fn stage(&self, folder: &Path, effort: Effort) -> Result<StagedExport> {
+        self.inner.stage_export(folder, ExportManifest::read(folder)?, effort)
+    }
+
+    /// The second part of an [`install`](Self::install).
+    ///
+    /// # Errors
+    /// As there, and where the export was staged by another store or is installed already.
+    pub fn install_staged(&self, lease: &RangeLease, export: &StagedExport, meta: &[CallerRecord]) -> Result<()> {
+        self.inner.install_staged(lease, export, meta)
     }
 
     /// The hash of what a range holds, whatever tier it is in.

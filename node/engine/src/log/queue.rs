@@ -36,6 +36,8 @@ struct State<T> {
     // Places that are reserved or filled, and their bytes.
     places: usize,
     bytes: usize,
+    // Somebody waits for what is there, or for its place.
+    due: bool,
     closed: bool,
 }
 
@@ -50,7 +52,7 @@ pub(super) struct Place<'q, T> {
 impl<T> Queue<T> {
     /// An empty queue.
     pub(super) fn new(limits: QueueLimits) -> Self {
-        let state = State { items: VecDeque::new(), places: 0, bytes: 0, closed: false };
+        let state = State { items: VecDeque::new(), places: 0, bytes: 0, due: false, closed: false };
         Self { state: Mutex::new(state), filled: Condvar::new(), freed: Condvar::new(), limits }
     }
 
@@ -67,15 +69,18 @@ impl<T> Queue<T> {
                 state.bytes += bytes;
                 return Some(Place { queue: self, bytes, filled: false });
             }
+            // Nobody else may wait for what takes the places.
+            state.due = true;
+            self.filled.notify_one();
             self.freed.wait(&mut state);
         }
     }
 
-    /// Takes what waits, in order, up to the batch limit; waits while there is nothing. With `linger` it also waits that long,
+    /// Takes what waits, in order, up to the batch limit; waits while nothing is due. With `linger` it also waits that long,
     /// once, while fewer than `expected` requests are there. `None` when the queue is closed and drained.
     pub(super) fn take(&self, expected: usize, linger: Duration) -> Option<Vec<T>> {
         let mut state = self.state.lock();
-        while state.items.is_empty() {
+        while state.items.is_empty() || !(state.due || state.closed) {
             if state.closed && state.places == 0 {
                 return None;
             }
@@ -97,6 +102,7 @@ impl<T> Queue<T> {
             state.places -= 1;
             state.bytes -= bytes;
         }
+        state.due = !state.items.is_empty();
         self.freed.notify_all();
         Some(batch)
     }
@@ -117,12 +123,25 @@ impl<T> Queue<T> {
 
 impl<T> Place<'_, T> {
     /// Puts the request into its place. Never waits.
-    pub(super) fn fill(mut self, item: T) {
+    pub(super) fn fill(self, item: T) {
+        self.put(item, true);
+    }
+
+    /// As [`fill`](Self::fill), but it is taken only with another request, or when the queue is full or closes.
+    pub(super) fn fill_quietly(self, item: T) {
+        self.put(item, false);
+    }
+
+    fn put(mut self, item: T, is_due: bool) {
         let mut state = self.queue.state.lock();
         state.items.push_back((self.bytes, item));
+        state.due |= is_due;
         self.filled = true;
+        let wakes = state.due || state.closed;
         drop(state);
-        self.queue.filled.notify_one();
+        if wakes {
+            self.queue.filled.notify_one();
+        }
     }
 }
 
@@ -186,6 +205,16 @@ mod tests {
             assert_eq!(queue.take(0, Duration::ZERO), Some(vec![2]));
             waiting.join().unwrap();
         }
+    }
+
+    #[test]
+    fn a_request_that_nobody_waits_for_keeps_no_other_one_out() {
+        let queue = queue(1, 10, 10);
+        queue.reserve(1).unwrap().fill_quietly(1);
+        thread::scope(|scope| {
+            scope.spawn(|| queue.reserve(1).unwrap().fill(2));
+            assert_eq!([(); 2].map(|()| queue.take(0, Duration::ZERO)), [Some(vec![1]), Some(vec![2])]);
+        });
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub(super) enum Operation {
     Purge(Option<Span>),
     /// A state record.
     SaveState { key: StateKey, value: Bytes },
+    /// One that nobody waits for.
+    NoteState { key: StateKey, value: Bytes },
     /// The whole incarnation.
     Remove,
     /// Key ranges that hold nothing alive; see `reclaim`.

@@ -212,6 +212,16 @@ impl LogStore {
         });
     }
 
+    /// As [`save_state`](Self::save_state), of a value that nobody waits for and that may be lost with the process: it causes no sync,
+    /// and is written with whatever does next, or when the store closes.
+    pub fn note_state(&self, group: u64, key: StateKey, value: Bytes) {
+        let bytes = value.len().saturating_add(ENTRY_OVERHEAD_BYTES);
+        self.submit(group, bytes, Completion::new(drop), |state| {
+            state.states.insert(key, value.clone());
+            Ok(Operation::NoteState { key, value })
+        });
+    }
+
     /// Removes a group: entries, states, purged index. It may be made again at once, empty.
     pub fn remove_group(&self, group: u64, done: Completion) {
         let shared = &self.shared;
@@ -254,7 +264,9 @@ impl LogStore {
             match decide(&mut state) {
                 Ok(operation) => {
                     let record = record(&group, &mut state, &operation);
-                    place.fill(Request { group: Some(Arc::clone(&group)), record, operation, done });
+                    let is_note = matches!(operation, Operation::NoteState { .. });
+                    let request = Request { group: Some(Arc::clone(&group)), record, operation, done };
+                    if is_note { place.fill_quietly(request) } else { place.fill(request) }
                 }
                 Err(refusal) => {
                     // A completion runs without locks.

@@ -140,6 +140,7 @@ impl Writer {
             | Operation::Purge(None)
             | Operation::Truncate(_)
             | Operation::SaveState { .. }
+            | Operation::NoteState { .. }
             | Operation::Sweep(_) => {}
         }
     }
@@ -174,7 +175,9 @@ fn add(batch: &mut WriteBatch, load: &mut Load, request: &Request) -> Result<(),
         Operation::Truncate(span) | Operation::Purge(Some(span)) => {
             batch.delete_range(entry_key(id, incarnation, span.from), entry_key(id, incarnation, span.end));
         }
-        Operation::SaveState { key, value } => put(batch, &state_key(id, incarnation, *key as u8), value)?,
+        Operation::SaveState { key, value } | Operation::NoteState { key, value } => {
+            put(batch, &state_key(id, incarnation, *key as u8), value)?;
+        }
         Operation::Remove => {
             batch.delete(group_key(id));
             batch.delete_range(state_key(id, incarnation, 0), state_key(id, incarnation + 1, 0));

@@ -20,7 +20,7 @@ use crate::guard::Guard;
 use crate::limits::READAHEAD_BYTES;
 use crate::mover::Cancel;
 use crate::range::KeyRange;
-use crate::replica::{ExportManifest, LogicalHash};
+use crate::replica::{Effort, ExportManifest, LogicalHash};
 
 /// How a scan goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When a tier cannot be read.
     pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.inner.logical_hash_at(self, range)
+        self.inner.logical_hash_at(self, range, Effort::Full)
     }
 
     /// The merged view of a range, tombstones included.

@@ -1,117 +1,129 @@
-//! Exporting a range: SST files of plain values with tier hints, and the range's heat.
+//! Exporting a range: SST files of plain values with tier hints, the range's heat, and a manifest.
+//!
+//! An export is made as fast as it is taken, part by part, and needs no room on a device: whoever paces what it sends paces the
+//! reading too, and a store that is full can give a range away (ADR 0017).
 
-use std::fs;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
-use rocksdb::{EnvOptions, SstFileWriter};
+use bytes::Bytes;
+use self_cell::self_cell;
 
-use super::checksum::checksum;
-use super::hash::RangeHasher;
-use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
+use super::manifest::{ExportManifest, FILE};
+use super::packing::Packing;
 use crate::engine::Inner;
-use crate::error::{IoContext, Result, RocksContext};
-use crate::format::keys;
-use crate::format::record::{self, RecordKind};
+use crate::error::{IoContext, Result};
 use crate::range::KeyRange;
+use crate::read::held::RangeSnapshot;
+use crate::read::merge::TierMerge;
 use crate::read::scan::{Reach, Snapshot};
 use crate::tier::identity;
 
-/// A file of an export is closed after so many bytes, so that a transfer can resume by file.
-const FILE_BYTES: u64 = 64 << 20;
-/// The device is given a file in parts of this size: left to the end, every sync of a log would wait behind all of it.
-const PART_BYTES: usize = 256 << 10;
+/// Some bytes of a file of an export. Those of one file come in their order, those of several files in turn; the manifest is
+/// the last part.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExportPart {
+    /// The file's name in the export's folder.
+    pub file: String,
+    /// Where in it they begin.
+    pub offset: u64,
+    /// The bytes.
+    pub content: Bytes,
+}
 
-/// The open file of one tier.
-struct Open<'a> {
-    writer: SstFileWriter<'a>,
-    name: String,
-    records: u64,
-    bytes: u64,
+/// `None`: closed, and opened again behind the last record that was read.
+type Iterators<'a> = Option<TierMerge<'a>>;
+
+self_cell!(
+    struct Source {
+        owner: RangeSnapshot,
+        #[not_covariant]
+        dependent: Iterators,
+    }
+);
+
+/// An export under way. Not to be used after an error.
+pub struct Export {
+    source: Source,
+    packing: Packing,
+    estimated_bytes: u64,
+}
+
+impl Export {
+    /// Begins to export what a range held.
+    ///
+    /// # Errors
+    /// When its size cannot be estimated.
+    pub fn begin(snapshot: RangeSnapshot) -> Result<Box<Self>> {
+        let (inner, range) = (snapshot.inner(), snapshot.range());
+        let (packing, estimated_bytes) = (Packing::new(inner, range.clone()), inner.range_size(range)?.bytes());
+        Ok(Box::new(Self { source: Source::new(snapshot, |_| None), packing, estimated_bytes }))
+    }
+
+    /// What its parts come to, by what the range takes in the store.
+    #[must_use]
+    pub const fn estimated_bytes(&self) -> u64 {
+        self.estimated_bytes
+    }
+
+    /// Reads on until there is another part; `None` after the last one.
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    pub fn next_part(&mut self) -> Result<Option<ExportPart>> {
+        let packing = &mut self.packing;
+        self.source.with_dependent_mut(|snapshot, iterators| {
+            let merge = iterators.get_or_insert_with(|| snapshot.merge(&packing.unread()));
+            packing.next_part(snapshot.inner(), merge)
+        })
+    }
+
+    /// Closes its iterators until the next part. They keep every file and write buffer that the store had when they were opened,
+    /// of all ranges: so this is to be called every few seconds, and before a pause.
+    pub fn rest(&mut self) {
+        self.source.with_dependent_mut(|_, iterators| *iterators = None);
+    }
+
+    /// Writes all of it into a new folder.
+    ///
+    /// # Errors
+    /// When the folder exists or cannot be written, or a tier cannot be read.
+    pub fn write_to(&mut self, folder: &Path) -> Result<ExportManifest> {
+        write_parts(folder, || self.next_part())
+    }
+}
+
+impl fmt::Debug for Export {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Export").field("unread", &self.packing.unread()).finish_non_exhaustive()
+    }
 }
 
 impl Inner {
-    /// Writes what the range holds at this moment into a new folder.
-    pub(crate) fn export(&self, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        self.export_at(&self.snapshot()?, range, folder)
-    }
-
     /// Writes what the range held at the moment of a snapshot into a new folder.
     pub(crate) fn export_at(&self, snapshot: &Snapshot<'_>, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        fs::create_dir(folder).on("create the export folder", folder)?;
-        let mut merge = snapshot.merge(range, false, Reach::Whole);
-        let tiers = self.database.tier_count();
-        let options: Vec<_> = (0..tiers).map(|tier| self.database.tier_options(tier)).collect();
-        let mut in_parts = EnvOptions::default();
-        in_parts.set_writable_file_max_buffer_size(PART_BYTES);
-        in_parts.set_bytes_per_sync(PART_BYTES as u64);
-        in_parts.set_strict_bytes_per_sync(true);
-        let mut open: Vec<Option<Open<'_>>> = (0..tiers).map(|_| None).collect();
-        let (mut files, mut hasher) = (Vec::new(), RangeHasher::default());
-        let (mut records, mut highest_version) = (0, 0);
-        let mut buffer = Vec::new();
-        while let Some(merged) = merge.next(true).map_err(|error| self.merge_error(error))? {
-            if merged.kind == RecordKind::Tombstone {
-                continue;
-            }
-            let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
-            hasher.add(key, merged.version, &merged.payload);
-            records += 1;
-            highest_version = highest_version.max(merged.version);
+        let (mut packing, mut merge) = (Packing::new(self, range.clone()), snapshot.merge(range, false, Reach::Whole));
+        write_parts(folder, || packing.next_part(self, &mut merge))
+    }
+}
 
-            record::encode_into(RecordKind::Value, merged.version, &merged.payload, &mut buffer);
-            let slot = &mut open[merged.tier];
-            let file = match slot {
-                Some(file) => file,
-                None => slot.insert(self.begin_file(
-                    folder,
-                    merged.tier,
-                    SstFileWriter::create_with_env_options(&options[merged.tier], &in_parts),
-                    files.len() + records as usize,
-                )?),
-            };
-            file.writer.put(&merged.data_key, &buffer).attempting("write an export file")?;
-            file.records += 1;
-            file.bytes += buffer.len() as u64;
-            if file.bytes >= FILE_BYTES
-                && let Some(full) = slot.take()
-            {
-                files.push(self.finish_file(folder, merged.tier, full)?);
-            }
+/// The manifest is there only once all else is synced.
+fn write_parts(folder: &Path, mut next_part: impl FnMut() -> Result<Option<ExportPart>>) -> Result<ExportManifest> {
+    fs::create_dir(folder).on("create the export folder", folder)?;
+    let mut written = BTreeSet::<PathBuf>::new();
+    while let Some(ExportPart { file, offset, content }) = next_part()? {
+        let path = folder.join(&file);
+        if file == FILE {
+            written.iter().try_for_each(|path| File::open(path).and_then(|file| file.sync_all()).on("sync", path))?;
+            identity::replace(&path, &content)?;
+        } else {
+            let open = File::options().write(true).create(true).truncate(false).open(&path);
+            open.and_then(|open| open.write_all_at(&content, offset)).on("write", &path)?;
+            written.insert(path);
         }
-        for (tier, slot) in open.into_iter().enumerate() {
-            if let Some(file) = slot {
-                files.push(self.finish_file(folder, tier, file)?);
-            }
-        }
-        let heat = folder.join(HEAT_FILE);
-        fs::write(&heat, self.heat.export(range)).on("write the heat of an export", &heat)?;
-        let manifest = ExportManifest {
-            format: FORMAT,
-            range: range.clone(),
-            files,
-            logical_hash: hasher.finish(),
-            highest_version,
-        };
-        identity::write(&folder.join(FILE), &manifest)?;
-        Ok(manifest)
     }
-
-    fn begin_file<'a>(
-        &self,
-        folder: &Path,
-        tier: usize,
-        mut writer: SstFileWriter<'a>,
-        number: usize,
-    ) -> Result<Open<'a>> {
-        let name = format!("{:04}-{number:012}.sst", self.tiers[tier].identity.rank);
-        writer.open(folder.join(&name)).attempting("create an export file")?;
-        Ok(Open { writer, name, records: 0, bytes: 0 })
-    }
-
-    fn finish_file(&self, folder: &Path, tier: usize, mut file: Open<'_>) -> Result<ExportFile> {
-        file.writer.finish().attempting("sync an export file")?;
-        let path = folder.join(&file.name);
-        let (bytes, checksum) = checksum(&path).on("read back an export file", &path)?;
-        Ok(ExportFile { name: file.name, rank: self.tiers[tier].identity.rank, records: file.records, bytes, checksum })
-    }
+    ExportManifest::read(folder)
 }

@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::effort::{Breaks, Effort};
 use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::keys;
@@ -57,18 +58,24 @@ impl RangeHasher {
 
 impl Inner {
     pub(crate) fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.logical_hash_at(&self.snapshot()?, range)
+        self.logical_hash_at(&self.snapshot()?, range, Effort::Full)
     }
 
     /// The hash of what the range held at the moment of a snapshot.
-    pub(crate) fn logical_hash_at(&self, snapshot: &Snapshot<'_>, range: &KeyRange) -> Result<LogicalHash> {
+    pub(crate) fn logical_hash_at(
+        &self,
+        snapshot: &Snapshot<'_>,
+        range: &KeyRange,
+        effort: Effort,
+    ) -> Result<LogicalHash> {
         let mut merge = snapshot.merge(range, false, Reach::Whole);
-        let mut hasher = RangeHasher::default();
+        let (mut hasher, mut breaks) = (RangeHasher::default(), Breaks::new(self, effort));
         while let Some(merged) = merge.next(true).map_err(|error| self.merge_error(error))? {
             if merged.kind != RecordKind::Tombstone {
                 let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
                 hasher.add(key, merged.version, &merged.payload);
             }
+            breaks.after(merged.data_key.len() + merged.payload.len())?;
         }
         Ok(hasher.finish())
     }

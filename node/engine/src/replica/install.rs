@@ -1,50 +1,66 @@
 //! Installing an export into a wiped range. Until it is whole the journal says so, and recovery wipes the range.
 
-use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use rocksdb::WriteBatch;
 
 use super::apply::CallerRecord;
-use super::manifest::{ExportManifest, HEAT_FILE};
-use super::stage::Staged;
-use crate::aside::aside;
+use super::effort::Effort;
+use super::manifest::ExportManifest;
+use super::stage::StagedExport;
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
-use crate::error::{EngineError, IoContext, Result};
+use crate::error::{EngineError, Result};
+use crate::format::keys;
 use crate::lease::RangeLease;
 use crate::mover::journal::JournalEntry;
-use crate::write::versions::check_version;
 
 impl Inner {
-    /// Brings an export into the leased range, which it replaces, with the caller's records, atomically: after a crash
-    /// either everything is there or the range is empty and the caller's records are the old ones.
+    /// Stages and installs the export in a folder.
     pub(crate) fn install(
         &self,
         lease: &RangeLease,
         folder: &Path,
         meta_records: &[CallerRecord],
     ) -> Result<ExportManifest> {
-        self.database.check()?;
-        self.check_own(lease)?;
         let manifest = ExportManifest::read(folder)?;
-        if !lease.covers(&manifest.range) {
-            return Err(EngineError::Invalid(format!(
-                "the export has {:?}, the lease covers {:?}",
-                manifest.range,
-                lease.range()
-            )));
+        self.check_lease(lease, &manifest)?;
+        let staged = self.stage_export(folder, manifest, Effort::Full)?;
+        self.install_staged(lease, &staged, meta_records)?;
+        Ok(staged.manifest)
+    }
+
+    fn check_lease(&self, lease: &RangeLease, manifest: &ExportManifest) -> Result<()> {
+        self.check_own(lease)?;
+        if lease.covers(&manifest.range) {
+            return Ok(());
         }
-        check_version(manifest.highest_version)?;
-        let staged = aside(|| self.stage_export(lease, folder, &manifest)).on("look through", folder)??;
+        Err(EngineError::Invalid(format!("the export has {:?}, the lease covers {:?}", manifest.range, lease.range())))
+    }
+
+    /// Brings an export into the leased range, which it replaces, with the caller's records, atomically: after a crash
+    /// either everything is there or the range is empty and the caller's records are the old ones.
+    pub(crate) fn install_staged(
+        &self,
+        lease: &RangeLease,
+        staged: &StagedExport,
+        meta_records: &[CallerRecord],
+    ) -> Result<()> {
+        self.database.check()?;
+        self.check_lease(lease, &staged.manifest)?;
+        if staged.store.as_ptr() != Arc::as_ptr(&self.leases) || !staged.files.iter().all(|file| file.path.exists()) {
+            let why = "the export was staged by another store, or is installed already; stage it again";
+            return Err(EngineError::Invalid(why.to_owned()));
+        }
         let _operation = lease.begin_operation();
         self.fences.admit(lease.range(), true)?;
         let fence = self.fences.raise(&self.stripes, lease.range(), "installed");
-        match self.install_fenced(lease, folder, &manifest, staged, meta_records) {
+        match self.install_fenced(lease, staged, meta_records) {
             Ok(()) => {
                 drop(fence);
                 self.fences.lift(lease.range());
-                Ok(manifest)
+                Ok(())
             }
             Err(error) => {
                 fence.stay();
@@ -53,33 +69,30 @@ impl Inner {
         }
     }
 
-    fn install_fenced(
-        &self,
-        lease: &RangeLease,
-        folder: &Path,
-        manifest: &ExportManifest,
-        staged: Vec<Staged>,
-        meta_records: &[CallerRecord],
-    ) -> Result<()> {
-        let range = lease.range();
+    fn install_fenced(&self, lease: &RangeLease, staged: &StagedExport, meta_records: &[CallerRecord]) -> Result<()> {
+        let (range, manifest) = (lease.range(), &staged.manifest);
+        let (start, end) = keys::bounds(range);
         self.buffered.flush(&self.database)?;
         self.journal(lease.generation(), &JournalEntry::Installing { range: range.clone() }, true)?;
         self.environment.pass(CrashPoint::InstallJournaled)?;
         for tier in (0..self.database.tier_count()).rev() {
             let _effect = lease.effect("clearing a range before an install")?;
-            self.drop_range(tier, range)?;
+            // Files that overlap a deletion land above it, and a compaction writes all of them once more.
+            if self.database.may_have_records(tier, Some((&start, &end))) {
+                self.drop_range(tier, range)?;
+            }
         }
         self.row_cache.renew(range);
         self.loads.note_range(range, manifest.highest_version);
-        for (number, file) in staged.into_iter().enumerate() {
-            self.ingest_synced(lease, file.tier, vec![file.path.clone()])?;
+        // Those of one rank do not overlap, and go in together: each ingest flushes the tier and holds up all writers for a moment.
+        for (number, files) in staged.files.chunk_by(|left, right| left.rank == right.rank).enumerate() {
+            self.ingest_synced(lease, files[0].tier, files.iter().map(|file| file.path.clone()).collect())?;
             if number == 0 {
                 self.environment.pass(CrashPoint::InstallHalfDone)?;
             }
         }
-        let heat = folder.join(HEAT_FILE);
-        if let Ok(digest) = fs::read(&heat) {
-            self.heat.import(&digest);
+        if let Some(digest) = &staged.heat {
+            self.heat.import(digest);
         }
         self.versions.observe(&self.database, manifest.highest_version)?;
         let mut batch = WriteBatch::default();

@@ -2,15 +2,20 @@
 
 mod apply;
 mod checksum;
+mod effort;
 mod export;
 mod hash;
 mod install;
 mod manifest;
+mod packing;
 mod stage;
 mod wipe;
 
 pub(crate) use apply::caller_records;
 pub use apply::{ApplyBatch, ApplyEntry, CallerRecord};
 pub use checksum::checksum;
+pub use effort::Effort;
+pub use export::{Export, ExportPart};
 pub use hash::LogicalHash;
 pub use manifest::{ExportFile, ExportManifest};
+pub use stage::StagedExport;

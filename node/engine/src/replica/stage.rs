@@ -7,18 +7,38 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 
-use super::checksum::checksum;
-use super::manifest::{ExportFile, ExportManifest};
+use super::checksum::checksum_in_steps;
+use super::effort::{Breaks, Effort};
+use super::manifest::{ExportFile, ExportManifest, HEAT_FILE};
 use crate::engine::Inner;
 use crate::error::{EngineError, IoContext, Result, printable_key};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
-use crate::lease::RangeLease;
+use crate::lease::Leases;
 use crate::rocks::TableFile;
+use crate::write::versions::check_version;
+
+/// Summing bytes takes this part of the time that looking through them does.
+const SUMS_FASTER: usize = 4;
+
+/// An export that was checked, on the devices of one store. Its folder is no longer needed; it is installed once.
+#[derive(Debug)]
+pub struct StagedExport {
+    pub(super) manifest: ExportManifest,
+    /// By rank.
+    pub(super) files: Vec<Staged>,
+    pub(super) heat: Option<Vec<u8>>,
+    /// Tells its store from others.
+    pub(super) store: Weak<Leases>,
+}
 
 /// A checked file on its tier's device, removed when dropped. Ingested, it has left this name.
+#[derive(Debug)]
 pub(super) struct Staged {
+    /// Of the tier that it comes from.
+    pub(super) rank: u32,
     pub(super) tier: usize,
     pub(super) path: PathBuf,
 }
@@ -32,19 +52,22 @@ impl Drop for Staged {
 
 impl Inner {
     /// Brings the files of an export to their tiers.
-    pub(super) fn stage_export(
-        &self,
-        lease: &RangeLease,
-        folder: &Path,
-        manifest: &ExportManifest,
-    ) -> Result<Vec<Staged>> {
-        self.admit_export(folder, manifest)?;
-        manifest.files.iter().map(|file| self.stage_file(lease, folder, manifest, file)).collect()
-    }
-
-    /// As [`install`](Self::install) judges the room for an export.
-    pub(crate) fn admits(&self, folder: &Path) -> Result<()> {
-        self.admit_export(folder, &ExportManifest::read(folder)?)
+    pub(crate) fn stage_export(&self, folder: &Path, manifest: ExportManifest, effort: Effort) -> Result<StagedExport> {
+        self.database.check()?;
+        check_version(manifest.highest_version)?;
+        self.admit_export(folder, &manifest)?;
+        let stage = || {
+            let mut breaks = Breaks::new(self, effort);
+            manifest
+                .files
+                .iter()
+                .map(|file| self.stage_file(folder, &manifest, file, &mut breaks))
+                .collect::<Result<Vec<_>>>()
+        };
+        let mut files = effort.spend(stage).on("look through", folder)??;
+        files.sort_by_key(|file| file.rank);
+        let heat = fs::read(folder.join(HEAT_FILE)).ok();
+        Ok(StagedExport { manifest, files, heat, store: Arc::downgrade(&self.leases) })
     }
 
     /// Refuses an export for which a tier has no room: all of it stands beside the old range until that is dropped. What is on
@@ -69,28 +92,29 @@ impl Inner {
 
     fn stage_file(
         &self,
-        lease: &RangeLease,
         folder: &Path,
         manifest: &ExportManifest,
         file: &ExportFile,
+        breaks: &mut Breaks<'_>,
     ) -> Result<Staged> {
         let source = source(folder, file)?;
         let tier = self.tier_for_rank(file.rank);
-        let staged = Staged { tier, path: self.incoming_file(tier, lease.generation()) };
+        // Under no lease yet.
+        let staged = Staged { rank: file.rank, tier, path: self.incoming_file(tier, 0) };
         // On the same device it is there: written again it would take twice the room, and the device from those who wait for it.
         if fs::hard_link(&source, &staged.path).is_err() {
             fs::copy(&source, &staged.path).on("copy an export file to its tier", &staged.path)?;
         }
         fs::File::open(&staged.path).and_then(|f| f.sync_all()).on("sync", &staged.path)?;
         self.tiers[tier].medium_write(&*self.environment.clock, file.bytes);
-        let (_, found) = checksum(&staged.path).on("read an export file", &staged.path)?;
+        let (_, found) = checksum_in_steps(&staged.path, |bytes| breaks.after(bytes / SUMS_FASTER))?;
         if found != file.checksum {
             return Err(EngineError::Invalid(format!(
                 "the export file {} is damaged: its checksum is not the manifest's; export it again",
                 source.display()
             )));
         }
-        look_through(&staged.path, manifest, file).map_err(|error| match error {
+        look_through(&staged.path, manifest, file, breaks).map_err(|error| match error {
             Unfit::Is(what) => EngineError::Invalid(format!(
                 "the export file {} {what}; nothing was installed, export it again",
                 source.display()
@@ -128,7 +152,12 @@ impl From<EngineError> for Unfit {
     }
 }
 
-fn look_through(path: &Path, manifest: &ExportManifest, file: &ExportFile) -> std::result::Result<(), Unfit> {
+fn look_through(
+    path: &Path,
+    manifest: &ExportManifest,
+    file: &ExportFile,
+    breaks: &mut Breaks<'_>,
+) -> std::result::Result<(), Unfit> {
     let table = TableFile::open(path, path.with_extension("look"))?;
     let (start, end) = keys::bounds(&manifest.range);
     let outside = |data_key: &[u8]| {
@@ -145,19 +174,13 @@ fn look_through(path: &Path, manifest: &ExportManifest, file: &ExportFile) -> st
             }
         }
     }
-    let mut unfit = None;
     let records = table.records(|data_key, bytes| {
-        if unfit.is_none() {
-            unfit = if data_key < start.as_slice() || data_key >= end.as_slice() {
-                Some(outside(data_key))
-            } else {
-                check_record(data_key, bytes, manifest.highest_version).err()
-            };
+        if data_key < start.as_slice() || data_key >= end.as_slice() {
+            return Err(outside(data_key));
         }
+        check_record(data_key, bytes, manifest.highest_version)?;
+        Ok(breaks.after(data_key.len() + bytes.len())?)
     })?;
-    if let Some(unfit) = unfit {
-        return Err(unfit);
-    }
     if records != file.records || records != entries {
         return Err(Unfit::Is(format!(
             "has {records} records among {entries} entries, the manifest says {} and nothing else",

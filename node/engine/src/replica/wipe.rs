@@ -66,10 +66,10 @@ impl Inner {
 
     /// Gives back the files of a dropped range that hold nothing else, without reading them. What hides the range goes with them
     /// where it has been flushed already, so the range is dropped once more: files at its ends may hold older records of it.
-    /// An open snapshot would lose them: then they go once it is closed, by compaction.
+    /// An open snapshot of the range would lose them: then they go once it is closed, by compaction.
     fn drop_files(&self, tier: usize, range: &KeyRange) -> Result<()> {
         // After the range was dropped: whoever takes a snapshot from now on has none of it.
-        if self.database.property(tier, "rocksdb.num-snapshots") > 0 && Guard::SnapshotFiles.on() {
+        if self.is_under_a_snapshot(range) && Guard::SnapshotFiles.on() {
             return Ok(());
         }
         let (start, end) = keys::bounds(range);

@@ -326,15 +326,20 @@ impl Database {
     ///
     /// A tier with nothing but a pile of deletes is not looked through: it counts as one record until it is compacted.
     pub(crate) fn keys(&self, tier: usize) -> u64 {
+        if self.may_have_records(tier, None) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
+    }
+
+    /// `false` where a tier has no record for certain, between two data keys or at all.
+    pub(crate) fn may_have_records(&self, tier: usize, between: Option<(&[u8], &[u8])>) -> bool {
         let mut options = ReadOptions::default();
         options.set_max_skippable_internal_keys(LOOKED_THROUGH);
         options.fill_cache(false);
+        if let Some((start, end)) = between {
+            options.set_iterate_range(start..end);
+        }
         let mut iterator = self.raw().raw_iterator_cf_opt(self.tier(tier), options);
         iterator.seek_to_first();
-        if !iterator.valid() && iterator.status().is_ok() {
-            return 0;
-        }
-        self.property(tier, "rocksdb.estimate-num-keys").max(1)
+        iterator.valid() || iterator.status().is_err()
     }
 
     /// The bytes of a tier's files and memtables.

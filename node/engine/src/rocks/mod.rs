@@ -12,8 +12,10 @@ mod listener;
 mod retuning;
 mod synced;
 mod table_file;
+mod table_stream;
 mod tuning;
 
 pub(crate) use damage::is_unreadable;
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
 pub(crate) use table_file::TableFile;
+pub(crate) use table_stream::{PART_BYTES, TableStream};

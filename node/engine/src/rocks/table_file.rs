@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rocksdb::{DB, IngestExternalFileOptions, LiveFile, Options, ReadOptions};
 
-use crate::error::{IoContext, Result, RocksContext};
+use crate::error::{EngineError, IoContext, Result, RocksContext};
 use crate::limits::READAHEAD_BYTES;
 
 /// An open table file.
@@ -57,8 +57,11 @@ impl TableFile {
         Ok(files.into_iter().find_map(facts))
     }
 
-    /// Shows every record; returns how many.
-    pub(crate) fn records(&self, mut show: impl FnMut(&[u8], &[u8])) -> Result<u64> {
+    /// Shows every record, up to the first error; returns how many.
+    pub(crate) fn records<E: From<EngineError>>(
+        &self,
+        mut show: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<u64, E> {
         let Some(database) = &self.database else { return Ok(0) };
         let mut read = ReadOptions::default();
         read.fill_cache(false);
@@ -67,7 +70,7 @@ impl TableFile {
         iterator.seek_to_first();
         let mut count = 0;
         while let (Some(key), Some(value)) = (iterator.key(), iterator.value()) {
-            show(key, value);
+            show(key, value)?;
             count += 1;
             iterator.next();
         }

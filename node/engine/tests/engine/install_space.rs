@@ -50,7 +50,7 @@ fn an_export_that_a_device_has_no_room_for_is_refused_before_a_file_is_copied() 
     let lease = engine.lease_range(&KeyRange::all()).unwrap();
     // One byte short of what stands there at once; nobody has asked the device since.
     cold.0.store(RESERVE + slow - 1, Ordering::SeqCst);
-    assert!(matches!(engine.admits(&export), Err(EngineError::OutOfSpace { .. })), "it is known before");
+    assert!(matches!(engine.stage(&export, Effort::Full), Err(EngineError::OutOfSpace { .. })), "it is known before");
     let refused = engine.install(&lease, &export, &[]).unwrap_err();
     assert!(
         matches!(&refused, EngineError::OutOfSpace { device, needed, .. } if device == "tier cold" && *needed == slow),
@@ -63,7 +63,7 @@ fn an_export_that_a_device_has_no_room_for_is_refused_before_a_file_is_copied() 
     assert_eq!(value(&engine, &key(1)).unwrap(), b"later");
 
     cold.0.store(RESERVE + slow, Ordering::SeqCst);
-    engine.admits(&export).unwrap();
+    drop(engine.stage(&export, Effort::Full).unwrap());
     engine.install(&lease, &export, &[]).unwrap();
     drop(lease);
     assert_eq!(engine.logical_hash(&KeyRange::all()).unwrap(), manifest.logical_hash);

@@ -4,6 +4,7 @@
 mod accounts;
 mod buffered;
 mod checkpoints;
+mod exports;
 mod install_space;
 mod installs;
 mod invariants;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::Advice;
-use thermocline_engine::checksum;
+use thermocline_engine::{EngineError, checksum};
 use thermocline_proto::replica::v1 as wire;
 
 /// A snapshot that is not taken in.
@@ -25,9 +25,9 @@ pub enum ArrivalError {
         /// Why not.
         source: std::io::Error,
     },
-    /// Its files cannot be looked through.
-    #[error("look through a snapshot")]
-    Thread(#[source] std::io::Error),
+    /// A file cannot be summed.
+    #[error("check a file of a snapshot")]
+    Sum(#[from] EngineError),
     /// A name that is no plain file name.
     #[error("a snapshot names {name:?}, which is no file name")]
     Name {
@@ -136,18 +136,18 @@ pub fn part(arriving: &Path, part: &wire::SnapshotPart) -> Result<(), ArrivalErr
     Ok(())
 }
 
-/// Checks that all files are what was offered, and syncs them. A damaged one is removed, so that it is sent again.
+/// Checks that heat and manifest are what was offered; the engine checks the tables by that manifest. A damaged file is removed, so
+/// that the sender begins anew.
 pub fn checked(arriving: &Path, offer: &wire::SnapshotOffer) -> Result<PathBuf, ArrivalError> {
     let folder = folder(arriving, offer.to, &offer.id)?;
-    for file in &offer.files {
+    for file in offer.files.iter().filter(|file| !file.name.ends_with(".sst")) {
         let path = folder.join(plain(&file.name)?);
-        let (found_bytes, found) = checksum(&path).map_err(io("read", &path))?;
+        let (found_bytes, found) = checksum(&path)?;
         if (found_bytes, found) != (file.bytes, file.checksum) {
             std::fs::remove_file(&path).map_err(io("remove", &path))?;
             let (file, bytes, expected) = (file.name.clone(), file.bytes, file.checksum);
             return Err(ArrivalError::Damaged { file, bytes, expected, found_bytes, found });
         }
-        std::fs::File::open(&path).and_then(|file| file.sync_all()).map_err(io("sync", &path))?;
     }
     Ok(folder)
 }
@@ -169,7 +169,7 @@ mod tests {
 
     fn offer(content: &[u8]) -> wire::SnapshotOffer {
         let file = wire::SnapshotFile {
-            name: "a.sst".to_owned(),
+            name: "heat.bin".to_owned(),
             bytes: content.len() as u64,
             checksum: xxhash_rust::xxh3::xxh3_64(content),
         };
@@ -177,7 +177,7 @@ mod tests {
     }
 
     fn send(offset: u64, content: &'static [u8]) -> wire::SnapshotPart {
-        let (id, file) = ("s1".to_owned(), "a.sst".to_owned());
+        let (id, file) = ("s1".to_owned(), "heat.bin".to_owned());
         wire::SnapshotPart { to: 7, id, file, offset, content: content.into() }
     }
 
@@ -204,7 +204,7 @@ mod tests {
             part(folder.path(), &send(0, &CONTENT[..written])).unwrap();
             assert_eq!(offered(folder.path(), &offer).unwrap(), [written as u64]);
             part(folder.path(), &send(written as u64, &CONTENT[written..])).unwrap();
-            let whole = checked(folder.path(), &offer).unwrap().join("a.sst");
+            let whole = checked(folder.path(), &offer).unwrap().join("heat.bin");
             assert_eq!(std::fs::read(whole).unwrap(), CONTENT, "killed after {written} bytes");
         }
     }

@@ -1,6 +1,7 @@
 //! How far the copies are that this node sends to new replicas.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use thermocline_shard::ReplicaId;
@@ -10,7 +11,7 @@ use thermocline_shard::ReplicaId;
 pub struct Copied {
     /// Bytes that were sent.
     pub bytes: u64,
-    /// Of so many.
+    /// Of so many: an estimate until the last ones are exported.
     pub of: u64,
 }
 
@@ -23,18 +24,21 @@ impl Copied {
 
 /// The copies that are being sent, by the receiving replica.
 #[derive(Debug, Default)]
-pub struct Copies(Mutex<BTreeMap<ReplicaId, Copied>>);
+pub struct Copies {
+    /// With the number of each.
+    under_way: Mutex<BTreeMap<ReplicaId, (u64, Copied)>>,
+    begun: AtomicU64,
+}
 
 impl Copies {
     /// How far the copy for a replica is; 0 of 0 where none is being sent.
     pub fn of(&self, replica: ReplicaId) -> Copied {
-        self.0.lock().get(&replica).copied().unwrap_or_default()
+        self.under_way.lock().get(&replica).map(|(_, copied)| *copied).unwrap_or_default()
     }
 
     /// Begins to count the copy for a replica, for as long as what it gives is there.
-    pub fn begin(&self, replica: ReplicaId, of: u64) -> Counting<'_> {
-        self.0.lock().insert(replica, Copied { bytes: 0, of });
-        Counting { copies: self, replica }
+    pub fn begin(&self, replica: ReplicaId) -> Counting<'_> {
+        Counting { copies: self, replica, number: self.begun.fetch_add(1, Ordering::Relaxed) }
     }
 }
 
@@ -43,26 +47,24 @@ impl Copies {
 pub struct Counting<'a> {
     copies: &'a Copies,
     replica: ReplicaId,
+    number: u64,
 }
 
 impl Counting<'_> {
-    /// So many bytes have arrived in all.
-    pub fn have(&self, bytes: u64) {
-        if let Some(copied) = self.copies.0.lock().get_mut(&self.replica) {
-            copied.bytes = bytes.min(copied.of);
-        }
+    /// No other copy of this process has the same.
+    pub const fn number(&self) -> u64 {
+        self.number
     }
 
-    /// So many more were sent.
-    pub fn sent(&self, bytes: u64) {
-        if let Some(copied) = self.copies.0.lock().get_mut(&self.replica) {
-            copied.bytes = copied.bytes.saturating_add(bytes).min(copied.of);
-        }
+    /// So far it is.
+    pub fn set(&self, copied: Copied) {
+        self.copies.under_way.lock().insert(self.replica, (self.number, copied));
     }
 }
 
 impl Drop for Counting<'_> {
     fn drop(&mut self) {
-        self.copies.0.lock().remove(&self.replica);
+        // The next copy to the same replica may have begun.
+        self.copies.under_way.lock().retain(|_, (number, _)| *number != self.number);
     }
 }

@@ -1,6 +1,6 @@
 //! The node as one of a cluster with shards: its replicas, the wires to the others, and what it knows of them.
 //!
-//! `book` (who is where), `lines` (connections), `greeting` (finding each other), `wire`, `appending`, `sending`, `copies`,
+//! `book` (who is where), `lines` (connections), `greeting` (finding each other), `wire`, `appending`, `sending`, `window`, `limit`, `copies`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `sweeping` (replicas that were let go), `warming` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
 
@@ -11,6 +11,7 @@ mod copies;
 mod directory;
 mod figures;
 mod greeting;
+mod limit;
 mod lines;
 mod publishing;
 mod routing;
@@ -19,6 +20,7 @@ mod sending;
 mod service;
 mod sweeping;
 mod warming;
+mod window;
 mod wire;
 
 use std::net::IpAddr;
@@ -131,7 +133,7 @@ impl Cluster {
         book.introduce(NodeEntry { node: book.me().0, ..me });
         let lines = Lines::new(Arc::clone(&book), &settings.id, settings.source);
         let rates = Arc::new(SendRates::default());
-        let limit = sending::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
+        let limit = limit::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
         let copies = Arc::<Copies>::default();
         let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies));
         let logs = {

@@ -35,3 +35,16 @@ impl RoundTrips {
         trips.iter().map(|(node, trip)| (*node, trip.smoothed, trip.heard.elapsed())).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_slow_answer_counts_for_an_eighth() {
+        let trips = RoundTrips::default();
+        trips.note(NodeId(1), Duration::from_millis(8));
+        trips.note(NodeId(1), Duration::from_millis(88));
+        assert_eq!(trips.all()[0].1, Duration::from_millis(18));
+    }
+}

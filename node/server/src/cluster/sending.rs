@@ -1,12 +1,9 @@
-//! Sending a snapshot: its files are offered, what the receiver lacks is sent no faster than allowed, and it is told to install
-//! them. Where the stream breaks it goes on from what has arrived.
+//! Sending a snapshot: it is exported as it is sent, no faster than allowed. Every few seconds the receiver is asked what it has,
+//! and in the end told to install it. Where the stream breaks it goes on from what has arrived.
 
-use std::io::{Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use thermocline_engine::{ExportManifest, checksum};
+use thermocline_engine::{Effort, EngineError, Export, ExportPart};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::host::SendRates;
 use thermocline_shard::machine::{ExportedData, Snapshot};
@@ -15,15 +12,18 @@ use thermocline_shard::{NodeId, ReplicaId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
-use xxhash_rust::xxh3::Xxh3;
+use tonic::{Code, Status};
 
-use super::copies::{Copies, Counting};
+use super::copies::{Copied, Copies, Counting};
+use super::limit::{Account, Limit};
 use super::lines::{LineError, Lines};
+use super::window::{Lost, Window};
 
-/// Bytes of one part.
-const PART: usize = 256 << 10;
-/// Parts between the reader of files and the connection.
+/// A stream ends after so long, if its window is not full before.
+const CONFIRM: Duration = Duration::from_secs(5);
+/// A copy that is paused for longer is begun anew: its snapshot keeps the space of all that was overwritten on the node since.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// Parts between the export and the connection.
 const AHEAD: usize = 4;
 /// A receiver that does not answer for so long is given up; consensus begins anew then, with another snapshot. Longer than a node
 /// takes to start again.
@@ -36,59 +36,21 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Nothing is sent for so long while it is paused or throttled, at most: then it is looked again.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// When what was sent so far is paid for, at a rate.
-#[derive(Debug, Default)]
-pub(super) struct Account(Mutex<Option<Instant>>);
-
-impl Account {
-    /// How long to wait before so many bytes are sent at a rate, in bytes a second; 0: as fast as it goes.
-    fn wait(&self, bytes: usize, rate: u64) -> Duration {
-        if rate == 0 {
-            return Duration::ZERO;
-        }
-        let now = Instant::now();
-        let mut paid = self.0.lock();
-        let from = paid.filter(|paid| *paid > now).unwrap_or(now);
-        *paid = Some(from + Duration::from_secs_f64(bytes as f64 / rate as f64));
-        from - now
-    }
-
-    /// What was sent so far costs nothing any more.
-    fn settle(&self) {
-        *self.0.lock() = None;
-    }
-}
-
-/// What snapshots of a node may take together, in bytes a second.
-#[derive(Debug)]
-pub struct Limit {
-    bytes_per_second: u64,
-    account: Account,
-}
-
-impl Limit {
-    /// At most so many bytes a second; 0: as fast as it goes.
-    pub const fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, account: Account(Mutex::new(None)) }
-    }
-
-    /// How long to wait before so many bytes are sent.
-    fn wait(&self, bytes: usize) -> Duration {
-        self.account.wait(bytes, self.bytes_per_second)
-    }
-}
-
 /// Why a snapshot did not arrive.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// Its files cannot be read.
-    #[error("read {}", path.display())]
-    Read {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    /// The shard cannot be read.
+    #[error("export the shard")]
+    Export(#[from] EngineError),
+    /// The thread that read it ended without a part.
+    #[error("wait for the export")]
+    Thread(#[source] std::io::Error),
+    /// What the receiver lost is no longer here.
+    #[error("go on with the snapshot")]
+    Lost(#[from] Lost),
+    /// It was paused for too long.
+    #[error("keep a paused snapshot for over {LONGEST_PAUSE:?}")]
+    Paused,
     /// The receiver is not known.
     #[error("find the receiver")]
     Line(#[from] LineError),
@@ -151,60 +113,94 @@ fn call(attempt: &'static str) -> impl FnOnce(Status) -> SendError {
     move |status| SendError::Call { attempt, source: Box::new(status) }
 }
 
+/// The files of a snapshot as far as they are made and sent.
+struct Outgoing<'a> {
+    id: String,
+    /// `None`: it has ended, or there is no data.
+    export: Option<Box<Export>>,
+    window: Window,
+    counting: Counting<'a>,
+}
+
+impl Outgoing<'_> {
+    /// Has the export make another part, if it has one.
+    async fn export_part(&mut self, effort: Effort) -> Result<(), SendError> {
+        let Some(mut export) = self.export.take() else { return Ok(()) };
+        let next = move || effort.spend(move || export.next_part().map(|part| part.map(|part| (part, export))));
+        let next = tokio::task::spawn_blocking(next).await.unwrap_or_else(|error| Err(error.into()));
+        if let Some((part, export)) = next.map_err(SendError::Thread)?? {
+            self.window.push(part);
+            self.export = Some(export);
+        }
+        Ok(())
+    }
+
+    /// Nothing is exported for a while.
+    fn rest(&mut self) {
+        self.export.iter_mut().for_each(|export| export.rest());
+    }
+
+    /// Tells how far it is, with so many parts of the window on their way. It is not whole before the export has ended.
+    fn count(&self, sent: usize) {
+        let made = self.window.bytes();
+        let unsent: u64 = self.window.parts().iter().skip(sent).map(|part| part.content.len() as u64).sum();
+        let of = self.export.as_ref().map_or(made, |export| export.estimated_bytes().max(made + 1));
+        self.counting.set(Copied { bytes: made - unsent, of });
+    }
+}
+
 impl Sending<'_> {
     /// Sends all of it; the receiver's vote once it is installed.
-    pub(super) async fn send(&self, vote: &Vote, meta: &SnapshotMeta, snapshot: &Snapshot) -> Result<Vote, SendError> {
-        let folder = match &snapshot.data {
-            ExportedData::Folder(folder) => Some(folder.clone()),
-            ExportedData::Nothing | ExportedData::Records(_) => None,
-        };
-        let files = match folder.clone() {
-            Some(folder) => {
-                let listed = tokio::task::spawn_blocking({
-                    let folder = folder.clone();
-                    move || list(&folder)
-                });
-                listed.await.map_err(|error| SendError::Read { path: folder, source: error.into() })??
+    pub(super) async fn send(&self, vote: Vote, meta: SnapshotMeta, snapshot: Snapshot) -> Result<Vote, SendError> {
+        let mut request = message::install_request(&vote, &meta, &snapshot);
+        let counting = self.copies.begin(self.to);
+        // No two exports have the same bytes. A leader that was started again has another term.
+        let id = format!("{}-{}-{}", vote.leader_id.term, snapshot.of.0, counting.number());
+        let export = match snapshot.data {
+            ExportedData::Stream(export) => Some(export),
+            ExportedData::Nothing | ExportedData::Folder(_) | ExportedData::Staged(_) | ExportedData::Records(_) => {
+                None
             }
-            None => Vec::new(),
         };
-        let offer = wire::SnapshotOffer { to: self.to.0, id: id_of(&files, snapshot), files };
-        let counting = self.copies.begin(self.to, offer.files.iter().map(|file| file.bytes).sum());
-        let mut asked = 0;
+        let has_files = export.is_some();
+        let mut outgoing = Outgoing { id, export, window: Window::default(), counting };
+        let (mut failed, mut full_since) = (0, None);
         loop {
-            if let Some(folder) = &folder {
-                self.send_files(&offer, folder, &counting).await?;
+            if has_files {
+                self.send_files(&mut outgoing).await?;
             }
-            let mut client = self.lines.peer(self.node)?;
-            let request = message::install_request(offer.clone(), vote, meta, snapshot);
-            asked += 1;
-            match client.install_snapshot(request).await {
+            request.offer = Some(self.offer(&outgoing));
+            match self.lines.peer(self.node)?.install_snapshot(request.clone()).await {
                 Ok(answer) => {
                     return message::known_install_response(&answer.into_inner()).map_err(SendError::Answer);
                 }
-                Err(status) if asked >= INSTALLS => return Err(call("install the snapshot")(status)),
-                // A file was damaged, or the connection broke: what is there is not sent again.
                 Err(status) => {
+                    // What has arrived waits for room: begun anew, all of the shard would be sent again and again.
+                    let waits_for_room = status.code() == Code::ResourceExhausted
+                        && full_since.get_or_insert_with(Instant::now).elapsed() < LONGEST_PAUSE;
+                    failed += u32::from(!waits_for_room);
+                    if failed >= INSTALLS {
+                        return Err(call("install the snapshot")(status));
+                    }
                     tracing::debug!(replica = self.to.0, %status, "a snapshot was not installed; it is asked for again");
-                    // Until it says what it has, it is not known to be there.
-                    counting.have(0);
+                    // Until it says what it has, it is not known to be there: of a damaged one it keeps nothing.
+                    outgoing.counting.set(Copied { bytes: 0, of: outgoing.window.bytes() });
                     tokio::time::sleep(PAUSE).await;
                 }
             }
         }
     }
 
-    async fn send_files(
-        &self,
-        offer: &wire::SnapshotOffer,
-        folder: &Path,
-        counting: &Counting<'_>,
-    ) -> Result<(), SendError> {
+    fn offer(&self, outgoing: &Outgoing<'_>) -> wire::SnapshotOffer {
+        wire::SnapshotOffer { to: self.to.0, id: outgoing.id.clone(), files: outgoing.window.files() }
+    }
+
+    async fn send_files(&self, outgoing: &mut Outgoing<'_>) -> Result<(), SendError> {
         let (mut progress, mut broken) = (Progress::default(), None);
         loop {
-            let mut client = self.lines.peer(self.node)?;
-            let offered = client.offer_snapshot(wire::OfferSnapshotRequest { offer: Some(offer.clone()) }).await;
-            let have = match offered {
+            outgoing.rest();
+            let offer = wire::OfferSnapshotRequest { offer: Some(self.offer(outgoing)) };
+            let have = match self.lines.peer(self.node)?.offer_snapshot(offer).await {
                 Ok(answer) => answer.into_inner().have,
                 Err(_) if progress.is_awaited(Instant::now()) => {
                     tokio::time::sleep(PAUSE).await;
@@ -212,23 +208,21 @@ impl Sending<'_> {
                 }
                 Err(status) => return Err(call("offer the snapshot")(status)),
             };
-            let lacking: Vec<(String, u64, u64)> = offer
-                .files
-                .iter()
-                .zip(have.iter().chain(std::iter::repeat(&0)))
-                .filter(|(file, have)| **have < file.bytes)
-                .map(|(file, have)| (file.name.clone(), *have, file.bytes))
-                .collect();
-            let arrived = have.iter().sum();
-            counting.have(arrived);
-            if lacking.is_empty() {
+            outgoing.window.confirm(&have)?;
+            outgoing.count(0);
+            if outgoing.export.is_none() && outgoing.window.parts().is_empty() {
                 return Ok(());
             }
-            let goes_on = progress.is_at(arrived, broken.is_some());
+            let goes_on = progress.is_at(have.iter().sum(), broken.is_some());
             if let Some(status) = broken.filter(|_| !goes_on) {
                 return Err(call("send the snapshot")(status));
             }
-            broken = self.stream(offer, folder, lacking, counting).await.err();
+            let (parts, receiver) = mpsc::channel(AHEAD);
+            let mut client = self.lines.peer(self.node)?;
+            let (fed, answer) =
+                tokio::join!(self.feed(outgoing, parts), client.send_snapshot(ReceiverStream::new(receiver)));
+            fed?;
+            broken = answer.err();
             if let Some(status) = &broken {
                 tracing::debug!(replica = self.to.0, %status, "a snapshot broke off; it goes on from what has arrived");
                 tokio::time::sleep(PAUSE).await;
@@ -236,124 +230,61 @@ impl Sending<'_> {
         }
     }
 
-    async fn stream(
+    /// Gives a stream what is not confirmed, and new parts until it is time to ask what has arrived.
+    async fn feed(
         &self,
-        offer: &wire::SnapshotOffer,
-        folder: &Path,
-        lacking: Vec<(String, u64, u64)>,
-        counting: &Counting<'_>,
-    ) -> Result<(), Status> {
-        let (parts, receiver) = mpsc::channel(AHEAD);
-        let mut client = self.lines.peer(self.node).map_err(|error| Status::unavailable(error.to_string()))?;
-        let sent = async {
-            for (name, from, to) in lacking {
-                let mut offset = from;
-                while offset < to {
-                    let path = folder.join(&name);
-                    let content = tokio::task::spawn_blocking(move || read(&path, offset, PART))
-                        .await
-                        .map_err(|error| Status::internal(error.to_string()))?
-                        .map_err(|error| Status::internal(error.to_string()))?;
-                    if content.is_empty() {
-                        return Err(Status::internal(format!("{name} is shorter than it was")));
-                    }
-                    self.pace(content.len()).await;
-                    let bytes = content.len() as u64;
-                    let (id, file) = (offer.id.clone(), name.clone());
-                    let part = wire::SnapshotPart { to: self.to.0, id, file, offset, content: content.into() };
-                    if parts.send(part).await.is_err() {
-                        // The connection broke; the call says why.
-                        return Ok(());
-                    }
-                    offset += bytes;
-                    counting.sent(bytes);
-                }
+        outgoing: &mut Outgoing<'_>,
+        stream: mpsc::Sender<wire::SnapshotPart>,
+    ) -> Result<(), SendError> {
+        let until = Instant::now() + CONFIRM;
+        for sent in 0.. {
+            if sent == outgoing.window.parts().len() && !outgoing.window.is_full() && Instant::now() < until {
+                outgoing.export_part(Effort::of_budget(self.rates.of(self.to).bytes_per_second)).await?;
             }
-            drop(parts);
-            Ok(())
-        };
-        let call = client.send_snapshot(ReceiverStream::new(receiver));
-        let (sent, answered) = tokio::join!(sent, call);
-        sent?;
-        answered.map(drop)
+            let Some(ExportPart { file, offset, content }) = outgoing.window.parts().get(sent).cloned() else { break };
+            self.pace(content.len(), outgoing).await?;
+            let part = wire::SnapshotPart { to: self.to.0, id: outgoing.id.clone(), file, offset, content };
+            if stream.send(part).await.is_err() {
+                // The connection broke; the call says why.
+                break;
+            }
+            outgoing.count(sent + 1);
+        }
+        Ok(())
     }
 
     /// Waits until so many bytes may be sent.
-    async fn pace(&self, bytes: usize) {
+    async fn pace(&self, bytes: usize, outgoing: &mut Outgoing<'_>) -> Result<(), SendError> {
+        let begun = Instant::now();
         while self.rates.of(self.to).paused {
+            if begun.elapsed() > LONGEST_PAUSE {
+                return Err(SendError::Paused);
+            }
+            outgoing.rest();
             tokio::time::sleep(LOOK).await;
         }
         let rate = || self.rates.of(self.to).bytes_per_second;
         let at = rate();
-        let until = Instant::now() + self.limit.wait(bytes).max(self.own.wait(bytes, at));
+        let wait = self.limit.wait(bytes).max(self.own.wait(bytes, at));
+        if wait > CONFIRM {
+            outgoing.rest();
+        }
+        let until = Instant::now() + wait;
         while Instant::now() < until {
             // Somebody may have it go faster meanwhile.
             if rate() != at {
                 self.own.settle();
-                return;
+                break;
             }
             tokio::time::sleep(LOOK.min(until - Instant::now())).await;
         }
+        Ok(())
     }
-}
-
-/// The files of an export. Its tables are not read once more for this: the manifest has their sums.
-fn list(folder: &Path) -> Result<Vec<wire::SnapshotFile>, SendError> {
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |source| SendError::Read { path, source }
-    };
-    let tables = ExportManifest::read(folder).map_err(std::io::Error::other).map_err(failed(folder))?.files;
-    let mut files = Vec::new();
-    for file in std::fs::read_dir(folder).map_err(failed(folder))? {
-        let path = file.map_err(failed(folder))?.path();
-        let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
-        let (bytes, checksum) = match tables.iter().find(|table| table.name == name) {
-            Some(table) => (table.bytes, table.checksum),
-            None => checksum(&path).map_err(failed(&path))?,
-        };
-        files.push(wire::SnapshotFile { name: name.to_owned(), bytes, checksum });
-    }
-    files.sort_by(|left, right| left.name.cmp(&right.name));
-    Ok(files)
-}
-
-fn read(path: &Path, offset: u64, most: usize) -> std::io::Result<Vec<u8>> {
-    let mut file = std::fs::File::open(path)?;
-    file.seek(SeekFrom::Start(offset))?;
-    let mut content = Vec::with_capacity(most);
-    file.take(most as u64).read_to_end(&mut content)?;
-    Ok(content)
-}
-
-/// The same files of the same state are the same snapshot: what has arrived of it counts.
-fn id_of(files: &[wire::SnapshotFile], snapshot: &Snapshot) -> String {
-    let mut hasher = Xxh3::new();
-    hasher.update(&snapshot.applied);
-    for file in files {
-        hasher.update(file.name.as_bytes());
-        hasher.update(&file.bytes.to_be_bytes());
-        hasher.update(&file.checksum.to_be_bytes());
-    }
-    format!("{:032x}", hasher.digest128())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Longer than any machine takes between two lines.
-    const LONG: Duration = Duration::from_secs(200);
-
-    #[test]
-    fn a_copy_that_is_slow_on_request_holds_up_no_other() {
-        let limit = Limit::new(64 << 20);
-        let (slow, other) = (Account::default(), Account::default());
-        let wait = |own: &Account, rate| limit.wait(PART).max(own.wait(PART, rate));
-        assert_eq!(wait(&slow, 1 << 10), Duration::ZERO, "the first part is paid for afterwards");
-        assert!(wait(&slow, 1 << 10) > LONG);
-        assert!(wait(&other, 0) < Duration::from_secs(1), "they share the node's limit alone");
-    }
 
     #[test]
     fn a_receiver_that_starts_again_is_waited_for_and_one_that_stays_away_is_not() {
@@ -371,13 +302,5 @@ mod tests {
         assert!((1..=100).all(|arrived| progress.is_at(arrived, true)), "each brought something");
         assert!((0..100).all(|_| progress.is_at(100, false)), "none broke");
         assert_eq!((0..100).take_while(|_| progress.is_at(100, true)).count(), BREAKS as usize - 1);
-    }
-
-    #[test]
-    fn copies_share_what_the_node_allows() {
-        let limit = Limit::new(1 << 10);
-        assert_eq!(limit.wait(PART), Duration::ZERO);
-        assert!(limit.wait(PART) > LONG);
-        assert_eq!(Limit::new(0).wait(PART), Duration::ZERO);
     }
 }

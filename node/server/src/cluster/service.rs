@@ -1,19 +1,20 @@
 //! `thermocline.replica.v1.Replicas`: what other nodes say to the replicas here.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_engine::{Engine, EngineError, Health, KeyRange, aside};
+use thermocline_engine::{Effort, Engine, EngineError, Health, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::replicas_server::Replicas;
 use thermocline_proto::{CLUSTER_METADATA, NODE_METADATA, UNDER_RESERVE};
 use thermocline_shard::command::Freeze;
 use thermocline_shard::host::{HostError, MergingError, Resident};
+use thermocline_shard::machine::ExportedData;
 use thermocline_shard::raft::message;
 use thermocline_shard::{NodeId, ReplicaId, Role, ShardId};
 use tokio::sync::OwnedMutexGuard;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::NodeHost;
 use super::appending;
@@ -76,7 +77,7 @@ impl ReplicasService {
         work: impl FnOnce() -> Result<T, arriving::ArrivalError> + Send + 'static,
     ) -> Result<T, Status> {
         let done = tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))?;
-        done.map_err(|error| Status::failed_precondition(chain(&error)))
+        done.map_err(|error| not_arrived(&error))
     }
 }
 
@@ -100,13 +101,20 @@ pub fn only_for(cluster: String, me: NodeId) -> impl FnMut(Request<()>) -> Resul
     }
 }
 
-/// Refuses what has arrived where a tier has no room for it, for the reason of [`ReplicasService::has_room`].
-async fn fits(engine: Engine, folder: PathBuf) -> Result<(), Status> {
-    let admitted = tokio::task::spawn_blocking(move || engine.admits(&folder)).await;
-    admitted.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| match error {
+/// Brings what has arrived to the tiers and checks it, before consensus has it: for the reason of [`ReplicasService::has_room`], and
+/// because a replica cannot stop while it installs.
+fn staged(engine: &Engine, folder: &Path, effort: Effort) -> Result<ExportedData, Status> {
+    let staged = engine.stage(folder, effort).map_err(|error| match error {
         EngineError::OutOfSpace { .. } => Status::resource_exhausted(chain(&error)),
-        _ => Status::failed_precondition(chain(&error)),
-    })
+        EngineError::Invalid(_) | EngineError::VersionTooHigh { .. } => Status::failed_precondition(chain(&error)),
+        // Not the snapshot's fault, as where the node stops.
+        _ => Status::unavailable(chain(&error)),
+    })?;
+    Ok(ExportedData::Staged(Box::new(staged)))
+}
+
+fn not_arrived(error: &arriving::ArrivalError) -> Status {
+    Status::failed_precondition(chain(error))
 }
 
 fn unreadable(error: std::io::Error) -> Status {
@@ -176,9 +184,11 @@ impl Replicas for ReplicasService {
         let have = if given.as_ref().is_some_and(|(id, _)| *id == offer.id) {
             offer.files.iter().map(|file| file.bytes).collect()
         } else {
-            self.has_room()?;
+            // First: what is left of an earlier snapshot may be what takes the room.
             let arriving = self.arriving.clone();
-            Self::file_work(move || arriving::offered(&arriving, &offer)).await?
+            let have = Self::file_work(move || arriving::offered(&arriving, &offer)).await;
+            self.has_room()?;
+            have?
         };
         Ok(Response::new(wire::OfferSnapshotResponse { have }))
     }
@@ -218,17 +228,21 @@ impl Replicas for ReplicasService {
         // Goes on where the caller does not wait: it asks again, and what has arrived goes once it is installed.
         let installed = tokio::spawn(async move {
             let (to, id) = (offer.to, offer.id.clone());
-            let folder = if has_data {
-                let arriving = arriving.clone();
-                let checked =
-                    move || aside(|| arriving::checked(&arriving, &offer)).map_err(arriving::ArrivalError::Thread)?;
-                let folder = Self::file_work(checked).await?;
-                fits(engine, folder.clone()).await?;
-                folder
-            } else {
-                PathBuf::new()
-            };
-            let (vote, meta, snapshot) = message::known_install_request(request, folder).map_err(unreadable)?;
+            let (vote, meta, mut snapshot) = message::known_install_request(request).map_err(unreadable)?;
+            if has_data {
+                let (arriving, effort) = (arriving.clone(), snapshot.jobs.effort());
+                let stage = move || {
+                    let folder = arriving::checked(&arriving, &offer).map_err(|error| not_arrived(&error))?;
+                    // The sender has no file to send once more: it begins anew when it finds them gone.
+                    let forget = |status: &Status| {
+                        if status.code() == Code::FailedPrecondition {
+                            arriving::forget(&arriving, to);
+                        }
+                    };
+                    staged(&engine, &folder, effort).inspect_err(forget)
+                };
+                snapshot.data = tokio::task::spawn_blocking(stage).await.map_err(stopped)??;
+            }
             let vote = host.install(&resident, (vote, meta), snapshot).await.map_err(stopped)?;
             Self::file_work(move || {
                 arriving::forget(&arriving, to);

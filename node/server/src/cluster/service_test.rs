@@ -1,9 +1,6 @@
 //! What arrives for a node that has no room for it.
 #![allow(clippy::unwrap_used)]
-use std::path::Path;
-
 use thermocline_engine::{DeviceProbe, DeviceSpace, Durability, EngineOptions, Environment, Medium, TierSpec};
-use tonic::Code;
 
 use super::*;
 
@@ -31,8 +28,8 @@ fn open(folder: &Path, free: u64) -> Engine {
     Engine::open(options, Environment { probe: Arc::new(Free(free)), ..Environment::system(7) }).unwrap()
 }
 
-#[tokio::test]
-async fn a_snapshot_larger_than_what_a_tier_may_take_is_refused_before_consensus_has_it() {
+#[test]
+fn a_snapshot_larger_than_what_a_tier_may_take_is_refused_before_consensus_has_it() {
     let folder = tempfile::tempdir().unwrap();
     let export = folder.path().join("export");
     let source = open(&folder.path().join("source"), 1 << 39);
@@ -42,6 +39,29 @@ async fn a_snapshot_larger_than_what_a_tier_may_take_is_refused_before_consensus
     for (over, refused) in [(1 << 30, None), (100, Some(Code::ResourceExhausted))] {
         let node = open(&folder.path().join(over.to_string()), RESERVE + over);
         assert_eq!(node.health(), Health::Serving);
-        assert_eq!(fits(node, export.clone()).await.err().map(|status| status.code()), refused, "{over}");
+        assert_eq!(staged(&node, &export, Effort::Full).err().map(|status| status.code()), refused, "{over}");
     }
+}
+
+#[test]
+fn a_table_that_was_damaged_on_its_way_is_refused_before_consensus_has_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (export, engine) = (folder.path().join("export"), open(&folder.path().join("store"), 1 << 39));
+    engine.put(b"key", b"value", Durability::Wal).unwrap();
+    let table = export.join(&engine.export(&KeyRange::all(), &export).unwrap().files[0].name);
+    let mut bytes = std::fs::read(&table).unwrap();
+    bytes[10] ^= 1;
+    std::fs::write(&table, bytes).unwrap();
+    let refusal = staged(&engine, &export, Effort::Light).unwrap_err();
+    assert!(refusal.code() == Code::FailedPrecondition && refusal.message().contains("damaged"), "{refusal}");
+}
+
+#[test]
+fn a_snapshot_is_not_taken_for_damaged_where_the_node_stops_while_it_is_checked() {
+    let folder = tempfile::tempdir().unwrap();
+    let (export, engine) = (folder.path().join("export"), open(&folder.path().join("store"), 1 << 39));
+    engine.put(b"key", &[7; 1 << 20], Durability::Wal).unwrap();
+    engine.export(&KeyRange::all(), &export).unwrap();
+    engine.clone().close().unwrap();
+    assert_eq!(staged(&engine, &export, Effort::Light).unwrap_err().code(), Code::Unavailable);
 }

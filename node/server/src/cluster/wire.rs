@@ -19,6 +19,7 @@ use tonic::{Code, Response, Status};
 
 use super::appending::Appending;
 use super::copies::Copies;
+use super::limit::{Account, Limit};
 use super::lines::{Lines, PeerClient};
 use super::sending;
 
@@ -33,7 +34,7 @@ pub struct Wire {
     lines: Lines,
     rates: Arc<SendRates>,
     /// What snapshots may take together, in bytes a second.
-    limit: Arc<sending::Limit>,
+    limit: Arc<Limit>,
     /// How far they are.
     copies: Arc<Copies>,
     appending: Arc<Appending>,
@@ -41,7 +42,7 @@ pub struct Wire {
 
 impl Wire {
     /// A wire that sends snapshots by these rates, together no faster than `limit`.
-    pub fn new(lines: Lines, rates: Arc<SendRates>, limit: sending::Limit, copies: Arc<Copies>) -> Self {
+    pub fn new(lines: Lines, rates: Arc<SendRates>, limit: Limit, copies: Arc<Copies>) -> Self {
         Self { lines, rates, limit: Arc::new(limit), copies, appending: Arc::default() }
     }
 
@@ -149,12 +150,12 @@ impl Transport for Wire {
             lines: &self.lines,
             rates: &self.rates,
             limit: &self.limit,
-            own: sending::Account::default(),
+            own: Account::default(),
             copies: &self.copies,
             to,
             node: member.node,
         };
-        let sent = sending.send(&vote, &meta, &snapshot).await;
+        let sent = sending.send(vote, meta, snapshot).await;
         let vote = sent.map_err(|error| TransportError::Unreachable { to, reason: crate::telemetry::chain(&error) })?;
         Ok(SnapshotResponse { vote })
     }

@@ -247,9 +247,10 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
 
     /// Has both hash what the shard holds at the same entry. Where that takes longer than the step, the next one waits for the same.
     async fn verify(&mut self, new: Arrival) -> Result<(), StepError> {
+        let raft = self.resident.replica();
         let index = match self.done.comparing {
             Some(index) => index,
-            None => self.resident.replica().propose_at(&Command::Verify).await?,
+            None => raft.propose_at(&Command::Verify(vec![raft.id(), new.replica])).await?,
         };
         self.done.comparing = Some(index);
         let hashed = self.hashes(new, index).await;

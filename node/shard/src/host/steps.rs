@@ -142,7 +142,8 @@ fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival])
         if group.lag(new.replica).is_none_or(|lag| lag > NEAR) {
             return Step::Wait("copying");
         }
-        if new.role == Role::Data && !progress.verified {
+        // Whoever logged the cut-over had compared them: the one that it hands the lead to does not read the shard once more.
+        if new.role == Role::Data && !progress.verified && !job.cut_over {
             let answers = answers(group, new.replica);
             return if answers { Step::Verify(*new) } else { Step::Wait("the new replica does not answer") };
         }

@@ -143,7 +143,15 @@ fn a_learner_that_is_far_behind_or_not_compared_does_not_vote() {
     assert_eq!(next_step(&move_of(TWO), &far, &done()), Step::Wait("copying"));
     let near = group(ONE, &[ONE, TWO, WITNESS], &[NEW]);
     let unverified = Progress { verified: false, ..done() };
-    assert_eq!(next_step(&Job { cut_over: true, ..move_of(TWO) }, &near, &unverified), Step::Verify(new()));
+    assert_eq!(next_step(&move_of(TWO), &near, &unverified), Step::Verify(new()));
+}
+
+#[test]
+fn a_copy_is_compared_before_the_cut_over_and_not_again_by_the_next_leader() {
+    let near = group(ONE, &[ONE, TWO, WITNESS], &[NEW]);
+    assert_eq!(play(move_of(TWO), near.clone())[..2], [Step::Verify(new()), Step::CutOver]);
+    let voters = Step::Voters(set(&[ONE, WITNESS, NEW]));
+    assert_eq!(next_step(&Job { cut_over: true, ..move_of(TWO) }, &near, &Progress::default()), voters);
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! A store in memory, for simulations of many replicas in one process: no threads, the same steps each time.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use thermocline_engine::{ApplyEntry, CallerRecord, EngineError, KeyRange, LogicalHash, WriteOutcome};
+use thermocline_engine::{ApplyEntry, CallerRecord, Effort, EngineError, KeyRange, LogicalHash, WriteOutcome};
 
 use super::hashes::HashDone;
 use super::store::{Exported, ExportedData, RangeOf, ShardStore, StoredRecord};
@@ -92,11 +91,11 @@ impl ShardStore for MemoryStore {
         Ok(LogicalHash::of(records.map(|(key, record)| (key.as_ref(), record.version, record.value.as_ref()))))
     }
 
-    fn hash_later(&self, range: KeyRange, done: HashDone) {
+    fn hash_later(&self, range: KeyRange, _: Effort, done: HashDone) {
         done(self.logical_hash(&range));
     }
 
-    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>, _: &Path) -> Result<Exported, EngineError> {
+    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>) -> Result<Exported, EngineError> {
         let held = self.0.read();
         let records: Vec<_> = prefixes.iter().flat_map(|prefix| held.records(prefix)).collect();
         let data = match range(&records) {
@@ -113,7 +112,7 @@ impl ShardStore for MemoryStore {
         let data = match data {
             ExportedData::Nothing => &[],
             ExportedData::Records(data) => data.as_slice(),
-            ExportedData::Folder(_) => {
+            ExportedData::Stream(_) | ExportedData::Folder(_) | ExportedData::Staged(_) => {
                 return Err(EngineError::Invalid("a store in memory installs records, not files".to_owned()));
             }
         };

@@ -288,8 +288,7 @@ fn a_snapshot_of_a_frozen_shard_leaves_the_data_alone_which_may_be_its_neighbour
     let mut elsewhere = Neighbours::of(Role::Data);
     elsewhere.begin();
     elsewhere.right(freeze());
-    let folder = tempfile::tempdir().unwrap();
-    let snapshot = Snapshot::take(&**elsewhere.right.store(), BESIDE, Role::Data, folder.path()).unwrap();
+    let snapshot = Snapshot::take(&**elsewhere.right.store(), BESIDE, Role::Data).unwrap();
     let mut both = Neighbours::merged(Role::Data);
     both.left(writes(vec![at_epoch(4, put("z", "of the left one", None))]));
     both.right.install(&snapshot).unwrap();
@@ -300,8 +299,7 @@ fn a_snapshot_of_a_frozen_shard_leaves_the_data_alone_which_may_be_its_neighbour
 fn a_replica_that_was_away_and_gets_a_snapshot_has_its_neighbour_leave_too() {
     let mut elsewhere = Neighbours::merged(Role::Data);
     elsewhere.left(writes(vec![at_epoch(4, put("z", "later", None))]));
-    let folder = tempfile::tempdir().unwrap();
-    let snapshot = Snapshot::take(&**elsewhere.left.store(), REPLICA, Role::Data, folder.path()).unwrap();
+    let snapshot = Snapshot::take(&**elsewhere.left.store(), REPLICA, Role::Data).unwrap();
     let mut both = Neighbours::of(Role::Data);
     both.right(freeze());
     assert!(both.left.install(&snapshot).unwrap().absorbed);
@@ -310,7 +308,7 @@ fn a_replica_that_was_away_and_gets_a_snapshot_has_its_neighbour_leave_too() {
     assert_eq!(both.left.store().get(b"z").unwrap().unwrap().value, "later");
     // One of the same shards at another time says nothing of them.
     let mut both = Neighbours::of(Role::Data);
-    let own = Snapshot::take(&**both.left.store(), REPLICA, Role::Data, folder.path()).unwrap();
+    let own = Snapshot::take(&**both.left.store(), REPLICA, Role::Data).unwrap();
     assert!(!both.left.install(&own).unwrap().absorbed);
     assert!(!residence(both.left.store(), BESIDE).unwrap().leaving);
 }

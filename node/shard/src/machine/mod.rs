@@ -83,9 +83,9 @@ pub enum MachineError {
         /// What is wrong.
         source: std::io::Error,
     },
-    /// The place of a snapshot on its way cannot be used.
-    #[error("make room for a snapshot of {replica}")]
-    Staging {
+    /// The thread that took a snapshot ended without one.
+    #[error("wait for a snapshot of {replica}")]
+    Taking {
         /// Whose.
         replica: ReplicaId,
         /// What happened.
@@ -263,10 +263,12 @@ impl<S: ShardStore> Machine<S> {
                 }
                 Some(Command::Begin(descriptor)) => self.begin(descriptor, &mut batch),
                 Some(Command::Job(change)) => self.change_jobs(change, &mut batch),
-                Some(Command::Verify) => {
+                Some(Command::Verify(compared)) => {
                     // What is before it belongs to the hash.
                     self.write(std::mem::take(&mut batch), &mut applied)?;
-                    self.hash(index);
+                    if compared.is_empty() || compared.contains(&replica) {
+                        self.hash(index);
+                    }
                     Applied::Nothing
                 }
                 Some(Command::Release(release)) => {
@@ -310,7 +312,7 @@ impl<S: ShardStore> Machine<S> {
     /// Begins to hash what the shard holds now.
     fn hash(&self, index: u64) {
         if let (Role::Data, Some(descriptor)) = (self.role, &self.descriptor) {
-            self.store.hash_later(descriptor.range.clone(), self.hashes.begin(index));
+            self.store.hash_later(descriptor.range.clone(), self.jobs.effort(), self.hashes.begin(index));
         }
     }
 }

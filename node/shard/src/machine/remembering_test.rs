@@ -48,7 +48,7 @@ fn a_leader_whose_clock_is_an_hour_ahead_has_no_write_applied_twice() {
 fn a_replica_that_opened_again_or_joined_forgets_the_clients_that_the_others_do() {
     let mut goes_on = crowded();
     let mut opened = Machine::open(REPLICA, Role::Data, Arc::new((**goes_on.store()).clone())).unwrap();
-    let snapshot = Snapshot::take(&**goes_on.store(), REPLICA, Role::Data, std::path::Path::new("")).unwrap();
+    let snapshot = Snapshot::take(&**goes_on.store(), REPLICA, Role::Data).unwrap();
     let mut joined = Machine::open(ReplicaId(9), Role::Data, Arc::new(MemoryStore::default())).unwrap();
     joined.install(&snapshot).unwrap();
     // Each of these has two forgotten that were silent for an hour, the first ones first.

@@ -1,8 +1,6 @@
 //! A replica's whole state, taken from one and installed into another: data, descriptor, sessions, and how far the consensus
 //! was, all of one moment.
 
-use std::path::Path;
-
 use bytes::Bytes;
 use thermocline_engine::{CallerRecord, EngineError, KeyRange};
 
@@ -77,18 +75,18 @@ pub enum SnapshotError {
 }
 
 impl Snapshot {
-    /// Takes the state of a replica. A store of files writes into the folder, which is new.
+    /// Takes the state of a replica.
     ///
     /// # Errors
-    /// When it has applied nothing, has no data, or cannot be read or written.
-    pub fn take<S: ShardStore>(store: &S, of: ReplicaId, role: Role, folder: &Path) -> Result<Self, SnapshotError> {
+    /// When it has applied nothing, has no data, or cannot be read.
+    pub fn take<S: ShardStore>(store: &S, of: ReplicaId, role: Role) -> Result<Self, SnapshotError> {
         let prefixes = [APPLIED, MEMBERSHIP, DESCRIPTOR, SESSION, JOBS, INSTALLING].map(|kind| key(kind, of));
         let range = |records: &[(Bytes, Bytes)]| {
             let descriptor = find(records, &prefixes[2])?;
             let descriptor = records::decode_descriptor(of, descriptor).ok()?;
             (role == Role::Data).then_some(descriptor.range)
         };
-        let exported = store.export(&prefixes, &range, folder);
+        let exported = store.export(&prefixes, &range);
         let attempt = "take a snapshot";
         let Exported { records, data } =
             exported.map_err(|source| SnapshotError::Store { attempt, replica: of, source })?;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use super::hashes::HashDone;
 use bytes::Bytes;
 use thermocline_engine::{
-    ApplyBatch, ApplyEntry, CallerRecord, Durability, Engine, EngineError, KeyRange, LogicalHash, WriteOutcome,
-    give_way,
+    ApplyBatch, ApplyEntry, CallerRecord, Durability, Effort, Engine, EngineError, Export, KeyRange, LogicalHash,
+    StagedExport, WriteOutcome, give_way,
 };
 
 /// A record as a reader gets it.
@@ -32,10 +32,28 @@ pub struct Exported {
 pub enum ExportedData {
     /// None: of a witness, or of a shard that has not begun.
     Nothing,
-    /// An engine's export.
+    /// An engine's export, which is made as it is taken.
+    Stream(Box<Export>),
+    /// An engine's export that was written to a folder.
     Folder(PathBuf),
+    /// An engine's export that has arrived, and was checked by the engine that is to install it.
+    Staged(Box<StagedExport>),
     /// What was in memory.
     Records(Vec<(Bytes, StoredRecord)>),
+}
+
+impl ExportedData {
+    /// Takes all of a stream into a new folder, from which it can be installed; nothing of other data.
+    ///
+    /// # Errors
+    /// When it cannot be read or written.
+    pub fn gather_in(&mut self, folder: &Path) -> Result<(), EngineError> {
+        if let Self::Stream(export) = self {
+            export.write_to(folder)?;
+            *self = Self::Folder(folder.to_owned());
+        }
+        Ok(())
+    }
 }
 
 /// Finds the range to export in the records that are exported with it; `None`: there is no data to export.
@@ -77,14 +95,14 @@ pub trait ShardStore: Send + Sync + 'static {
 
     /// As [`logical_hash`](Self::logical_hash), of what the range holds when this is called; `done` is called with it, now or
     /// later.
-    fn hash_later(&self, range: KeyRange, done: HashDone);
+    fn hash_later(&self, range: KeyRange, effort: Effort, done: HashDone);
 
     /// Takes the records whose keys begin with one of `prefixes` and, of the same moment, the data of the range that `range`
-    /// finds in them. An engine writes into the folder, which is new.
+    /// finds in them.
     ///
     /// # Errors
-    /// When it cannot be read or written.
-    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>, folder: &Path) -> Result<Exported, EngineError>;
+    /// When it cannot be read.
+    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>) -> Result<Exported, EngineError>;
 
     /// Replaces what is in a range by exported data, and changes records, so that after a crash both are as they were or
     /// the range is empty and the records are the old ones. Durable when it returns.
@@ -125,36 +143,36 @@ impl ShardStore for Engine {
         Self::logical_hash(self, range)
     }
 
-    fn hash_later(&self, range: KeyRange, done: HashDone) {
-        let engine = self.clone();
-        let (taken, wait) = std::sync::mpsc::sync_channel(1);
-        let hash = move || match engine.snapshot() {
-            Ok(snapshot) => {
-                let _ = taken.send(());
+    fn hash_later(&self, range: KeyRange, effort: Effort, done: HashDone) {
+        // Before this returns: what is applied next must not be in it.
+        let snapshot = match self.hold_snapshot() {
+            Ok(snapshot) => snapshot.confine(range),
+            Err(error) => return done(Err(error)),
+        };
+        let hash = move || {
+            if effort == Effort::Light {
                 give_way();
-                done(snapshot.logical_hash(&range));
             }
-            Err(error) => done(Err(error)),
+            let hashed = snapshot.logical_hash(effort);
+            // Whoever hears of it may wipe the range.
+            drop(snapshot);
+            done(hashed);
         };
         // Low in number: one for each replica that joins. It may read for minutes, which no shared thread should.
-        if std::thread::Builder::new().name("shard-hash".to_owned()).spawn(hash).is_ok() {
-            // What is applied next must not be in it. The sender is gone where there is no snapshot.
-            let _ = wait.recv();
+        if let Err(error) = std::thread::Builder::new().name("shard-hash".to_owned()).spawn(hash) {
+            tracing::warn!(%error, "a shard is not hashed; its leader asks again");
         }
     }
 
-    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>, folder: &Path) -> Result<Exported, EngineError> {
-        let snapshot = self.snapshot()?;
+    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>) -> Result<Exported, EngineError> {
+        let snapshot = self.hold_snapshot()?;
         let mut records = Vec::new();
         for prefix in prefixes {
             records.extend(snapshot.caller_records(prefix)?);
         }
         let data = match range(&records) {
             None => ExportedData::Nothing,
-            Some(range) => {
-                snapshot.export(&range, folder)?;
-                ExportedData::Folder(folder.to_owned())
-            }
+            Some(range) => ExportedData::Stream(Export::begin(snapshot.confine(range))?),
         };
         Ok(Exported { records, data })
     }
@@ -163,13 +181,14 @@ impl ShardStore for Engine {
         let lease = self.lease_range(range)?;
         match data {
             ExportedData::Folder(folder) => Self::install(self, &lease, folder, records).map(drop),
+            ExportedData::Staged(export) => self.install_staged(&lease, export, records),
             ExportedData::Nothing => {
                 self.wipe(&lease)?;
                 let batch = ApplyBatch { entries: Vec::new(), meta: records.to_vec() };
                 Self::apply(self, &batch, Durability::Sync).map(drop)
             }
-            ExportedData::Records(_) => {
-                Err(EngineError::Invalid("an engine installs an export in files, not records in memory".to_owned()))
+            ExportedData::Stream(_) | ExportedData::Records(_) => {
+                Err(EngineError::Invalid("an engine installs an export whose files are all there".to_owned()))
             }
         }
     }

@@ -173,15 +173,10 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // Need not be durable: what it says is found out again from the others, only later. In the order of the log's
-        // writes it goes with the next sync.
+        // Need not be durable: what it says is found out again from the others, only later. With a sync of its own it would double
+        // those of a log, and the next entry would wait behind it.
         let committed = committed.as_ref().map(encode_log_id).unwrap_or_default();
-        let done: Durable = Box::new(|saved| {
-            if let Err(error) = saved {
-                tracing::debug!(%error, "how far a log is committed was not saved");
-            }
-        });
-        self.logs.save_state(self.replica, StateKey::Committed, committed, done);
+        self.logs.note_state(self.replica, StateKey::Committed, committed);
         Ok(())
     }
 

@@ -30,6 +30,11 @@ pub trait Logs: Send + Sync + 'static {
     /// Saves a small value beside a replica's entries.
     fn save_state(&self, replica: ReplicaId, key: StateKey, value: Bytes, done: Durable);
 
+    /// As [`save_state`](Self::save_state), of a value that nobody waits for: it may be lost until something after it is durable.
+    fn note_state(&self, replica: ReplicaId, key: StateKey, value: Bytes) {
+        self.save_state(replica, key, value, Box::new(drop));
+    }
+
     /// Removes all that there is of a replica.
     fn remove(&self, replica: ReplicaId, done: Durable);
 
@@ -80,6 +85,10 @@ impl Logs for LogStore {
 
     fn save_state(&self, replica: ReplicaId, key: StateKey, value: Bytes, done: Durable) {
         Self::save_state(self, replica.0, key, value, completion(done));
+    }
+
+    fn note_state(&self, replica: ReplicaId, key: StateKey, value: Bytes) {
+        Self::note_state(self, replica.0, key, value);
     }
 
     fn remove(&self, replica: ReplicaId, done: Durable) {

@@ -200,14 +200,9 @@ pub fn known_transfer_response(
     })
 }
 
-/// What a snapshot says beside its files.
+/// What a snapshot says beside its files; their offer is left to whoever sends them.
 #[must_use]
-pub fn install_request(
-    offer: wire::SnapshotOffer,
-    vote: &Vote,
-    meta: &SnapshotMeta,
-    snapshot: &Snapshot,
-) -> wire::InstallSnapshotRequest {
+pub fn install_request(vote: &Vote, meta: &SnapshotMeta, snapshot: &Snapshot) -> wire::InstallSnapshotRequest {
     let Snapshot { role, applied, membership, descriptor, sessions, jobs, of, data } = snapshot;
     let sessions = sessions.iter().map(|(key, value)| wire::RecordPair { key: key.clone(), value: value.clone() });
     let state = wire::SnapshotState {
@@ -221,7 +216,7 @@ pub fn install_request(
         data: !matches!(data, ExportedData::Nothing),
     };
     wire::InstallSnapshotRequest {
-        offer: Some(offer),
+        offer: None,
         vote: Some(vote_message(vote)),
         last: meta.last_log_id.as_ref().map(log_id),
         membership: Some(membership_message(&meta.last_membership)),
@@ -229,21 +224,18 @@ pub fn install_request(
     }
 }
 
-/// What was sent, with its files in `folder`.
+/// What was sent, without its files: its data is [`ExportedData::Nothing`] until they are staged.
 ///
 /// # Errors
 /// When it is not what a version of ours sends.
-pub fn known_install_request(
-    message: wire::InstallSnapshotRequest,
-    folder: std::path::PathBuf,
-) -> io::Result<(Vote, SnapshotMeta, Snapshot)> {
+pub fn known_install_request(message: wire::InstallSnapshotRequest) -> io::Result<(Vote, SnapshotMeta, Snapshot)> {
     let wire::InstallSnapshotRequest { offer: _, vote, last, membership, state } = message;
     let vote = known_vote(&required(vote, "vote")?);
     let last_membership = decode_membership_message(required(membership, "membership")?)?;
     let meta = SnapshotMeta { last_log_id: last.as_ref().map(known_log_id), last_membership };
     let state = required(state, "state")?;
     let role = required(Role::known(state.role()), "role that this version knows")?;
-    let wire::SnapshotState { of, role: _, applied, membership, descriptor, sessions, jobs, data } = state;
+    let wire::SnapshotState { of, role: _, applied, membership, descriptor, sessions, jobs, data: _ } = state;
     let descriptor = descriptor.map(TryInto::try_into).transpose();
     let snapshot = Snapshot {
         role,
@@ -253,7 +245,7 @@ pub fn known_install_request(
         sessions: sessions.into_iter().map(|pair| (pair.key, pair.value)).collect::<Vec<(Bytes, Bytes)>>(),
         jobs: required(Jobs::of(jobs.unwrap_or_default()), "jobs that this version knows")?,
         of: ReplicaId(of),
-        data: if data { ExportedData::Folder(folder) } else { ExportedData::Nothing },
+        data: ExportedData::Nothing,
     };
     Ok((vote, meta, snapshot))
 }

@@ -2,7 +2,8 @@
 //!
 //! `types` and `pace` (what openraft is told), `encoding` (bytes on disk and wire), `log` (its log and vote), `logs` (where they
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
-//! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it).
+//! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network` and
+//! `notices` (what it sends).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
@@ -16,10 +17,10 @@ mod log_size;
 mod logs;
 pub mod message;
 mod network;
+mod notices;
 mod pace;
 mod replaced;
 mod replica;
-mod shrink;
 mod state_machine;
 mod types;
 

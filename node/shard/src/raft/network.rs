@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyerror::AnyError;
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
-use thermocline_engine::give_way;
 
-use super::shrink::shrink_away;
+use super::notices::with_fewer_notices;
 use super::state_machine::SnapshotData;
 use super::types::{Member, Payload, SnapshotMeta, TypeConfig, Vote};
 use crate::ReplicaId;
@@ -141,8 +141,6 @@ impl Copying {
 /// Makes the connections of one replica's group.
 pub struct Network<S, T> {
     transport: T,
-    /// Where snapshots that are sent are written first.
-    outgoing: PathBuf,
     unheard: Arc<AtomicBool>,
     copying: Arc<Copying>,
     store: std::marker::PhantomData<fn() -> S>,
@@ -153,17 +151,16 @@ pub struct Peer<S, T> {
     to: ReplicaId,
     member: Member,
     transport: T,
-    outgoing: PathBuf,
     unheard: Arc<AtomicBool>,
     copying: Arc<Copying>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
 impl<S, T> Network<S, T> {
-    /// Connections over a transport; snapshots that are sent are written to `outgoing` first. While no quorum answers the
+    /// Connections over a transport. While no quorum answers the
     /// replica, `unheard`, it sends no entries. `copying` tells who is being sent a snapshot.
-    pub const fn new(transport: T, outgoing: PathBuf, unheard: Arc<AtomicBool>, copying: Arc<Copying>) -> Self {
-        Self { transport, outgoing, unheard, copying, store: std::marker::PhantomData }
+    pub const fn new(transport: T, unheard: Arc<AtomicBool>, copying: Arc<Copying>) -> Self {
+        Self { transport, unheard, copying, store: std::marker::PhantomData }
     }
 }
 
@@ -171,9 +168,9 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
     type Network = Peer<S, T>;
 
     async fn new_client(&mut self, to: ReplicaId, member: &Member) -> Peer<S, T> {
-        let (transport, outgoing) = (self.transport.clone(), self.outgoing.clone());
+        let transport = self.transport.clone();
         let (unheard, copying) = (Arc::clone(&self.unheard), Arc::clone(&self.copying));
-        Peer { to, member: *member, transport, outgoing, unheard, copying, store: std::marker::PhantomData }
+        Peer { to, member: *member, transport, unheard, copying, store: std::marker::PhantomData }
     }
 }
 
@@ -192,9 +189,6 @@ fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfi
     Unreachable::new(&AnyError::new(&error))
 }
 
-// `stream_append` stays openraft's own, which sends a request when the one before was answered. With several on their way one may
-// overtake another, over a connection that is made anew at the latest; the follower then refuses it for the gap before it, and the
-// leader, which hears of the gap after it heard of the entries, takes its follower's log for lost and ends.
 impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
     type SnapshotData = SnapshotData<S>;
 
@@ -210,6 +204,20 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         let within = option.hard_ttl() + time_on_the_way(&request);
         let answer = self.transport.append_entries(self.to, self.member, request, within).await;
         answer.map_err(|error| unreachable(error).into())
+    }
+
+    // A request is sent when the one before was answered. With several on their way one may overtake another, over a connection that
+    // is made anew at the latest; the follower then refuses it for the gap before it, and the leader, which hears of the gap after it
+    // heard of the entries, takes its follower's log for lost and ends.
+    fn stream_append<'s, R>(
+        &'s mut self,
+        requests: R,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Rpc>>, Rpc>>
+    where
+        R: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        stream_append_sequential(self, Box::pin(with_fewer_notices(requests)), option)
     }
 
     async fn vote(
@@ -257,13 +265,10 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         let copying = Arc::clone(&self.copying);
         // What it gets is newer, but openraft sends it entries from here on.
         let number = copying.begin(self.to, from);
-        // The one before may still be going.
-        let folder = self.outgoing.join(format!("to-{}-{number}", self.to.0));
-        // It may be as large as the shard, and the numbers of replicas do not come again.
-        let _goes = Sent { folder: folder.clone(), copying, number, to: self.to, waits: S::WAITS };
+        let _ends = Sent { copying, number, to: self.to };
         let sent = async {
             // Of now, not of when openraft asked: the receiver is told what it really gets.
-            let (meta, taken) = Arc::new(source).take_now(folder).await.map_err(unreachable)?;
+            let (meta, taken) = source.take_now().await.map_err(unreachable)?;
             let sent = self.transport.snapshot(self.to, self.member, vote, meta, taken).await;
             sent.map_err(|error| StreamingError::from(unreachable(error)))
         };
@@ -274,40 +279,16 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
     }
 }
 
-/// A snapshot that is being sent. Its folder goes once it was, or nobody waits for it any more.
+/// A snapshot that is being sent: until it was, or nobody waits for it any more.
 struct Sent {
-    folder: PathBuf,
     copying: Arc<Copying>,
     number: u64,
     to: ReplicaId,
-    /// Whether devices are waited for.
-    waits: bool,
 }
 
 impl Drop for Sent {
     fn drop(&mut self) {
         self.copying.end(self.to, self.number);
-        let folder = std::mem::take(&mut self.folder);
-        let remove = |folder: PathBuf| {
-            if let Err(error) = std::fs::remove_dir_all(&folder)
-                && error.kind() != io::ErrorKind::NotFound
-            {
-                tracing::warn!(folder = %folder.display(), %error, "a snapshot that was sent is still there");
-            }
-        };
-        if !self.waits {
-            return remove(folder);
-        }
-        // Gigabytes take a while to go, and this is where requests are answered.
-        let begun = std::thread::Builder::new().name("sent-snapshot".to_owned()).spawn(move || {
-            give_way();
-            // What is left goes at once, and is told if it does not.
-            let _ = shrink_away(&folder);
-            remove(folder);
-        });
-        if let Err(error) = begun {
-            tracing::warn!(%error, "a snapshot that was sent stays until the replica is started again");
-        }
     }
 }
 

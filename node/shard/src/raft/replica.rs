@@ -61,7 +61,7 @@ pub struct ReplicaPlace<S> {
     pub store: Arc<S>,
     /// The logs of its node.
     pub logs: Arc<dyn Logs>,
-    /// A folder for snapshots on their way, on the device of the data.
+    /// A folder for the state of another replica of this process, where that is installed as it is: openraft's store suite does so.
     pub staging: PathBuf,
     /// How long things take.
     pub pace: Pace,
@@ -110,7 +110,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// When its log or its state cannot be read.
     pub async fn start(place: ReplicaPlace<S>, transport: impl Transport) -> Result<Self, StartError> {
         let ReplicaPlace { replica, role, store, logs, staging, pace, news, joins, steady } = place;
-        let machine = ReplicaStateMachine::open(store, replica, role, staging.clone(), news)?;
+        let machine = ReplicaStateMachine::open(store, replica, role, staging, news)?;
         let (view, hashes, synced) = (machine.view(), machine.hashes(), machine.synced());
         let replaced = machine.replaced();
         let may_lead = role == Role::Data && !view.borrow().awaits_snapshot;
@@ -125,7 +125,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let sizes = log.sizes().await.map_err(StartError::ReadLog)?;
         let unheard = Arc::<AtomicBool>::default();
         let copying = Arc::<Copying>::default();
-        let network = Network::<S, _>::new(transport.clone(), staging, Arc::clone(&unheard), Arc::clone(&copying));
+        let network = Network::<S, _>::new(transport.clone(), Arc::clone(&unheard), Arc::clone(&copying));
         let raft = Raft::new(replica, Arc::new(config), network, log, machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
         let heard = Arc::new(Mutex::new(Instant::now()));
@@ -337,17 +337,17 @@ impl<S: ShardStore> RaftReplica<S> {
         self.raft.metrics().borrow_watched().last_applied.map(|id| id.index)
     }
 
-    /// The replica's state now, as another one would install it, written to a new folder.
+    /// The replica's state now, as it would be sent to another one.
     ///
     /// # Errors
-    /// When nothing was applied yet, or it cannot be read or written.
-    pub async fn take_snapshot(&self, folder: PathBuf) -> Result<(Vote, SnapshotMeta, Snapshot), SnapshotError> {
+    /// When nothing was applied yet, or it cannot be read.
+    pub async fn take_snapshot(&self) -> Result<(Vote, SnapshotMeta, Snapshot), SnapshotError> {
         use openraft::async_runtime::WatchReceiver;
         let vote = self.raft.metrics().borrow_watched().vote;
         let current = self.raft.get_snapshot().await.map_err(|source| SnapshotError::Group(Box::new(source)))?;
         match current.map(|current| current.snapshot) {
             Some(SnapshotData::Source(source)) => {
-                let (meta, snapshot) = Arc::new(source).take_now(folder).await?;
+                let (meta, snapshot) = source.take_now().await?;
                 Ok((vote, meta, snapshot))
             }
             Some(SnapshotData::Taken(_)) | None => Err(SnapshotError::Nothing { replica: self.replica }),

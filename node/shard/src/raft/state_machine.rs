@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use thermocline_engine::aside;
 use tokio::sync::{mpsc, watch};
 
 use super::encoding::{decode_log_id, decode_membership, encode_log_id, encode_membership};
@@ -79,7 +78,7 @@ pub struct Source<S> {
     store: Arc<S>,
     replica: ReplicaId,
     role: Role,
-    /// Where exports are written; one folder in it for each.
+    /// Where the state of another replica of this process gathers before it is installed.
     staging: PathBuf,
     /// The last entry that is known to be applied and synced: a log is let go no further.
     synced: Arc<AtomicU64>,
@@ -103,7 +102,7 @@ pub enum SnapshotData<S> {
 }
 
 impl<S: ShardStore> ReplicaStateMachine<S> {
-    /// Opens the state machine of a replica. `staging` is a folder for exports of its own.
+    /// Opens the state machine of a replica. `staging` is a folder of its own, for the state of another replica of this process.
     ///
     /// # Errors
     /// When its records cannot be read, or are not what was written.
@@ -201,14 +200,6 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
     }
 }
 
-/// Removes a folder, where there is one.
-fn clear(folder: &std::path::Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
-
 /// The entry that a log begins with, which openraft writes itself where a group is initialised. That of a group that splits off
 /// is taken as applied: its log goes on behind it.
 fn first_log_id() -> LogId {
@@ -249,30 +240,26 @@ impl<S: ShardStore> Source<S> {
     /// Takes the state now, and says how far it is, which may be farther than what openraft asked for.
     ///
     /// # Errors
-    /// When it cannot be read or written.
-    pub fn take(&self, folder: &std::path::Path) -> Result<(SnapshotMeta, Snapshot), MachineError> {
-        let snapshot = Snapshot::take(&*self.store, self.replica, self.role, folder)?;
+    /// When it cannot be read.
+    pub fn take(&self) -> Result<(SnapshotMeta, Snapshot), MachineError> {
+        let snapshot = Snapshot::take(&*self.store, self.replica, self.role)?;
         let unreadable = |source| MachineError::Position { replica: self.replica, source };
         let last_log_id = Some(decode_log_id(snapshot.applied.clone()).map_err(unreadable)?);
         let membership = snapshot.membership.clone().map(decode_membership).transpose().map_err(unreadable)?;
         Ok((SnapshotMeta { last_log_id, last_membership: membership.unwrap_or_default() }, snapshot))
     }
 
-    /// As [`take`](Self::take), where it may wait for a device. A folder that is left from an earlier attempt is replaced.
+    /// As [`take`](Self::take), where it may wait for a device.
     ///
     /// # Errors
     /// As there.
-    pub(super) async fn take_now(self: Arc<Self>, folder: PathBuf) -> Result<(SnapshotMeta, Snapshot), MachineError> {
-        let replica = self.replica;
-        let take = move || {
-            clear(&folder).map_err(|source| MachineError::Staging { replica, source })?;
-            self.take(&folder)
-        };
+    pub(super) async fn take_now(self) -> Result<(SnapshotMeta, Snapshot), MachineError> {
         if !S::WAITS {
-            return take();
+            return self.take();
         }
-        let taken = tokio::task::spawn_blocking(move || aside(take)).await.unwrap_or_else(|error| Err(error.into()));
-        taken.map_err(|source| MachineError::Staging { replica, source })?
+        let replica = self.replica;
+        let taken = tokio::task::spawn_blocking(move || self.take()).await;
+        taken.map_err(|error| MachineError::Taking { replica, source: error.into() })?
     }
 
     /// A folder for one export.
@@ -357,7 +344,9 @@ impl<S: ShardStore> RaftStateMachine<TypeConfig> for ReplicaStateMachine<S> {
             let (found, snapshot) = match data {
                 SnapshotData::Taken(snapshot) => (None, *snapshot),
                 SnapshotData::Source(source) => {
-                    let (meta, snapshot) = source.take(&folder)?;
+                    let (meta, mut snapshot) = source.take()?;
+                    let replica = source.replica;
+                    snapshot.data.gather_in(&folder).map_err(|source| MachineError::Store { replica, source })?;
                     (Some(meta), snapshot)
                 }
             };

@@ -31,6 +31,17 @@ fn a_tier_that_refuses_writes_for_damage_is_degraded_and_one_that_is_short_of_sp
 }
 
 #[test]
+fn how_busy_devices_are_and_how_slow_and_young_a_node_is_reach_the_planner() {
+    let mut told = heard(1, 0, vec![]);
+    told.status.load.get_or_insert_default().io_percent = 50.0;
+    told.status.operations.get_or_insert_default().write_p99_nanos = 7_000_000;
+    told.status.uptime_ms = 3000;
+    let node = fleet_parts(&desired(3), &named(vec![told]), &Moves::default(), NOW).nodes.remove(0);
+    let expected = (0.5, Duration::from_millis(7), Duration::from_secs(3));
+    assert_eq!((node.load.io_busy, node.signals.response_time, node.signals.uptime), expected);
+}
+
+#[test]
 fn a_shard_with_one_replica_grows_to_what_its_pool_declares() {
     let known =
         named(vec![heard(1, 0, vec![shard(1, 10, true, &[(10, 1, false)])]), heard(2, 1, vec![]), heard(3, 1, vec![])]);

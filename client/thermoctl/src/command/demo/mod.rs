@@ -56,8 +56,10 @@ use crate::{
 const READY: Duration = Duration::from_secs(60);
 /// Of the operations, reads.
 const READS: f64 = 0.95;
-/// A node is destroyed after this part of the load.
-const UNTIL_LOSS: u32 = 4;
+/// A node is destroyed once all are even, or after this part of the load.
+const UNTIL_LOSS: u32 = 2;
+/// For evening out after that. The planner judges by averages of half a minute; the demonstration is to end within three.
+const AFTER_LOSS: Duration = Duration::from_secs(45);
 const WORKERS: u64 = 16;
 /// Between two lines of progress where there is no terminal.
 const LINE: Duration = Duration::from_secs(5);
@@ -170,10 +172,10 @@ async fn show(
     local::wait_until_ready(context, layout, READY, || None).await?;
     let stage = Stage { context, layout, voters: voters(objects)?, uneven_over: uneven_over(objects) };
     let client = stage.connect().await?;
-    fill(stage, &client, &data).await?;
+    let evening = Evening::from(&fill(stage, &client, &data).await?);
     let written = Arc::new(Written::loaded(data.records));
     let (load, (recovery, evening)) =
-        Box::pin(play(stage, &client, Arc::clone(&written), arguments.seconds, seed)).await?;
+        Box::pin(play(stage, &client, Arc::clone(&written), evening, arguments.seconds, seed)).await?;
     // Before everything is read again: the table tells what the load met.
     let statuses = stage.statuses().await;
     let proof = prove(context, &client, &written).await?;
@@ -200,7 +202,7 @@ async fn show(
 }
 
 /// Loads the data, and tells how it lies over the nodes then.
-async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<(), CommandError> {
+async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Spread, CommandError> {
     let Stage { context, .. } = stage;
     context.printer.remark(&format!(
         "{} nodes serve. Loading {} records, {} ({}: {} records, {} times)",
@@ -213,20 +215,22 @@ async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<(), C
     ));
     stage.until_whole().await?;
     let loaded = load(context, client, data).await?;
+    let spread = Spread::of(&stage.statuses().await);
     context.printer.remark(&format!(
         "loaded in {:.1} s ({}/s); the shards after that:\n{}",
         loaded.as_secs_f64(),
         bytes((data.bytes as f64 / loaded.as_secs_f64().max(0.001)) as u64),
-        stage.spread().await
+        spread.text(&context.printer)
     ));
-    Ok(())
+    Ok(spread)
 }
 
-/// Reads and writes what was loaded; meanwhile a node is lost and replaced, and the nodes are evened out.
+/// Reads and writes what was loaded; meanwhile the nodes are evened out, and one is lost and replaced.
 async fn play(
     stage: Stage<'_>,
     client: &Client,
     written: Arc<Written>,
+    mut evening: Evening,
     seconds: u64,
     seed: u64,
 ) -> Result<(Report, (Recovery, Evening)), CommandError> {
@@ -247,9 +251,11 @@ async fn play(
     };
     let (say, told) = mpsc::unbounded_channel();
     let loss = async move {
-        tokio::time::sleep(Duration::from_secs(seconds) / UNTIL_LOSS).await;
+        evening.play(stage, Duration::from_secs(seconds) / UNTIL_LOSS, &say).await;
         let recovery = disaster::play(stage, &say).await?;
-        Ok((recovery, balance::play(stage, &say).await))
+        drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
+        evening.play(stage, AFTER_LOSS, &say).await;
+        Ok((recovery, evening))
     };
     tokio::try_join!(replay(stage, client, written, &plan, told), loss)
 }
@@ -432,9 +438,9 @@ fn end_text(recovery: &Recovery, evening: &Evening, proof: Proof) -> String {
     let Evening { imbalance_percent_before, imbalance_percent, moves } = evening;
     let Proof { read, missing, different } = proof;
     format!(
-        "{node} was killed under load and its disks destroyed: {copies_lost} copies were lost, {replacement} took its place, and all \
+        "Moves to even the nodes out: {moves}; imbalance {imbalance_percent_before:.0} % after loading, {imbalance_percent:.0} % in the end.\n\
+         {node} was killed under load and its disks destroyed: {copies_lost} copies were lost, {replacement} took its place, and all \
          shards had all copies again after {whole_after_seconds:.0} s.\n\
-         Moves to even the nodes out after that: {moves}; imbalance {imbalance_percent_before:.0} %, then {imbalance_percent:.0} %.\n\
          Read again and compared: {} records, {missing} missing, {different} different.\n",
         count(read)
     )

@@ -136,6 +136,24 @@ impl Drop for Frozen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_to_a_node_that_is_silent_says_so_and_begins_when_it_is_back() {
+    let (fleet, client) = filled(4).await;
+    let (with, without) = members(&client).await;
+    let (from, to) = (&with[0], &without[0]);
+    let frozen = Frozen::node(&fleet, to);
+    until("it is missed", || (fleet.get(&["tc", "demo"])["status"]["nodes"] == "3/4").then_some(()));
+    apply(&fleet, "held", &format!("kind: MoveReplica, shard: {FIRST}, from: {from}, to: {to}"));
+    let held = until_so(&fleet, "it says what it waits for", "held", |status| {
+        status["conditions"].to_string().contains(to.as_str())
+    })
+    .await;
+    eprintln!("HELD {held:#}");
+    assert_eq!(held["status"]["phase"], "Pending", "{held:#}");
+    frozen.goes_on();
+    until_phase(&fleet, "held", "Completed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_first() {
     let (fleet, client) = filled(4).await;
     let (with, without) = members(&client).await;
@@ -147,6 +165,8 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
     assert_eq!(condition(&done, "Complete")["status"], "True");
     assert!(done["status"]["result"]["milliseconds"].as_u64().unwrap() > 0, "{done:#}");
     assert!(done["status"]["forecast"]["milliseconds"].as_u64().unwrap() > 0, "{done:#}");
+    let effects = done["status"]["result"]["effects"].as_array().unwrap();
+    assert!(effects.iter().any(|effect| effect["predicted"].is_number() && effect["actual"].is_number()), "{done:#}");
     let (now, _) = members(&client).await;
     assert!(now.contains(to) && !now.contains(from), "{now:?}");
     assert!(!has_copy(&client, from).await, "its copy is gone");

@@ -12,6 +12,24 @@ fn syncs_since(store: &LogStore, before: u64) -> u64 {
 }
 
 #[test]
+fn a_note_causes_no_sync_and_is_written_with_the_next_one_or_when_the_store_closes() {
+    let folder = tempfile::tempdir().unwrap();
+    let device = Device::new();
+    let store = open_with(folder.path(), &device);
+    let before = store.stats().fsyncs;
+    for index in 1..=20 {
+        ask(|done| store.append(1, entries(1, index..index + 1), done)).unwrap();
+        store.note_state(1, StateKey::Committed, Bytes::from(index.to_string()));
+        // Time for a writer that would.
+        thread::sleep(std::time::Duration::from_millis(5));
+    }
+    assert_eq!(syncs_since(&store, before), 20);
+    assert_eq!(store.read_state(1, StateKey::Committed).unwrap(), "20");
+    drop(store);
+    assert_eq!(open_with(folder.path(), &device).read_state(1, StateKey::Committed).unwrap(), "20");
+}
+
+#[test]
 fn everything_that_waits_during_a_sync_shares_the_next_one() {
     let folder = tempfile::tempdir().unwrap();
     let device = Device::new();

@@ -278,6 +278,37 @@ fn noise(seed: u64, length: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_keeps_to_its_rate_tells_how_far_it_is_and_stands_still_while_it_is_paused() {
+    const RATE: u64 = 256 << 10;
+    let cluster = TestCluster::grown(&["a", "b", "c", "d"]).await;
+    for number in 0..64 {
+        cluster.put(0, &format!("key{number:02}"), &noise(number, 64 << 10)).await;
+    }
+    let begun = std::time::Instant::now();
+    let job = cluster.begin_copy(FIRST, 3, RATE).await;
+    let arrived =
+        cluster::until("some parts are there", async || Some(cluster.arriving(3).1).filter(|bytes| *bytes >= 4 * RATE))
+            .await;
+    // A part is paid for after it went, and the first one may go before the rate is known.
+    assert!(arrived <= RATE * (begun.elapsed().as_secs() + 3), "{arrived} bytes after {:?}", begun.elapsed());
+    cluster.pause(FIRST, job, true).await;
+    let stands = async || {
+        let before = cluster.arriving(3).1;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let told = cluster.running_job(FIRST).await?;
+        (cluster.arriving(3).1 == before && told.copied_bytes == before).then_some(told)
+    };
+    let told = cluster::until("nothing more arrives", stands).await;
+    assert!(told.paused && told.copied_bytes > 0 && told.copied_bytes < told.copy_bytes, "{told:?}");
+    cluster.pause(FIRST, job, false).await;
+    cluster::until("the copy is whole", async || cluster.is_done(FIRST, job).await.then_some(())).await;
+    assert_eq!(cluster.get(3, "key63").await, Some(noise(63, 64 << 10)));
+    let trips = cluster.status(0).await.round_trips;
+    assert!(trips.len() == 3 && trips.iter().all(|trip| trip.micros > 0), "{trips:?}");
+    cluster.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_goes_on_where_it_was_when_the_node_that_gets_it_has_started_again() {
     let mut cluster = TestCluster::grown(&["a", "b", "c", "d"]).await;
     for number in 0..48 {

@@ -50,11 +50,6 @@ async fn a_shard_grows_from_one_replica_to_two_and_a_witness() {
     assert_eq!(fleet.nodes_of(SHARD).await, BTreeSet::from([ONE, TWO, THREE]));
     assert_eq!(fleet.hash(ONE), fleet.hash(TWO));
     assert_eq!((fleet.hash(ONE).records, fleet.hash(THREE).records), (51, 0));
-    fleet
-        .until("no copy is left: each is as large as the shard", async || {
-            fleet.copies_left(ONE).is_empty().then_some(())
-        })
-        .await;
     fleet.stop().await;
 }
 

@@ -180,6 +180,17 @@ impl TestCluster {
         self.begin_job(shard, add).await
     }
 
+    /// Has a job pause or go on.
+    pub async fn pause(&self, shard: u64, job: u64, paused: bool) {
+        let control = v1::ControlJob { job, paused: Some(paused), bytes_per_second: None, cancel: false };
+        self.change(shard, Change::ControlJob(control)).await;
+    }
+
+    /// The job under way, as the leader tells of it.
+    pub async fn running_job(&self, shard: u64) -> Option<v1::ShardJob> {
+        self.led(shard).await?.1.job
+    }
+
     /// The folders of the copies that are arriving on a node, and how much of them is there.
     pub fn arriving(&self, node: usize) -> (Vec<PathBuf>, u64) {
         let all = |folder: &Path| -> Vec<PathBuf> {

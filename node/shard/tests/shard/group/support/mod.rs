@@ -166,6 +166,7 @@ impl Transport for Line {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig>, TransportError> {
         let replica = self.to(to)?;
+        let (snapshot, _folder) = crate::arrived(snapshot).await;
         self.answered(to, PATIENCE, replica.on_snapshot(vote, meta, snapshot)).await
     }
 }
@@ -439,7 +440,9 @@ impl Group {
 
     pub async fn snapshot_of(&self, replica: ReplicaId) -> (Vote, SnapshotMeta, Snapshot) {
         let folder = self.places[&replica].folder.path().join("staging/taken");
-        self.replica(replica).take_snapshot(folder).await.unwrap()
+        let (vote, meta, mut snapshot) = self.replica(replica).take_snapshot().await.unwrap();
+        snapshot.data.gather_in(&folder).unwrap();
+        (vote, meta, snapshot)
     }
 
     pub async fn until<T>(&self, what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {

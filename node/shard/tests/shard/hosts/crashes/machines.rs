@@ -1,7 +1,6 @@
 //! The state machine alone: every kill, and the state it leaves, compared with one that was never killed.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -222,7 +221,7 @@ fn a_machine_that_is_killed_before_any_write_of_an_install_has_the_old_state_or_
     for seed in 0..20 {
         let log = log(seed);
         let (source, upto) = (applied(&log, 35), 10);
-        let snapshot = || Snapshot::take(&*source, REPLICA, Role::Data, Path::new("")).unwrap();
+        let snapshot = || Snapshot::take(&*source, REPLICA, Role::Data).unwrap();
         let old = state(&applied(&log, upto));
         let new = {
             let store = applied(&log, upto);
@@ -239,7 +238,7 @@ fn a_machine_that_is_killed_before_any_write_of_an_install_has_the_old_state_or_
                 let before = state(&store);
                 again.apply(vec![step(upto, &log[upto])], &Three).unwrap();
                 assert_eq!(state(&store), before, "nothing is applied to what is not there");
-                Snapshot::take(&*store, REPLICA, Role::Data, Path::new("")).unwrap_err();
+                Snapshot::take(&*store, REPLICA, Role::Data).unwrap_err();
             } else {
                 let now = state(&store);
                 assert!(now == old || now == new, "seed {seed}, killed before write {count}: half of each");

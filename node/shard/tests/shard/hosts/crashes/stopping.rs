@@ -1,14 +1,13 @@
 //! A node's disks that stop taking anything before their n-th write, wherever that falls: as if the process was killed there.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::log::{BatchFacts, Fault};
-use thermocline_engine::{ApplyEntry, CallerRecord, EngineError, KeyRange, LogicalHash, WriteOutcome};
+use thermocline_engine::{ApplyEntry, CallerRecord, Effort, EngineError, KeyRange, LogicalHash, WriteOutcome};
 use thermocline_shard::machine::{Exported, ExportedData, HashDone, MemoryStore, RangeOf, ShardStore, StoredRecord};
 
 /// How many writes there still are.
@@ -94,10 +93,10 @@ impl ShardStore for Stopping {
         self.inner.logical_hash(range)
     }
 
-    fn hash_later(&self, range: KeyRange, done: HashDone) {
+    fn hash_later(&self, range: KeyRange, effort: Effort, done: HashDone) {
         self.hashing.asked.fetch_add(1, Ordering::SeqCst);
         if !self.hashing.held.load(Ordering::SeqCst) {
-            return self.inner.hash_later(range, done);
+            return self.inner.hash_later(range, effort, done);
         }
         // What is applied next is not in it.
         let (hash, hashing) = (self.inner.logical_hash(&range), Arc::clone(&self.hashing));
@@ -109,8 +108,8 @@ impl ShardStore for Stopping {
         });
     }
 
-    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>, folder: &Path) -> Result<Exported, EngineError> {
-        self.inner.export(prefixes, range, folder)
+    fn export(&self, prefixes: &[Bytes], range: RangeOf<'_>) -> Result<Exported, EngineError> {
+        self.inner.export(prefixes, range)
     }
 
     /// Two writes: the range is wiped, and then there is the new data with its records.

@@ -108,12 +108,14 @@ impl Fleet {
         self.wires.add(host);
     }
 
-    /// Copies of shards that a node has written to send them, and that are still there.
-    pub fn copies_left(&self, node: NodeId) -> Vec<PathBuf> {
-        let staging = std::fs::read_dir(self.nodes[&node].folder.join("staging")).unwrap();
-        let of_replicas = staging.flat_map(|folder| std::fs::read_dir(folder.unwrap().path()).unwrap());
-        let left = of_replicas.map(|entry| entry.unwrap().path());
-        left.filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("to-"))).collect()
+    /// Keeps the followers in the joint members of a change by which a replica on a node gets its vote; `None`: no longer.
+    pub fn keep_joint(&self, node: Option<NodeId>) {
+        *self.wires.last_change.lock().unwrap() = node.map(|node| (node, false));
+    }
+
+    /// Whether such a change would have ended by now.
+    pub fn is_kept_joint(&self) -> bool {
+        self.wires.last_change.lock().unwrap().is_some_and(|(_, was_sent)| was_sent)
     }
 
     /// Ends a node and starts it again from its folders.

@@ -40,6 +40,8 @@ pub struct Between<S: ShardStore> {
     pub(super) spoilt: Mutex<BTreeSet<NodeId>>,
     /// Copies for these are on their way as long as they are here.
     pub(super) held: Mutex<BTreeSet<NodeId>>,
+    /// The entry that ends a change by which a replica on this node gets its vote reaches nobody; whether it was sent.
+    pub(super) last_change: Mutex<Option<(NodeId, bool)>>,
     /// How often a hash was asked for.
     hashes: AtomicU64,
     /// How often a copy was sent.
@@ -48,8 +50,8 @@ pub struct Between<S: ShardStore> {
 
 impl<S: ShardStore> Default for Wires<S> {
     fn default() -> Self {
-        let (hosts, cut, stuck, paused, silent, spoilt, held, hashes, copies) = Default::default();
-        Self(Arc::new(Between { hosts, cut, stuck, paused, silent, spoilt, held, hashes, copies }))
+        let (hosts, cut, stuck, paused, silent, spoilt, held, last_change, hashes, copies) = Default::default();
+        Self(Arc::new(Between { hosts, cut, stuck, paused, silent, spoilt, held, last_change, hashes, copies }))
     }
 }
 
@@ -173,6 +175,12 @@ impl<S: ShardStore> Transport for Wire<S> {
         if !request.entries.is_empty() && self.wires.stuck.lock().unwrap().contains(&member.node) {
             return Err(TransportError::Unreachable { to, reason: "it takes no entries".to_owned() });
         }
+        if let Some((node, was_sent)) = &mut *self.wires.last_change.lock().unwrap()
+            && ends_a_change_for(&request, *node)
+        {
+            *was_sent = true;
+            return Err(TransportError::Unreachable { to, reason: "the members are to stay joint".to_owned() });
+        }
         let append = move |(_, resident): Found<S>| async move { resident.replica().on_append_entries(request).await };
         self.ask(to, member.node, within, append).await
     }
@@ -224,13 +232,16 @@ impl<S: ShardStore> Transport for Wire<S> {
         meta: SnapshotMeta,
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig>, TransportError> {
+        let (snapshot, folder) = crate::arrived(snapshot).await;
         self.wires.copies.fetch_add(1, Ordering::SeqCst);
         let is_held = || self.wires.held.lock().unwrap().contains(&member.node);
         while is_held() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let install =
-            move |(host, resident): Found<S>| async move { host.install(&resident, (vote, meta), snapshot).await };
+        let install = move |(host, resident): Found<S>| async move {
+            let _until_installed = folder;
+            host.install(&resident, (vote, meta), snapshot).await
+        };
         let vote = self.ask(to, member.node, PATIENCE, install).await?;
         Ok(SnapshotResponse { vote })
     }
@@ -277,4 +288,12 @@ impl<S: ShardStore> Asks for Wire<S> {
             Err(_) => Err(unreachable("no hash yet".to_owned())),
         }
     }
+}
+
+fn ends_a_change_for(request: &AppendEntriesRequest<TypeConfig>, node: NodeId) -> bool {
+    request.entries.iter().any(|entry| {
+        let openraft::EntryPayload::Membership(members) = &entry.payload else { return false };
+        let is_there = |voter| members.get_node(&voter).is_some_and(|member| member.node == node);
+        members.get_joint_config().len() == 1 && members.voter_ids().any(is_there)
+    })
 }

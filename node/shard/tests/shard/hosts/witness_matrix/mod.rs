@@ -146,15 +146,15 @@ async fn nothing_is_lost(victim: Victim, fault: Fault, lag: Lag, moving: bool) {
     if moving {
         let leaving = Victim::replaced(fault, lag).node(leader, other);
         members = members.map(|node| if node == leaving { FOUR } else { node });
+        fleet.keep_joint(Some(FOUR));
         fleet.begin_job(SHARD, 3, replacement(&fleet, leaving)).await;
-        // From here on the members change.
-        let cut_over = async || shard.view().jobs.running().is_none_or(|job| job.cut_over).then_some(());
-        fleet.until("the new replica is to vote", cut_over).await;
+        fleet.until("the members are joint", async || fleet.is_kept_joint().then_some(())).await;
     }
     let acknowledged = shard.replica().group().applied;
     drop(shard);
     let node = victim.node(leader, other);
     fault.begin(&fleet, node).await;
+    fleet.keep_joint(None);
     if (victim, fault) != (Victim::Other, Fault::Partition) {
         fleet.join(other);
     }

@@ -1,0 +1,69 @@
+//! How fast a copy is checked and a range is hashed.
+//!
+//! Giving way is not enough for those who write meanwhile: beside two threads that hashed without a break, on two cores, their p99 was
+//! four times as long although they gave way. Beside the export, which works for a millisecond or two at a time, it was not.
+
+use std::io;
+use std::time::Duration;
+
+use crate::aside::aside;
+use crate::engine::Inner;
+use crate::error::{EngineError, Result};
+
+/// Light work takes a break after so many bytes of records ...
+const STEP_BYTES: usize = 256 << 10;
+/// ... of this length: it reads 128 MiB a second at most.
+const BREAK: Duration = Duration::from_millis(2);
+
+/// How much of a processor work on a whole range takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effort {
+    /// As much as any other work: a copy is missing until it ends. Giving way, repairs beside writes went at 17 MiB/s.
+    Full,
+    /// Some, in short steps, and giving way. It ends with [`EngineError::Cancelled`] where the store closes.
+    Light,
+}
+
+impl Effort {
+    /// That of a job that may take so many bytes a second; 0: it has no budget.
+    #[must_use]
+    pub const fn of_budget(bytes_per_second: u64) -> Self {
+        if bytes_per_second == 0 { Self::Full } else { Self::Light }
+    }
+
+    /// Does some work, light work on a thread that gives way, and waits for it.
+    ///
+    /// # Errors
+    /// When no thread can be started, or the work panicked there.
+    pub fn spend<T: Send>(self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+        match self {
+            Self::Full => Ok(work()),
+            Self::Light => aside(work),
+        }
+    }
+}
+
+/// Takes the breaks of some work.
+pub(super) struct Breaks<'a> {
+    inner: &'a Inner,
+    effort: Effort,
+    bytes: usize,
+}
+
+impl<'a> Breaks<'a> {
+    pub(super) const fn new(inner: &'a Inner, effort: Effort) -> Self {
+        Self { inner, effort, bytes: 0 }
+    }
+
+    /// So many more bytes are done.
+    pub(super) fn after(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        if self.effort == Effort::Full || self.bytes < STEP_BYTES {
+            return Ok(());
+        }
+        let steps = u32::try_from(self.bytes / STEP_BYTES).unwrap_or(u32::MAX);
+        self.bytes %= STEP_BYTES;
+        self.inner.environment.clock.sleep(BREAK * steps);
+        if self.inner.is_closing() { Err(EngineError::Cancelled) } else { Ok(()) }
+    }
+}

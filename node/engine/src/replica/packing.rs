@@ -1,0 +1,176 @@
+//! Packing records into the files of an export: SST files of plain values, one open for each tier, then heat and manifest.
+
+use std::collections::VecDeque;
+
+use xxhash_rust::xxh3::Xxh3;
+
+use super::export::ExportPart;
+use super::hash::RangeHasher;
+use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
+use crate::engine::Inner;
+use crate::error::{EngineError, Result};
+use crate::format::keys;
+use crate::format::record::{self, RecordKind};
+use crate::range::KeyRange;
+use crate::read::merge::{Merged, TierMerge};
+use crate::rocks::{PART_BYTES, TableStream};
+
+/// A file is ended after so many bytes of records, as the largest of a tier's own.
+const FILE_BYTES: u64 = 64 << 20;
+
+/// An export as far as it is.
+pub(super) struct Packing {
+    range: KeyRange,
+    /// By tier.
+    open: Vec<Option<Table>>,
+    /// Those that have ended and of which something is left.
+    ended: VecDeque<Table>,
+    files: Vec<ExportFile>,
+    hasher: RangeHasher,
+    highest_version: u64,
+    /// The data key of the last record that was read.
+    last_key: Option<Vec<u8>>,
+    tables_begun: u64,
+    buffer: Vec<u8>,
+    stage: Stage,
+}
+
+/// What comes next, after the parts of tables.
+enum Stage {
+    Records,
+    /// All records were read.
+    Ending,
+    /// What is left of heat and manifest.
+    Ended(VecDeque<ExportPart>),
+}
+
+/// A file of one tier.
+struct Table {
+    stream: TableStream,
+    file: ExportFile,
+    record_bytes: u64,
+    checksum: Xxh3,
+}
+
+impl Packing {
+    pub(super) fn new(inner: &Inner, range: KeyRange) -> Self {
+        Self {
+            range,
+            open: inner.tiers.iter().map(|_| None).collect(),
+            ended: VecDeque::new(),
+            files: Vec::new(),
+            hasher: RangeHasher::default(),
+            highest_version: 0,
+            last_key: None,
+            tables_begun: 0,
+            buffer: Vec::new(),
+            stage: Stage::Records,
+        }
+    }
+
+    /// What of the range is not read yet.
+    pub(super) fn unread(&self) -> KeyRange {
+        let after = |data_key: &Vec<u8>| [keys::decode(data_key).unwrap_or(data_key), &[0]].concat();
+        self.last_key.as_ref().map_or_else(|| self.range.clone(), |last| self.range.from_key(&after(last)))
+    }
+
+    /// Reads on in a merge over what is [`unread`](Self::unread) until there is a part; `None` after the manifest.
+    pub(super) fn next_part(&mut self, inner: &Inner, merge: &mut TierMerge<'_>) -> Result<Option<ExportPart>> {
+        loop {
+            if let Some(part) = self.part_of_a_table()? {
+                return Ok(Some(part));
+            }
+            match &mut self.stage {
+                Stage::Records => self.read_record(inner, merge)?,
+                Stage::Ending => self.stage = Stage::Ended(self.last_parts(inner)?),
+                Stage::Ended(parts) => return Ok(parts.pop_front()),
+            }
+        }
+    }
+
+    fn part_of_a_table(&mut self) -> Result<Option<ExportPart>> {
+        while let Some(table) = self.ended.front_mut() {
+            if let Some(part) = table.take()? {
+                return Ok(Some(part));
+            }
+            self.files.push(ExportFile { checksum: table.checksum.digest(), ..table.file.clone() });
+            self.ended.pop_front();
+        }
+        self.open.iter_mut().flatten().find_map(|table| table.take().transpose()).transpose()
+    }
+
+    fn read_record(&mut self, inner: &Inner, merge: &mut TierMerge<'_>) -> Result<()> {
+        let Some(merged) = merge.next(true).map_err(|error| inner.merge_error(error))? else {
+            self.stage = Stage::Ending;
+            return (0..self.open.len()).try_for_each(|tier| self.end_table(tier));
+        };
+        if merged.kind != RecordKind::Tombstone {
+            self.add(inner, &merged)?;
+        }
+        self.last_key = Some(merged.data_key);
+        Ok(())
+    }
+
+    fn add(&mut self, inner: &Inner, merged: &Merged) -> Result<()> {
+        let Merged { data_key, kind: _, version, payload, tier } = merged;
+        self.hasher.add(keys::decode(data_key).unwrap_or(data_key), *version, payload);
+        self.highest_version = self.highest_version.max(*version);
+        record::encode_into(RecordKind::Value, *version, payload, &mut self.buffer);
+        let table = match &mut self.open[*tier] {
+            Some(table) => table,
+            slot => {
+                self.tables_begun += 1;
+                slot.insert(Table::begin(inner, *tier, self.tables_begun)?)
+            }
+        };
+        table.stream.put(data_key, &self.buffer)?;
+        table.file.records += 1;
+        table.record_bytes += (data_key.len() + self.buffer.len()) as u64;
+        if table.record_bytes >= FILE_BYTES { self.end_table(*tier) } else { Ok(()) }
+    }
+
+    fn end_table(&mut self, tier: usize) -> Result<()> {
+        if let Some(mut table) = self.open[tier].take() {
+            table.stream.end()?;
+            self.ended.push_back(table);
+        }
+        Ok(())
+    }
+
+    fn last_parts(&self, inner: &Inner) -> Result<VecDeque<ExportPart>> {
+        let manifest = ExportManifest {
+            format: FORMAT,
+            range: self.range.clone(),
+            files: self.files.clone(),
+            logical_hash: self.hasher.finish(),
+            highest_version: self.highest_version,
+        };
+        let manifest = serde_json::to_vec_pretty(&manifest);
+        let manifest = manifest.map_err(|error| EngineError::Invalid(format!("encode a manifest: {error}")))?;
+        let part = |file: &str, offset, content: Vec<u8>| ExportPart {
+            file: file.to_owned(),
+            offset,
+            content: content.into(),
+        };
+        let heat = inner.heat.export(&self.range);
+        let heat = heat.chunks(PART_BYTES as usize).zip(0..);
+        let heat = heat.map(|(content, number)| part(HEAT_FILE, number * PART_BYTES, content.to_vec()));
+        Ok(heat.chain([part(FILE, 0, manifest)]).collect())
+    }
+}
+
+impl Table {
+    fn begin(inner: &Inner, tier: usize, number: u64) -> Result<Self> {
+        let rank = inner.tiers[tier].identity.rank;
+        let file = ExportFile { name: format!("{rank:04}-{number:012}.sst"), rank, records: 0, bytes: 0, checksum: 0 };
+        let stream = TableStream::begin(&inner.database.tier_options(tier))?;
+        Ok(Self { stream, file, record_bytes: 0, checksum: Xxh3::new() })
+    }
+
+    fn take(&mut self) -> Result<Option<ExportPart>> {
+        let Some((offset, content)) = self.stream.take()? else { return Ok(None) };
+        self.checksum.update(&content);
+        self.file.bytes += content.len() as u64;
+        Ok(Some(ExportPart { file: self.file.name.clone(), offset, content }))
+    }
+}

@@ -1,0 +1,102 @@
+//! That writes are committed is told with the next ones.
+//!
+//! openraft follows each commit with a request without entries, a *notice*. Under load that doubles the messages of a group, and the
+//! next entries wait for its answer. Nobody waits for a follower to apply writes but its readers, and the heartbeat that confirms their
+//! leader says what is committed too.
+
+use std::time::Duration;
+
+use futures::{Stream, StreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
+use tokio::time::{Instant, timeout_at};
+
+use super::types::{Payload, TypeConfig};
+use crate::command::Command;
+
+/// A notice waits so long for entries to go with.
+const LINGER: Duration = Duration::from_millis(20);
+
+type Request = AppendEntriesRequest<TypeConfig>;
+
+/// The same requests, without the notices that the next one soon replaces. None waits while an entry that changes the shard or its
+/// members is not told as committed: the group of a shard that splits off has no leader before its replicas have applied the split.
+pub(super) fn with_fewer_notices(requests: impl Stream<Item = Request> + Unpin) -> impl Stream<Item = Request> {
+    stream::unfold((requests.fuse(), None), |(mut requests, mut last_change)| async move {
+        let mut request = requests.next().await?;
+        let until = Instant::now() + LINGER;
+        while request.entries.is_empty()
+            && last_change.is_none()
+            && let Ok(Some(next)) = timeout_at(until, requests.next()).await
+        {
+            request = next;
+        }
+        let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
+        let committed = request.leader_commit.map(|id| id.index);
+        last_change = changes.map(|entry| entry.log_id.index).max().or(last_change);
+        last_change = last_change.filter(|index| Some(*index) > committed);
+        Some((request, (requests, last_change)))
+    })
+}
+
+fn is_writes(payload: &Payload) -> bool {
+    matches!(payload, Payload::Normal(command) if Command::is_writes(&command.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::types::{EncodedCommand, Entry, LeaderId, LogId, Vote};
+    use super::*;
+    use crate::ReplicaId;
+    use crate::command::Writes;
+
+    fn id(index: u64) -> LogId {
+        LogId::new(LeaderId { term: 1, node_id: ReplicaId(1) }, index)
+    }
+
+    fn request(committed: u64, entry: Option<(u64, &Command)>) -> Request {
+        let entry = entry.map(|(index, command)| Entry {
+            log_id: id(index),
+            payload: Payload::Normal(EncodedCommand::from(command)),
+        });
+        let vote = Vote::new_committed(1, ReplicaId(1));
+        Request { vote, prev_log_id: None, entries: entry.into_iter().collect(), leader_commit: Some(id(committed)) }
+    }
+
+    /// Of what goes out: milliseconds since the beginning, entries, how far it says that they are committed.
+    async fn sent(requests: Vec<(u64, Request)>) -> Vec<(u128, usize, u64)> {
+        let begun = Instant::now();
+        let in_time = stream::iter(requests).then(|(millis, request)| async move {
+            tokio::time::sleep_until(begun + Duration::from_millis(millis)).await;
+            request
+        });
+        let told = |request: Request| {
+            (begun.elapsed().as_millis(), request.entries.len(), request.leader_commit.map_or(0, |id| id.index))
+        };
+        with_fewer_notices(Box::pin(in_time)).map(told).collect().await
+    }
+
+    const WRITES: &Command = &Command::Writes(Writes { at_millis: 0, writes: Vec::new() });
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_of_writes_is_told_with_the_next_ones_or_alone_where_none_come() {
+        let requests = vec![
+            (0, request(0, Some((1, WRITES)))),
+            (1, request(1, None)),
+            (5, request(1, Some((2, WRITES)))),
+            (6, request(2, None)),
+            (100, request(2, Some((3, WRITES)))),
+        ];
+        assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 1), (26, 0, 2), (100, 1, 2)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_of_anything_else_and_a_heartbeat_are_told_at_once() {
+        let requests = vec![
+            (0, request(0, Some((1, &Command::Verify(Vec::new()))))),
+            (1, request(1, None)),
+            (5, request(1, Some((2, WRITES)))),
+        ];
+        assert_eq!(sent(requests).await, [(0, 1, 0), (1, 0, 1), (5, 1, 1)]);
+        assert_eq!(sent(vec![(0, request(7, None))]).await, [(0, 0, 7)], "a stream of one request");
+    }
+}
