@@ -147,7 +147,6 @@ async fn a_move_to_a_node_that_is_silent_says_so_and_begins_when_it_is_back() {
         status["conditions"].to_string().contains(to.as_str())
     })
     .await;
-    eprintln!("HELD {held:#}");
     assert_eq!(held["status"]["phase"], "Pending", "{held:#}");
     frozen.goes_on();
     until_phase(&fleet, "held", "Completed").await;
@@ -165,8 +164,6 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
     assert_eq!(condition(&done, "Complete")["status"], "True");
     assert!(done["status"]["result"]["milliseconds"].as_u64().unwrap() > 0, "{done:#}");
     assert!(done["status"]["forecast"]["milliseconds"].as_u64().unwrap() > 0, "{done:#}");
-    let effects = done["status"]["result"]["effects"].as_array().unwrap();
-    assert!(effects.iter().any(|effect| effect["predicted"].is_number() && effect["actual"].is_number()), "{done:#}");
     let (now, _) = members(&client).await;
     assert!(now.contains(to) && !now.contains(from), "{now:?}");
     assert!(!has_copy(&client, from).await, "its copy is gone");
@@ -200,6 +197,14 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
     assert_eq!(waits["status"]["phase"], "Pending");
     let why = condition(&waits, "Progressing")["message"].as_str().unwrap().to_owned();
     assert!(why.contains("spec.to"), "{why}");
+
+    // Loads are averages: what came of them is told a minute after the move.
+    let is_compared = |effect: &Value| effect["predicted"].is_number() && effect["actual"].is_number();
+    let begun = Instant::now();
+    while !fleet.get(&["tcm", "by-hand"])["status"]["result"]["effects"].as_array().unwrap().iter().any(is_compared) {
+        assert!(begun.elapsed() < Duration::from_mins(1) + PATIENCE, "{:#}", fleet.get(&["tcm", "by-hand"]));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Each node's copies of a key: the node's number, and the tiers that have one.
