@@ -43,7 +43,9 @@ impl Evening {
             let now = Spread::of(&stage.statuses().await).imbalance_percent;
             // Objects that cannot be read for a moment count as none.
             let moves = stage.balancing_moves().max(self.moves);
-            if now > stage.uneven_over || moves > self.moves {
+            // A copy that has arrived makes them look even before its move has ended.
+            let is_owed = moves == 0 && self.imbalance_percent_before > stage.uneven_over;
+            if now > stage.uneven_over || moves > self.moves || is_owed {
                 uneven = Instant::now();
             }
             if moves > self.moves {

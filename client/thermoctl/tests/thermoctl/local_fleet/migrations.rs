@@ -198,10 +198,12 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
     let why = condition(&waits, "Progressing")["message"].as_str().unwrap().to_owned();
     assert!(why.contains("spec.to"), "{why}");
 
-    // Loads are averages: what came of them is told a minute after the move.
+    // Loads are averages: what came of them is told a minute after the move. Of a shard that was not measured yet nothing is predicted.
+    let is_predicted = done["status"]["forecast"]["effects"].is_array();
     let is_compared = |effect: &Value| effect["predicted"].is_number() && effect["actual"].is_number();
+    let told = || fleet.get(&["tcm", "by-hand"])["status"]["result"]["effects"].as_array().cloned().unwrap_or_default();
     let begun = Instant::now();
-    while !fleet.get(&["tcm", "by-hand"])["status"]["result"]["effects"].as_array().unwrap().iter().any(is_compared) {
+    while is_predicted && !told().iter().any(is_compared) {
         assert!(begun.elapsed() < Duration::from_mins(1) + PATIENCE, "{:#}", fleet.get(&["tcm", "by-hand"]));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
