@@ -1,6 +1,6 @@
 # The image of the node, the operator and thermoctl: `docker build -t thermocline/thermocline:0.1.0 .`
 #
-# Without Docker `make image` writes one with the same list of files: these programs and what they are linked to.
+# Without Docker `make image` writes one with the same files: scripts/image-files chooses them for both.
 FROM rust:1.95-bookworm AS builder
 RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
@@ -8,10 +8,7 @@ COPY . .
 # What the nodes say they are; by default the version of the sources.
 ARG VERSION
 RUN ${VERSION:+env THERMOCLINE_VERSION="$VERSION"} cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
-# What they are linked to, by the names under which they look for it.
-RUN mkdir -p /image/bin /image/tmp && chmod 1777 /image/tmp \
-    && scripts/image-programs target/release /image/bin \
-    && ldd /image/bin/* | grep -o '/[^ :]*' | grep -v '^/image' | sort -u | xargs -I '{}' cp --parents -L '{}' /image/
+RUN PROGRAMS=target/release scripts/image-files /image
 
 FROM scratch
 COPY --from=builder /image /

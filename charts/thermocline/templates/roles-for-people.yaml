@@ -1,5 +1,5 @@
 {{- /* Whoever may edit or view a namespace may do so with our kinds. */}}
-{{- if and .Values.rbac.create .Values.crds.install }}
+{{- if .Values.rbac.create }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -24,7 +24,7 @@ use crate::chain::chain;
 use crate::desired::{self, Desired, DesiredNode};
 use crate::event::Event;
 use crate::held_tiers::held_tiers;
-use crate::home::{Home, NodeRun, Observed, Presence};
+use crate::home::{Home, NodeRun, Observed, Presence, Protection};
 use crate::moves::Moves;
 use crate::rebalance;
 use crate::reconcile::{self, Action, Facts, Plan};
@@ -62,7 +62,7 @@ pub struct Controller<H> {
     /// Digests of the nodes as others were told of them last.
     published: Vec<String>,
     /// How many nodes there are, and whether one of them can be done without, as it was told last.
-    protected: Option<(usize, bool)>,
+    protected: Option<Protection>,
     /// Per node, the digest of what it would be started with.
     prepared: BTreeMap<String, String>,
     seen: BTreeMap<String, Observed>,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermocline_proto::v1;
 
 use crate::desired::{Desired, DesiredNode};
+use crate::home::Protection;
 use crate::reconcile::serves;
 use crate::restart::Restarts;
 
@@ -34,6 +35,18 @@ pub(crate) fn are_complete(desired: &Desired, statuses: &BTreeMap<String, v1::No
     let lacking = desired.nodes.iter().any(|(name, node)| lacking(node, statuses.get(name), &serving) > 0)
         || Restarts::new(statuses).is_a_voter_unsound();
     (lacking || are_all_led(statuses)).then_some(!lacking)
+}
+
+/// All nodes stay while a copy lacks. Else one of those that serve may go, however many others there are: a node that finds no
+/// machine must not keep all machines from being cleared.
+pub(crate) fn protection<'a>(
+    nodes: impl Iterator<Item = &'a String>,
+    statuses: &BTreeMap<String, v1::NodeStatus>,
+    are_complete: bool,
+) -> Protection {
+    let (counted, uncounted): (Vec<_>, _) =
+        nodes.cloned().partition(|name| !are_complete || serves(statuses.get(name)));
+    Protection { staying: counted.len().saturating_sub(usize::from(are_complete)), uncounted }
 }
 
 fn are_all_led(statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
@@ -72,6 +85,17 @@ mod tests {
         };
         let shards = ranges.iter().map(shard).collect();
         [("main-0".to_owned(), v1::NodeStatus { shards, ..v1::NodeStatus::default() })].into()
+    }
+
+    #[test]
+    fn a_node_that_no_shard_needs_keeps_no_other_from_being_evicted() {
+        let nodes = ["main-0", "main-1", "main-2", "main-3"].map(str::to_owned);
+        let serving = v1::NodeStatus { health: v1::Health::Serving.into(), ..v1::NodeStatus::default() };
+        let statuses = nodes[..3].iter().map(|name| (name.clone(), serving.clone())).collect();
+        let told = [true, false].map(|are_complete| protection(nodes.iter(), &statuses, are_complete));
+        let (one_may_go, all_stay) =
+            (Protection { staying: 2, uncounted: nodes[3..].to_vec() }, Protection { staying: 4, uncounted: vec![] });
+        assert_eq!(told, [one_may_go, all_stay]);
     }
 
     #[test]

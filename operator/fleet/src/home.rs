@@ -92,6 +92,9 @@ impl NodeRun {
     }
 }
 
+/// A run that was longer than this counts as a good one: the pauses between restarts begin anew.
+pub const GOOD_RUN: Duration = Duration::from_secs(60);
+
 /// How the last run of a node ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
@@ -105,6 +108,16 @@ pub struct Ended {
     pub refused: bool,
     /// In words, with what the node said last and where its log is.
     pub reason: String,
+}
+
+/// How many nodes are to stay where machines are cleared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Protection {
+    /// So many of those that count.
+    pub staying: usize,
+    /// Those that do not count: they do not serve, and no shard needs them. One of them that comes back must not let a second
+    /// of the others go, also where nobody is there to tell this anew.
+    pub uncounted: Vec<String>,
 }
 
 /// What the home knows of a node by itself, without asking it.
@@ -231,8 +244,8 @@ pub trait Home: Placement + Send + Sync + 'static {
     /// Tells clients where the nodes are.
     fn publish(&self, runs: &[NodeRun]) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Tells whoever clears machines whether one of so many nodes can be done without. Here nobody does.
-    fn protect(&self, _nodes: usize, _can_spare_one: bool) -> impl Future<Output = Result<(), Self::Error>> + Send {
+    /// Tells whoever clears machines which nodes are to stay. Here nobody does.
+    fn protect(&self, _protection: &Protection) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async { Ok(()) }
     }
 

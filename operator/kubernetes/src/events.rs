@@ -1,4 +1,6 @@
-//! Events for the API server. One that comes again is counted in the first; to know that, it has to be remembered.
+//! Events for the API server. One that comes again in the same words is counted in the first; to know that, it has to be remembered.
+
+use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Client;
@@ -7,14 +9,20 @@ use parking_lot::Mutex;
 
 /// Events after which all are forgotten, and one that comes again begins a new series. kube's recorder alone keeps those of six
 /// minutes however many they are, and never gives their room back: 50 KiB for each store of a fleet that begins.
-const REMEMBERED: usize = 400;
+const REMEMBERED: usize = 200;
 
 /// Tells events.
 pub struct Events {
     client: Client,
     reporter: Reporter,
-    /// With how many it has told.
-    recorder: Mutex<(Recorder, usize)>,
+    remembered: Mutex<Remembered>,
+}
+
+#[derive(Default)]
+struct Remembered {
+    /// By the words of their events. A single one takes all events of an object and a reason for the same, and keeps the first words.
+    recorders: HashMap<Option<String>, Recorder>,
+    told: usize,
 }
 
 impl Events {
@@ -22,21 +30,21 @@ impl Events {
     #[must_use]
     pub fn new(client: Client, identity: Option<String>) -> Self {
         let reporter = Reporter { controller: "thermocline-operator".to_owned(), instance: identity };
-        let recorder = Mutex::new((Recorder::new(client.clone(), reporter.clone()), 0));
-        Self { client, reporter, recorder }
+        Self { client, reporter, remembered: Mutex::default() }
     }
 
     /// Tells one of an object.
     pub(crate) async fn tell(&self, event: &Event, of: &ObjectReference) -> kube::Result<()> {
-        self.recorder().publish(event, of).await
+        self.recorder(event).publish(event, of).await
     }
 
-    fn recorder(&self) -> Recorder {
-        let (recorder, told) = &mut *self.recorder.lock();
-        if *told == REMEMBERED {
-            (*recorder, *told) = (Recorder::new(self.client.clone(), self.reporter.clone()), 0);
+    fn recorder(&self, event: &Event) -> Recorder {
+        let mut remembered = self.remembered.lock();
+        if remembered.told == REMEMBERED {
+            *remembered = Remembered::default();
         }
-        *told += 1;
-        recorder.clone()
+        remembered.told += 1;
+        let new = || Recorder::new(self.client.clone(), self.reporter.clone());
+        remembered.recorders.entry(event.note.clone()).or_insert_with(new).clone()
     }
 }

@@ -57,6 +57,14 @@ impl FakeClock {
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
 
+    /// Removes the shared memory that the library leaves of a process which was killed.
+    pub fn clear_after(process: u32) {
+        for name in ["faketime_shm", "sem.faketime_sem"] {
+            // One that ended by itself, or had no such clock, has left nothing.
+            let _ = fs::remove_file(format!("/dev/shm/{name}_{process}"));
+        }
+    }
+
     /// Puts the clock this many seconds off the machine's, from now on.
     ///
     /// # Errors

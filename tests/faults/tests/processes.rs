@@ -51,12 +51,14 @@ fn a_fake_clock_jumps_both_ways_in_a_running_process_and_leaves_the_monotonic_on
     clock.arrange(&mut command);
     let begun = Instant::now();
     let child = command.spawn().unwrap();
+    let process = child.id();
     std::thread::sleep(Duration::from_millis(500));
     clock.jump(3600).unwrap();
     std::thread::sleep(Duration::from_millis(500));
     clock.jump(-3600).unwrap();
     let output = child.wait_with_output().unwrap();
     let took = begun.elapsed();
+    FakeClock::clear_after(process);
     assert!(took >= Duration::from_secs(2) && took < PATIENCE, "the monotonic clock goes on: {took:?}");
     let times: Vec<i64> = String::from_utf8(output.stdout).unwrap().lines().map(|line| line.parse().unwrap()).collect();
     let jumps = |far: fn(i64) -> bool| times.windows(2).filter(|pair| far(pair[1] - pair[0])).count();

@@ -31,24 +31,24 @@ pub struct Image {
 }
 
 impl Image {
-    /// Programs in `/bin`, with the libraries that they are linked to, as an ordinary user. It has no shell.
+    /// All that is in a folder, run by an ordinary user. Its `tmp` is the one empty folder that is kept.
     ///
     /// # Errors
-    /// When a program cannot be read.
-    pub fn of_programs(name: &str, programs: &[PathBuf]) -> Result<Self> {
-        let mut entries = vec![Entry::Folder("tmp")];
-        let mut libraries = std::collections::BTreeSet::new();
-        for program in programs {
-            let file = program.file_name().and_then(|name| name.to_str()).context("a program has a name")?;
-            entries.push(Entry::File(program.clone(), format!("bin/{file}")));
-            let linked = match crate::command::run("ldd", [program]) {
-                // It needs none.
-                Err(error) if error.to_string().contains("not a dynamic executable") => continue,
-                linked => linked?,
-            };
-            libraries.extend(linked.split_whitespace().filter(|word| word.starts_with('/')).map(ToOwned::to_owned));
+    /// When it cannot be listed.
+    pub fn of_folder(name: &str, root: &Path) -> Result<Self> {
+        let (mut files, mut folders) = (Vec::new(), vec![root.to_owned()]);
+        while let Some(folder) = folders.pop() {
+            for entry in std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
+                let path = entry?.path();
+                if path.is_dir() { folders.push(path) } else { files.push(path) }
+            }
         }
-        entries.extend(libraries.into_iter().map(|path| Entry::File(path.clone().into(), path[1..].to_owned())));
+        files.sort();
+        let mut entries = vec![Entry::Folder("tmp")];
+        for file in files {
+            let within = file.strip_prefix(root)?.display().to_string();
+            entries.push(Entry::File(file, within));
+        }
         Ok(Self { name: name.to_owned(), entries, entrypoint: Vec::new(), user: "65532:65532".to_owned() })
     }
 

@@ -27,14 +27,14 @@ enum Command {
     },
     /// Ends it and removes all it wrote.
     Down,
-    /// Puts programs into an image, with the libraries that they need.
+    /// Makes an image of a folder.
     Image {
         /// `name:tag`.
         name: String,
         /// The docker-archive to write.
         archive: PathBuf,
-        /// The programs.
-        programs: Vec<PathBuf>,
+        /// Its files.
+        folder: PathBuf,
     },
     /// Makes images known to all nodes.
     Load {
@@ -80,8 +80,8 @@ fn main() -> Result<()> {
     if let Command::Forward { from, to } = command {
         return forward("thermocline-control", from, to);
     }
-    if let Command::Image { name, archive, programs } = command {
-        return Image::of_programs(&name, &programs)?.save(&archive);
+    if let Command::Image { name, archive, folder } = command {
+        return Image::of_folder(&name, &folder)?.save(&archive);
     }
     if !rustix::process::geteuid().is_root() {
         bail!("a test cluster needs root: it makes network namespaces and mounts disks");

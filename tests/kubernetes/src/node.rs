@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::command::run;
 use crate::network;
-use crate::plan::{DNS_SERVICE, NodePlan, PODS, Plan};
+use crate::plan::{CONTROL, DNS_SERVICE, NodePlan, PODS, Plan};
 use crate::process::{Process, send, stat};
 use crate::programs::Programs;
 
@@ -90,6 +90,7 @@ impl Node {
     /// Ends everything on it at once, as a power loss does. Its disks stay.
     pub fn kill(&self) -> Result<()> {
         self.abandon()?;
+        self.process("kube-router").kill()?;
         // The shims are known by the socket of their containerd; each is the parent of a container's first process.
         let shims = self.shims()?;
         let all = processes()?;
@@ -106,6 +107,24 @@ impl Node {
     /// Takes it off the network, or back on it.
     pub fn connect(&self, connected: bool) -> Result<()> {
         network::connect(&self.node, connected)
+    }
+
+    /// Has it enforce NetworkPolicies, by kube-router, which leaves services and routes alone.
+    pub fn enforce_policies(&self, kube_router: &std::path::Path) -> Result<()> {
+        let arguments = format!(
+            "--run-firewall --run-router=false --run-service-proxy=false --enable-cni=false --hostname-override={} \
+             --kubeconfig={}/admin.conf --master=https://{CONTROL}",
+            self.node.name(),
+            self.plan.certificates().display()
+        );
+        let arguments: Vec<String> = arguments.split_whitespace().map(ToOwned::to_owned).collect();
+        self.process("kube-router").start(Some(&self.node.space()), kube_router, &arguments)
+    }
+
+    /// Lets all packets pass again. Nothing else here filters by iptables.
+    pub fn stop_enforcing(&self) -> Result<()> {
+        self.process("kube-router").kill()?;
+        run("nsenter", [&format!("--net=/run/netns/{}", self.node.space()), "iptables", "--flush"]).map(drop)
     }
 
     /// Makes an image known to it.

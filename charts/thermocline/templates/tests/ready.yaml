@@ -10,6 +10,10 @@ metadata:
 spec:
   restartPolicy: Never
   serviceAccountName: {{ include "thermocline.account" . }}
+  imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+  nodeSelector: {{ toJson .Values.nodeSelector }}
+  affinity: {{ toJson (pick .Values.affinity "nodeAffinity") }}
+  tolerations: {{ toJson .Values.tolerations }}
   securityContext:
     runAsNonRoot: true
     runAsUser: 65532

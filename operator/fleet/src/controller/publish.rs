@@ -41,17 +41,16 @@ impl<H: Home> Controller<H> {
 
     /// Keeps machines from being cleared while a shard lacks a copy; also while the cluster is paused.
     pub(super) async fn protect(&mut self, desired: &Desired) -> Result<(), H::Error> {
-        let told = match copies::are_complete(desired, &self.watches.latest()) {
-            Some(are_complete) => Some((desired.nodes.len(), are_complete)),
-            // What another supervisor told stands until this one has heard the leaders.
-            None if self.protected.is_none() && self.home.is_published() => None,
-            None => Some((desired.nodes.len(), false)),
-        };
-        if let Some((nodes, can_spare_one)) = told
-            && (told != self.protected || !self.home.is_published())
-        {
-            self.home.protect(nodes, can_spare_one).await?;
-            self.protected = told;
+        let statuses = self.watches.latest();
+        let are_complete = copies::are_complete(desired, &statuses);
+        // What another supervisor told stands until this one has heard the leaders.
+        if are_complete.is_none() && self.protected.is_none() && self.home.is_published() {
+            return Ok(());
+        }
+        let told = copies::protection(desired.nodes.keys(), &statuses, are_complete == Some(true));
+        if self.protected.as_ref() != Some(&told) || !self.home.is_published() {
+            self.home.protect(&told).await?;
+            self.protected = Some(told);
         }
         Ok(())
     }

@@ -24,13 +24,11 @@ use super::object_store::{ObjectStore, StoreError};
 use super::one_machine::OneMachine;
 use super::process::{self, Started};
 use crate::event::Event;
-use crate::home::{Change, Ended, Home, NodeRun, Observed, Place, Placement, Presence};
+use crate::home::{Change, Ended, GOOD_RUN, Home, NodeRun, Observed, Place, Placement, Presence};
 use crate::revision::Memory;
 
 /// A node that has not drained by then is ended; more than the node's own grace period.
 const DRAIN: Duration = Duration::from_secs(25);
-/// A run that was longer than this counts as a good one: the pauses between restarts begin anew.
-const GOOD_RUN: Duration = Duration::from_secs(60);
 /// Nodes take their memory in huge pages where the system lets them ask (docs/profiles.md), unless the person says how.
 const MALLOC: &str = "GLIBC_TUNABLES";
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";

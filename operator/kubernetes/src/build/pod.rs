@@ -24,6 +24,8 @@ use crate::names::{FINGERPRINT, POOL_LABEL, claim, labels, nodes_service};
 pub const CONFIGURATION: &str = "/etc/thermocline";
 pub const ROOT: &str = "/data/root";
 pub const TIERS: &str = "/data/tiers";
+/// Longer than the name of a tier can be: the other volumes have theirs.
+const CONFIGURATION_VOLUME: &str = "thermocline-configuration";
 const MACHINE_LABEL: &str = "kubernetes.io/hostname";
 /// Whom nodes run as.
 const USER: i64 = 65532;
@@ -236,7 +238,7 @@ fn volumes(run: &NodeRun, made_of: &NodePod<'_>) -> Vec<Volume> {
     let file = KeyToPath { key: FILE.to_owned(), path: FILE.to_owned(), mode: None };
     let told =
         ConfigMapVolumeSource { name: run.name.clone(), items: Some(vec![file]), ..ConfigMapVolumeSource::default() };
-    let told = Volume { name: "configuration".to_owned(), config_map: Some(told), ..Volume::default() };
+    let told = Volume { name: CONFIGURATION_VOLUME.to_owned(), config_map: Some(told), ..Volume::default() };
     let tiers = tiers(run, made_of);
     let root = (!tiers.contains(&made_of.root_tier)).then_some(made_of.root_tier);
     tiers.into_iter().chain(root).map(tier).chain([told]).collect()
@@ -259,7 +261,7 @@ fn mounts(run: &NodeRun, made_of: &NodePod<'_>) -> Vec<VolumeMount> {
     let tiers = tiers(run, made_of).into_iter().map(|tier| mount(tier, format!("{TIERS}/{tier}"), Some("tier")));
     let others = [
         mount(made_of.root_tier, ROOT.to_owned(), Some("root")),
-        mount("configuration", CONFIGURATION.to_owned(), None),
+        mount(CONFIGURATION_VOLUME, CONFIGURATION.to_owned(), None),
     ];
     tiers.chain(others).collect()
 }

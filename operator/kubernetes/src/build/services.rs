@@ -2,12 +2,13 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use thermocline_fleet::home::Protection;
 use thermocline_node_config::Listen;
 
 use super::Owner;
-use crate::names::{labels, nodes_service};
+use crate::names::{NODE_LABEL, labels, nodes_service};
 
 /// One that gives each node a name, ready or not, since nodes find each other by them; and one for clients, of those that are ready.
 pub fn services(owner: &Owner, listen: &Listen) -> [Service; 2] {
@@ -32,16 +33,22 @@ pub fn services(owner: &Owner, listen: &Listen) -> [Service; 2] {
     [service(nodes_service(&owner.cluster), nodes), service(owner.cluster.clone(), clients)]
 }
 
-/// One node at a time, and none while one cannot be done without: with any one of them away every shard goes on. As a number of those that stay: Kubernetes cannot count the
-/// others where no object with a scale owns them.
-pub fn budget(owner: &Owner, nodes: usize, can_spare_one: bool) -> PodDisruptionBudget {
+/// Keeps nodes from being evicted. As a number of those that stay: Kubernetes cannot count the others where no object with a scale
+/// owns them.
+pub fn budget(owner: &Owner, protection: &Protection) -> PodDisruptionBudget {
+    let Protection { staying, uncounted } = protection;
+    let without = LabelSelectorRequirement {
+        key: NODE_LABEL.to_owned(),
+        operator: "NotIn".to_owned(),
+        values: Some(uncounted.clone()),
+    };
     PodDisruptionBudget {
         metadata: owner.metadata(owner.cluster.clone(), None),
         spec: Some(PodDisruptionBudgetSpec {
-            min_available: i32::try_from(nodes.saturating_sub(usize::from(can_spare_one))).ok().map(IntOrString::Int),
+            min_available: i32::try_from(*staying).ok().map(IntOrString::Int),
             selector: Some(LabelSelector {
                 match_labels: Some(labels(&owner.cluster, None)),
-                ..LabelSelector::default()
+                match_expressions: (!uncounted.is_empty()).then(|| vec![without]),
             }),
             // One that does not serve takes nothing away, and must not keep its machine from being cleared.
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),

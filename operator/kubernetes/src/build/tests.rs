@@ -107,7 +107,8 @@ fn a_node_asks_for_some_of_a_processor_unless_its_template_says_how_much() {
 #[test]
 fn clients_find_the_nodes_that_are_ready_and_nodes_find_all() {
     insta::assert_yaml_snapshot!("services", services(&owner(), &node().listen));
-    insta::assert_yaml_snapshot!("budget", budget(&owner(), 3, true));
+    let protection = thermocline_fleet::home::Protection { staying: 2, uncounted: vec!["main-3".to_owned()] };
+    insta::assert_yaml_snapshot!("budget", budget(&owner(), &protection));
 }
 
 #[test]

@@ -25,7 +25,7 @@ use thermocline_crds::v1alpha1::{StorageCluster, StorageNode, ValidatedPool, Val
 use thermocline_crds::{Kind, Object};
 use thermocline_fleet::desired::run_of;
 use thermocline_fleet::event::{Event, EventType as Told};
-use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Place, Placement};
+use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Place, Placement, Protection};
 use thermocline_fleet::revision::Memory;
 use thermocline_fleet::roster::{Roster, place_of};
 use thermocline_node_config::NodeConfig;
@@ -424,12 +424,12 @@ impl Home for KubernetesHome {
         Ok(())
     }
 
-    async fn protect(&self, nodes: usize, can_spare_one: bool) -> Result<(), HomeError> {
+    async fn protect(&self, protection: &Protection) -> Result<(), HomeError> {
         // One without an owner would outlive the cluster.
         if self.object_id().is_none() {
             return Ok(());
         }
-        let budget = build::budget(&self.owner(), nodes, can_spare_one);
+        let budget = build::budget(&self.owner(), protection);
         self.may_make(&budget).await?;
         let written = self.put(&budget).await?;
         self.cache.budgets.catch_up(&written.metadata.into_response_partial()).await;

@@ -27,7 +27,7 @@ impl KubernetesHome {
         let mut all = BTreeMap::new();
         for pod in pods.iter().filter(|pod| pod.labels().contains_key(NODE_LABEL)) {
             let since = self.sightings.since(pod);
-            let mut seen = observed(pod, since);
+            let mut seen = observed(pod, since, self.sightings.ended_in_a_row(pod));
             if since >= TOLD_AFTER {
                 seen.hindrance = match self.away(pod, since).await {
                     Ok(away) => away.or(seen.hindrance),
@@ -100,15 +100,15 @@ fn is_waited_for(machine: Node) -> bool {
     !is_given_up && (is_ready || spec.unschedulable == Some(true))
 }
 
-/// A pod that has been in its condition for so long.
-fn observed(pod: &Pod, since: Duration) -> Observed {
+/// A pod that has been in its condition for so long, and of whose name so many have ended in a row.
+fn observed(pod: &Pod, since: Duration, in_a_row: u32) -> Observed {
     let presence = match Condition::of(pod) {
         Condition::Stopping => Presence::Stopping,
         Condition::Ended => {
             let status = pod.status.as_ref();
             let said = status.and_then(|status| status.message.clone().or_else(|| status.reason.clone()));
             let reason = said.unwrap_or_else(|| "its pod has ended".to_owned());
-            Presence::Absent { ended: Some(Ended { in_a_row: 1, ago: since, asked: false, refused: false, reason }) }
+            Presence::Absent { ended: Some(Ended { in_a_row, ago: since, asked: false, refused: false, reason }) }
         }
         Condition::There => {
             Presence::Running { fingerprint: pod.annotations().get(FINGERPRINT).cloned().unwrap_or_default(), since }
@@ -204,8 +204,8 @@ mod tests {
         let pod = pod("{status: {containerStatuses: [
                {name: node, image: x, imageID: '', ready: false, restartCount: 0,
                 state: {waiting: {reason: ImagePullBackOff, message: not found}}}]}}");
-        assert_eq!(observed(&pod, Duration::from_secs(9)).hindrance, None);
-        let told = observed(&pod, Duration::from_secs(10)).hindrance.unwrap();
+        assert_eq!(observed(&pod, Duration::from_secs(9), 0).hindrance, None);
+        let told = observed(&pod, Duration::from_secs(10), 0).hindrance.unwrap();
         assert_eq!((told.reason.as_str(), told.machine_is_away), ("ImagePullBackOff: not found", false));
     }
 }

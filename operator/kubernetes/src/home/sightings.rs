@@ -10,6 +10,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use parking_lot::Mutex;
+use thermocline_fleet::home::GOOD_RUN;
 use tokio::time::Instant;
 
 /// What a pod does.
@@ -42,6 +43,8 @@ pub(super) struct Sightings {
     conditions: Mutex<BTreeMap<String, (Condition, Instant)>>,
     /// Since when they have been stranded.
     stranded: Mutex<BTreeMap<String, Instant>>,
+    /// By their names, which outlive them: the last one that ended, and how many did in a row.
+    ends: Mutex<BTreeMap<String, (String, u32)>>,
 }
 
 impl Sightings {
@@ -54,6 +57,22 @@ impl Sightings {
             *seen = (condition, now);
         }
         now - seen.1
+    }
+
+    /// How many pods of this one's name have ended in a row without a good run, this one too.
+    pub(super) fn ended_in_a_row(&self, pod: &Pod) -> u32 {
+        let (name, uid, mut all) = (pod.name_any(), pod.uid().unwrap_or_default(), self.ends.lock());
+        if Condition::of(pod) == Condition::Ended {
+            let (last, in_a_row) = all.entry(name).or_default();
+            if *last != uid {
+                (*last, *in_a_row) = (uid, in_a_row.saturating_add(1));
+            }
+            return *in_a_row;
+        }
+        if super::observe::is_ready(pod) && self.since(pod) >= GOOD_RUN {
+            all.remove(&name);
+        }
+        all.get(&name).map_or(0, |(_, in_a_row)| *in_a_row)
     }
 
     /// For how long a pod has been stranded; zero where it is not.
@@ -71,6 +90,7 @@ impl Sightings {
         let is_there = |uid: &String| pods.iter().any(|pod| pod.metadata.uid.as_ref() == Some(uid));
         self.conditions.lock().retain(|uid, _| is_there(uid));
         self.stranded.lock().retain(|uid, _| is_there(uid));
+        self.ends.lock().retain(|name, _| pods.iter().any(|pod| pod.metadata.name.as_ref() == Some(name)));
     }
 }
 
@@ -78,6 +98,20 @@ impl Sightings {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn pods_of_one_name_that_end_are_counted_until_one_has_served_for_a_while() {
+        let sightings = Sightings::default();
+        let count = |uid: &str, status: &str| {
+            let pod = serde_yaml::from_str(&format!("{{metadata: {{name: main-0, uid: {uid}}}, status: {status}}}"));
+            sightings.ended_in_a_row(&pod.unwrap())
+        };
+        let (failed, ready) = ("{phase: Failed}", "{conditions: [{type: Ready, status: 'True'}]}");
+        assert_eq!([count("a", failed), count("a", failed), count("b", ready), count("b", failed)], [1, 1, 1, 2]);
+        assert_eq!(count("c", ready), 2);
+        tokio::time::advance(GOOD_RUN).await;
+        assert_eq!([count("c", ready), count("c", failed)], [0, 1]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn it_counts_from_when_a_pod_was_first_seen_so_whatever_its_times_say() {

@@ -117,6 +117,7 @@ impl Node {
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+        FakeClock::clear_after(self.child.id());
     }
 
     /// Its clock, where it was started with one.
@@ -168,6 +169,7 @@ impl Drop for Node {
         // A stopped process ends by this signal too. Errors mean that it has ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        FakeClock::clear_after(self.child.id());
         if let Ok(folder) = std::env::var("HISTORY_FOLDER") {
             for start in 0..self.starts {
                 let kept = Path::new(&folder).join(format!("{}-{start}.log", self.host));

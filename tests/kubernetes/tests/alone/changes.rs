@@ -19,8 +19,7 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     crate::kill_operator();
     place.declare("storagepool/main", r#"{"podTemplate":{"metadata":{"labels":{"team":"a"}}}}"#);
     place.wait_for("all nodes to be restarted", || {
-        let leaving = place.field("pods", "{.items[*].metadata.deletionTimestamp}");
-        assert!(leaving.split_whitespace().count() <= 1, "one after the other");
+        place.assert_one_after_the_other();
         place.field("pods", "{.items[*].metadata.labels.team}") == "a a a"
     });
     place.wait_ready();
@@ -76,6 +75,10 @@ fn a_node_stays_while_nobody_can_take_what_it_holds_and_is_replaced_on_its_own_m
     let _open = Afterwards(|| drop(place.kubectl(&["uncordon", all])));
     place.plugin(&["drain", "main-1"]);
     place.wait_until_told("storagepool/main", "Progressing", "main-1 stays until the others have room");
+    place.wait_for("the node without a machine to keep no other from being evicted", || {
+        place.field("pdb/demo", "{.spec.selector.matchExpressions[*].values[*]} {.status.disruptionsAllowed}")
+            == "main-3 1"
+    });
     place.plugin(&["drain", "main-1", "--cancel"]);
     place.wait_for("the new node to go instead", || place.nodes() == ["main-0", "main-1", "main-2"]);
     place.wait_ready();

@@ -7,11 +7,12 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::Afterwards;
+use crate::page::{Shell, commands};
 use crate::place::{Place, QUICKSTART};
 
-const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/thermocline");
+pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/thermocline");
 
-fn helm(arguments: &[&str]) -> String {
+pub fn helm(arguments: &[&str]) -> String {
     let folder = std::env::var_os("THERMOCLINE_CLUSTER_PROGRAMS").expect("`make e2e-full` names the programs");
     let output =
         Command::new(Path::new(&folder).join("helm")).args(["--namespace", "thermocline"]).args(arguments).output();
@@ -20,7 +21,7 @@ fn helm(arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-fn revision() -> String {
+pub fn revision() -> String {
     let told: serde_json::Value =
         serde_json::from_str(&helm(&["get", "metadata", "thermocline", "-o", "json"])).expect("JSON");
     told["revision"].to_string()
@@ -45,9 +46,7 @@ fn newer_chart(folder: &Path) -> String {
 }
 
 /// Prometheus' operator is not here: its kinds are defined without a schema, so that the API server takes what the chart makes of them.
-#[test]
-fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alone() {
-    let (inside, outside, before) = (Place::new("inside"), Place::new("outside"), revision());
+fn define_monitors(place: &Place) {
     for kind in ["PodMonitor", "ServiceMonitor", "PrometheusRule"] {
         let plural = format!("{}s", kind.to_lowercase());
         let anything = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
@@ -59,9 +58,40 @@ fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alo
                 "versions": [{"name": "v1", "served": true, "storage": true, "schema": anything}],
             },
         });
-        inside.feed(&["apply", "-f", "-"], &definition.to_string());
-        inside.wait_for("it to be served", || inside.tries(&["get", &plural], ""));
+        place.feed(&["apply", "-f", "-"], &definition.to_string());
+        place.wait_for("it to be served", || place.tries(&["get", &plural], ""));
     }
+}
+
+#[test]
+fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_users_make() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let values = folder.path().join("values.yaml").display().to_string();
+    fs::write(&values, helm(&["get", "values", "thermocline", "-o", "yaml"])).expect("they are kept");
+    helm(&["uninstall", "thermocline", "--wait"]);
+    let (place, shell) = (Place::new("page"), Shell::new("page"));
+    let _as_before = Afterwards(|| {
+        shell.run("helm uninstall thermocline --ignore-not-found --wait");
+        helm(&["install", "thermocline", CHART, "--values", &values, "--wait"]);
+    });
+    define_monitors(&place);
+    let of_chart: Vec<_> = commands("kubernetes.md").into_iter().filter(|line| line.starts_with("helm ")).collect();
+    let [install, monitor, uninstall] = of_chart.as_slice() else { panic!("{of_chart:?}") };
+    shell.run(install);
+    place.kubectl(&["apply", "-f", QUICKSTART]);
+    place.wait_ready();
+    assert_eq!(place.field("pod/main-0", "{.spec.containers[0].image}"), "thermocline/thermocline:0.1.0");
+    let written = place.fill(2000);
+    shell.run(monitor);
+    assert_eq!(place.kubectl(&["get", "podmonitors,prometheusrules", "-o", "name"]).lines().count(), 3);
+    shell.run(uninstall);
+    place.holds(&written);
+}
+
+#[test]
+fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alone() {
+    let (inside, outside, before) = (Place::new("inside"), Place::new("outside"), revision());
+    define_monitors(&inside);
     let system = Place::there("thermocline");
     let set = |values| helm(&["upgrade", "thermocline", CHART, "--reuse-values", "--wait", "--set", values]);
     let _as_before = Afterwards(|| drop(helm(&["rollback", "thermocline", &before, "--wait"])));

@@ -3,8 +3,13 @@
 
 mod changes;
 mod chart;
+#[path = "../core/load.rs"]
+mod load;
 mod machines;
+mod network;
 mod operator;
+#[path = "../core/page.rs"]
+mod page;
 #[path = "../core/place.rs"]
 mod place;
 #[path = "../core/recording.rs"]

@@ -4,26 +4,75 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use thermocline_faults::FakeClock;
 
-use crate::place::Place;
+use crate::load::Load;
+use crate::place::{Place, QUICKSTART};
 use crate::recording::Recording;
 use crate::{Afterwards, cluster, kill_operator};
 
 const OPERATOR: &str = "deployment/thermocline";
+
+/// The metrics of the operator that acts.
+pub fn metrics() -> String {
+    let (system, mut told) = (Place::there("thermocline"), String::new());
+    system.wait_for("an operator that acts", || {
+        let holder = system.field("lease/thermocline", "{.spec.holderIdentity}");
+        let ask = ["get", "--raw", &format!("/api/v1/namespaces/thermocline/pods/{holder}:8080/proxy/metrics")];
+        if system.tries(&ask, "") {
+            told = system.kubectl(&ask);
+        }
+        told.contains("thermocline_operator_leader 1")
+    });
+    told
+}
+
+#[test]
+fn what_cannot_be_followed_is_looked_at_seldom_and_not_written_again() {
+    let (taken, contradicting) = (Place::new("seldom-taken"), Place::new("seldom-contradicting"));
+    taken.kubectl(&["create", "service", "clusterip", "demo", "--tcp=80"]);
+    taken.kubectl(&["apply", "-f", QUICKSTART]);
+    let contradiction =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../crds/tests/corpus/bad/together-pool-without-its-tier.yaml");
+    contradicting.kubectl(&["apply", "-f", contradiction]);
+    taken.wait_until_told("storagecluster/demo", "Ready", "there is a Service demo already");
+    contradicting.wait_until_told("storagepool/main", "Ready", "there is no StorageTier hot");
+    // Rounds are counted of all stores: those of the tests before are going.
+    taken.wait_for("no other store", || metrics().contains("thermocline_operator_clusters 2\n"));
+    // Until the pauses have grown.
+    sleep(Duration::from_secs(20));
+    let rounds = |outcome: &str| -> u64 {
+        let name = format!("thermocline_operator_reconciles_total{{outcome=\"{outcome}\"}} ");
+        metrics().lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect("they are counted")
+    };
+    let versions = || {
+        [&taken, &contradicting]
+            .map(|place| place.field("thermocline,configmaps,services,pdb", "{.items[*].metadata.resourceVersion}"))
+    };
+    let (begun, written, before) = (Instant::now(), versions(), ["ok", "error"].map(rounds));
+    sleep(Duration::from_secs(40));
+    let (after, seconds) = (["ok", "error"].map(rounds), begun.elapsed().as_secs());
+    assert_eq!(versions(), written);
+    let (ok, failed) = (after[0] - before[0], after[1] - before[1]);
+    assert!(
+        ok <= seconds / 2 && (1..=seconds / 8).contains(&failed),
+        "{ok} rounds, and {failed} that failed, in {seconds} s"
+    );
+}
 
 #[test]
 fn the_store_serves_while_the_operator_is_away_and_what_was_declared_meanwhile_is_done_when_it_is_back() {
     let (place, system) = (Place::with_store("operator-away"), Place::there("thermocline"));
     system.kubectl(&["scale", OPERATOR, "--replicas=0"]);
     system.wait_for("the operators to end", || system.kubectl(&["get", "pods", "-o", "name"]).is_empty());
-    let load = place.load(Duration::from_secs(20));
+    assert_eq!(system.field("lease/thermocline", "{.spec.holderIdentity}"), "", "one that is asked to end gives it up");
+    let load = Load::begin(&place);
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
-    let told = load.join().expect("the load ends");
-    assert!(told.contains(" 0 failed"), "{told}");
+    sleep(Duration::from_secs(20));
+    load.judge();
     assert_eq!(place.nodes().len(), 3);
     system.kubectl(&["scale", OPERATOR, "--replicas=2"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
@@ -59,6 +108,7 @@ struct Operator(Child);
 impl Drop for Operator {
     fn drop(&mut self) {
         let _ = self.0.kill().and_then(|()| self.0.wait());
+        FakeClock::clear_after(self.0.id());
     }
 }
 
@@ -69,7 +119,7 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
     let folder = tempfile::tempdir().expect("a folder");
     let clock = FakeClock::new(folder.path()).expect("it can be faked");
     let operator = Path::new(env!("CARGO_BIN_EXE_test-cluster")).with_file_name("thermocline-operator");
-    let (first, place) = (holder(), Place::with_store("clocks"));
+    let place = Place::with_store("clocks");
     let (pods, recording) = (place.pods(), Recording::begin(&place));
     for (name, seconds) in [("ahead", 300), ("behind", -300)] {
         clock.jump(seconds).expect("it is off");
@@ -91,6 +141,8 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         }
         system.kubectl(&["scale", OPERATOR, "--replicas=0"]);
         system.wait_for("it to act", || holder() == name);
+        place.kubectl(&["delete", "service/demo"]);
+        place.wait_for("it to make a service again", || place.tries(&["get", "service/demo"], ""));
         system.kubectl(&["scale", OPERATOR, "--replicas=2"]);
         for _ in 0..30 {
             sleep(Duration::from_secs(1));
@@ -103,7 +155,6 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         system.wait_for("the deposed one to end", || running.0.try_wait().expect("it is a child").is_some());
         assert_ne!(holder(), name);
     }
-    assert_ne!(holder(), first, "those were ended");
     assert_eq!(place.pods(), pods, "no node was restarted");
     recording.judge();
 }

@@ -23,6 +23,7 @@ fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
     place.wait_for("the first node to be restarted", || place.pods() != before);
     crate::kill_operator();
     place.wait_for("all nodes to be of the new version", || {
+        place.assert_one_after_the_other();
         place.kubectl(&["get", "storagenodes", "-o", "jsonpath={.items[*].status.version}"]) == "0.1.1 0.1.1 0.1.1"
     });
     place.wait_ready();

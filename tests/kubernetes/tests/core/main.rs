@@ -5,10 +5,12 @@
 
 mod approval;
 mod documentation;
+mod load;
 mod manifests;
 mod migrations;
 mod monitoring;
 mod nodes;
+mod page;
 mod place;
 mod quickstart;
 mod recording;

@@ -35,8 +35,9 @@ const DRY: [&str; 4] = ["apply", "--dry-run=server", "-f", "-"];
 #[test]
 fn every_good_manifest_is_taken() {
     let place = Place::new("good-manifests");
-    for (path, _) in corpus("good") {
-        place.kubectl(&["apply", "--dry-run=server", "-f", &path.display().to_string()]);
+    for (path, text) in corpus("good") {
+        println!("{}", path.display());
+        place.feed(&DRY, &text);
     }
     for (path, text) in corpus("changes") {
         let (before, after) = change(&text);
@@ -47,45 +48,53 @@ fn every_good_manifest_is_taken() {
     }
 }
 
-/// Where there is nothing any more it is no change, and is tried again.
-fn is_change_taken(place: &Place, before: &str, after: &str) -> bool {
+/// What is said against a change. Where there is nothing any more it is no change, and is tried again.
+fn refusal_of_change(place: &Place, before: &str, after: &str) -> Option<String> {
     for _ in 0..20 {
         place.feed(&["apply", "-f", "-"], before);
-        let is_taken = place.tries(&DRY, after);
+        let refusal = place.refusal(&DRY, after);
         let was_there = place.tries(&["get", "-f", "-"], before);
         place.feed(&GONE, before);
-        if !is_taken || was_there {
-            return is_taken;
+        if refusal.is_some() || was_there {
+            return refusal;
         }
     }
     panic!("the operator always removes it first: {before}");
 }
 
-/// The API server has its own words for bounds, but where `thermoctl` names a field of the spec it does too.
-fn assert_names_a_field(path: &Path, text: &str, said: &str) {
-    let field =
-        text.strip_prefix("# expect: spec.").and_then(|rest| rest.split(|sign: char| !sign.is_alphanumeric()).next());
-    assert!(field.is_none_or(|field| said.contains(field)), "{}: {said}", path.display());
+/// What the rules of the definitions say where they refuse.
+fn messages_of_rules(place: &Place) -> Vec<String> {
+    let kinds = ["storageclusters", "storagetiers", "storagepools", "storagenodes", "migrationpolicies", "migrations"];
+    let of_kind = |kind| place.field(&format!("crd/{kind}.thermocline.dev"), "{.spec..message}");
+    kinds.map(of_kind).into()
 }
 
 #[test]
-fn every_bad_manifest_is_refused() {
+fn every_bad_manifest_is_refused_and_told_what_is_allowed() {
     let place = Place::new("bad-manifests");
-    let mut taken = Vec::new();
+    let (messages, mut wrong, mut in_our_words) = (messages_of_rules(&place), Vec::new(), 0);
     for (path, text) in corpus("bad") {
-        let is_taken = match text.lines().nth(1) {
+        let refusal = match text.lines().nth(1) {
             Some("# together" | "# not by the API server") => continue,
             Some("# update") => {
                 let (before, after) = change(&text);
-                is_change_taken(&place, &before, after)
+                refusal_of_change(&place, &before, after)
             }
-            _ => place.refusal(&DRY, &text).inspect(|said| assert_names_a_field(&path, &text, said)).is_none(),
+            _ => place.refusal(&DRY, &text),
         };
-        if is_taken {
-            taken.push(path.file_name().expect("a name").to_owned());
+        // The API server has its own words for bounds, but where `thermoctl` names a field of the spec it does too.
+        let expected = text.lines().next().and_then(|line| line.strip_prefix("# expect: ")).expect("it says why");
+        let field =
+            expected.strip_prefix("spec.").and_then(|rest| rest.split(|sign: char| !sign.is_alphanumeric()).next());
+        let words = expected.split_once(": ").map_or(expected, |(_, words)| words);
+        let words = messages.iter().any(|message| message.contains(words)).then_some(words);
+        in_our_words += usize::from(words.is_some());
+        if !refusal.as_ref().is_some_and(|said| field.into_iter().chain(words).all(|part| said.contains(part))) {
+            wrong.push(format!("{}: {expected:?} is expected, and the answer is {refusal:?}", path.display()));
         }
     }
-    assert!(taken.is_empty(), "the API server takes {taken:?}");
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(in_our_words >= 50, "only {in_our_words} are refused by a rule");
 }
 
 #[test]
@@ -118,6 +127,7 @@ fn what_no_definition_can_see_is_told_by_the_object_that_says_it() {
     let place = Place::new("contradictions");
     let cases = [
         ("together-no-cluster", "there is no StorageCluster"),
+        ("together-other-cluster", "there is no StorageCluster"),
         ("together-rank-twice", "every tier"),
         ("together-pool-size-under-reserve", "leaves nothing after the tier's reserve"),
         ("together-pool-without-its-tier", "there is no StorageTier hot"),

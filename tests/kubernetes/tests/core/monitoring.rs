@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::load::Load;
 use crate::place::Place;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -47,7 +47,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     place.kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/prometheus.yaml")]);
     place.kubectl(&["wait", "--for=condition=Ready", "pod/prometheus", "--timeout=5m"]);
 
-    let load = place.load(Duration::from_secs(90));
+    let load = Load::begin(&place);
     let ask = |query: &str| {
         let promtool =
             ["exec", "prometheus", "--", "/bin/promtool", "query", "instant", "http://localhost:9090", query];
@@ -79,5 +79,5 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     }
     let firing = ask("ALERTS{alertstate=\"firing\",namespace=\"monitoring\"}");
     assert_eq!(firing.trim(), "", "a store that is well");
-    load.join().expect("the load ends");
+    load.judge();
 }

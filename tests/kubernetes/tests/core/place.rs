@@ -5,7 +5,6 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The quick start's manifests, as users have them.
@@ -98,6 +97,19 @@ impl Place {
         self.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", "jsonpath={.items[*].metadata.uid}"])
     }
 
+    /// Fails where two pods of nodes are stopping at once.
+    pub fn assert_one_after_the_other(&self) {
+        let stopping = "jsonpath={.items[*].metadata.deletionTimestamp}";
+        let stopping = self.kubectl(&["get", "pods", "-l", "thermocline.dev/node", "-o", stopping]);
+        assert!(stopping.split_whitespace().count() <= 1, "one after the other: {stopping}");
+    }
+
+    /// A field of each event of an object and a reason, in lines.
+    pub fn events(&self, name: &str, reason: &str, path: &str) -> String {
+        let which = format!("--field-selector=involvedObject.name={name},reason={reason}");
+        self.kubectl(&["get", "events", &which, "-o", &format!("jsonpath={{range .items[*]}}{path}{{\"\\n\"}}{{end}}")])
+    }
+
     /// The node that leads the users' first shard, and so has its data.
     pub fn leader(&self) -> String {
         let mut leader = None;
@@ -134,11 +146,13 @@ impl Place {
         self.kubectl(&["get", object, "-o", &format!("jsonpath={path}")])
     }
 
-    /// Waits until the store is ready.
+    /// Waits until the store is ready, as it is declared now.
     pub fn wait_ready(&self) {
         self.wait_for("the store to be ready", || {
             let of = "{.status.conditions[?(@.type==\"Ready\")].status}/{.status.conditions[?(@.type==\"Progressing\")].status}";
-            self.field("storagecluster/demo", of) == "True/False"
+            let when = "{.status.conditions[?(@.type==\"Ready\")].observedGeneration} {.metadata.generation}";
+            let told = self.field("storagecluster/demo", &format!("{of} {when}"));
+            matches!(told.split(' ').collect::<Vec<_>>()[..], ["True/False", seen, declared] if seen == declared)
         });
     }
 
@@ -158,7 +172,7 @@ impl Place {
     }
 
     /// Runs `thermoctl` in the pod of a node that is there; what it printed. Again where it fails: a pod may end at that moment, and the
-    /// machine is busy. Whether requests fail is what [`Self::load`] tells.
+    /// machine is busy. Whether requests fail is what a `Load` tells.
     pub fn thermoctl(&self, arguments: &[&str], input: &str) -> String {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -182,26 +196,17 @@ impl Place {
         self.kubectl(&["patch", "storagecluster/demo", "--type=merge", "-p", &patch]);
     }
 
-    /// Reads and writes for a while, from a pod of its own; what came of it, as `thermoctl bench` tells it.
-    pub fn load(&self, time: Duration) -> JoinHandle<String> {
-        let endpoints = self.endpoints();
+    /// Runs `thermoctl` in a pod of its own that knows the service for clients alone; what it printed.
+    pub fn client(&self, name: &str, arguments: &[&str]) -> String {
         let image = self.field("pod/main-0", "{.spec.containers[0].image}");
-        let seconds = format!("{}s", time.as_secs());
-        let mut command = self.command();
-        command.args([
-            "run",
-            "load",
-            "--rm",
-            "--attach",
-            "--quiet",
-            "--restart=Never",
-            "--pod-running-timeout=5m",
-            "--image",
-            &image,
-        ]);
-        command.args(["--command", "--", "/bin/thermoctl", "--endpoints", &endpoints, "bench", "uniform"]);
-        command.args(["--records=1000", "--workers=4", "--rate=200", "--prefix=load/", "--duration", &seconds]);
-        std::thread::spawn(move || run(&mut command, ""))
+        let pod = ["run", name, "--restart=Never", "--image", &image, "--command", "--"];
+        self.kubectl(&[&pod[..], &["/bin/thermoctl", "--endpoints", "demo"], arguments].concat());
+        let phase = || self.field(&format!("pod/{name}"), "{.status.phase}");
+        self.wait_for("the client to end", || ["Succeeded", "Failed"].contains(&phase().as_str()));
+        let told = self.kubectl(&["logs", name]);
+        assert_eq!(phase(), "Succeeded", "{told}");
+        self.kubectl(&["delete", "pod", name]);
+        told
     }
 
     /// The nodes that there are, as `thermoctl` takes them.
@@ -234,7 +239,8 @@ impl Place {
         );
     }
 
-    fn command(&self) -> Command {
+    /// `kubectl`, for this namespace.
+    pub fn command(&self) -> Command {
         let mut command = kubectl();
         command.args(["--namespace", &self.namespace]);
         command

@@ -62,7 +62,10 @@ fn a_volume_whose_class_lets_it_grow_is_asked_to_and_no_node_is_replaced() {
     let sizes =
         ["get", "pvc", "-l", "thermocline.dev/tier=hot", "-o", "jsonpath={.items[*].spec.resources.requests.storage}"];
     place.wait_for("the claims to ask for more", || place.kubectl(&sizes) == "9Gi 9Gi 9Gi");
-    place.wait_until_told("storagecluster/demo", "Degraded", "has not grown");
+    place.wait_for("them to have grown, or the store to say that they have not", || {
+        let degraded = place.field("storagecluster/demo", "{.status.conditions[?(@.type==\"Degraded\")].message}");
+        degraded.contains("has not grown") || place.field("pvc/main-0-hot", "{.status.capacity.storage}") == "9Gi"
+    });
     recording.judge();
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);

@@ -41,12 +41,13 @@ impl<H: Home> Controller<H> {
             return;
         }
         self.migrations.planned = Some(Instant::now());
+        let cluster = objects.iter().find(|object| object.kind() == Kind::StorageCluster).map(Object::name);
         let fleet = match scene.fleet() {
             Ok(fleet) => fleet,
             Err(error) => {
                 // Nodes speak at different moments: what contradicts itself now agrees a moment later.
                 let words = format!("nothing is planned, for what the nodes say does not agree: {}", chain(&error));
-                self.failed(Kind::StorageCluster, "fleet", "FleetContradictsItself", &words).await;
+                self.failed(Kind::StorageCluster, cluster.unwrap_or_default(), "FleetContradictsItself", &words).await;
                 return;
             }
         };
@@ -58,7 +59,6 @@ impl<H: Home> Controller<H> {
         let wavering = self.migrations.level.wavering(&fleet, &policies, scene.moment());
         let plan = thermocline_planner::plan(&fleet.with_wavering(wavering), &policies, scene.moment());
         self.tell_refusals(&plan, scene).await;
-        let cluster = objects.iter().find(|object| object.kind() == Kind::StorageCluster).map(Object::name);
         let Some(cluster) = cluster else { return };
         let proposed = migrations::proposed(&plan.proposals, &scene.items, &scene.known, cluster, scene.now);
         for (name, by) in &proposed.overtaken {
