@@ -24,7 +24,7 @@ use crate::chain::chain;
 use crate::desired::{self, Desired, DesiredNode};
 use crate::event::Event;
 use crate::held_tiers::held_tiers;
-use crate::home::{Home, NodeRun, Observed, Presence, Protection};
+use crate::home::{Home, NodeRun, Observed, Presence};
 use crate::moves::Moves;
 use crate::rebalance;
 use crate::reconcile::{self, Action, Facts, Plan};
@@ -61,8 +61,8 @@ pub struct Controller<H> {
     remembered: Memory,
     /// Digests of the nodes as others were told of them last.
     published: Vec<String>,
-    /// How many nodes there are, and whether one of them can be done without, as it was told last.
-    protected: Option<Protection>,
+    /// Which nodes are to stay, as it was told last.
+    protected: publish::Told,
     /// Per node, the digest of what it would be started with.
     prepared: BTreeMap<String, String>,
     seen: BTreeMap<String, Observed>,
@@ -93,7 +93,7 @@ impl<H: Home> Controller<H> {
             remembered: memory.clone(),
             memory,
             published: Vec::new(),
-            protected: None,
+            protected: publish::Told::Nothing,
             prepared: BTreeMap::new(),
             seen: BTreeMap::new(),
             figures_written: BTreeMap::new(),

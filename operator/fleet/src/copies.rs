@@ -37,16 +37,26 @@ pub(crate) fn are_complete(desired: &Desired, statuses: &BTreeMap<String, v1::No
     (lacking || are_all_led(statuses)).then_some(!lacking)
 }
 
-/// All nodes stay while a copy lacks. Else one of those that serve may go, however many others there are: a node that finds no
-/// machine must not keep all machines from being cleared.
+/// All nodes stay while a copy lacks, or a shard counts on a node that does not serve. Else one of those that serve may go, however
+/// many others there are: a node that finds no machine must not keep all machines from being cleared.
 pub(crate) fn protection<'a>(
     nodes: impl Iterator<Item = &'a String>,
     statuses: &BTreeMap<String, v1::NodeStatus>,
     are_complete: bool,
 ) -> Protection {
-    let (counted, uncounted): (Vec<_>, _) =
-        nodes.cloned().partition(|name| !are_complete || serves(statuses.get(name)));
-    Protection { staying: counted.len().saturating_sub(usize::from(are_complete)), uncounted }
+    let one_may_go = are_complete && !is_an_absent_node_needed(statuses);
+    let (counted, uncounted): (Vec<_>, _) = nodes.cloned().partition(|name| !one_may_go || serves(statuses.get(name)));
+    Protection { staying: counted.len().saturating_sub(usize::from(one_may_go)), uncounted }
+}
+
+/// A shard that moves has a voter too many for a while, and its leader makes a voter of a learner without asking anybody.
+fn is_an_absent_node_needed(statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
+    let serving = serving(statuses);
+    let mut led = statuses.values().flat_map(|status| &status.shards).filter(|shard| shard.leads);
+    led.any(|shard| {
+        let coming = shard.job.iter().map(|job| job.to).filter(|node| *node != 0);
+        shard.members.iter().map(|member| member.node).chain(coming).any(|node| !serving.contains(&node))
+    })
 }
 
 fn are_all_led(statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
@@ -96,6 +106,24 @@ mod tests {
         let (one_may_go, all_stay) =
             (Protection { staying: 2, uncounted: nodes[3..].to_vec() }, Protection { staying: 4, uncounted: vec![] });
         assert_eq!(told, [one_may_go, all_stay]);
+    }
+
+    #[test]
+    fn all_nodes_stay_while_a_shard_counts_on_one_that_is_away_although_it_has_its_copies() {
+        let nodes = ["main-0", "main-1"].map(str::to_owned);
+        let member = |node, votes| v1::MemberStatus { node, votes, ..v1::MemberStatus::default() };
+        let staying = |members, job_to: Option<u64>| {
+            let mut statuses = told(&[("", "")]);
+            let leader = statuses.get_mut("main-0").unwrap();
+            (leader.node_id, leader.health) = (1, v1::Health::Serving.into());
+            leader.shards[0].members = members;
+            leader.shards[0].job = job_to.map(|to| v1::ShardJob { to, ..v1::ShardJob::default() });
+            protection(nodes.iter(), &statuses, true).staying
+        };
+        assert_eq!(staying(vec![member(1, true)], None), 0);
+        assert_eq!(staying(vec![member(1, true), member(2, true)], None), 2, "a voter too many");
+        assert_eq!(staying(vec![member(1, true), member(2, false)], None), 2, "a learner");
+        assert_eq!(staying(vec![member(1, true)], Some(2)), 2, "one that is to come");
     }
 
     #[test]

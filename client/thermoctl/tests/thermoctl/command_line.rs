@@ -441,3 +441,13 @@ async fn a_fleet_that_exists_in_figures_alone_is_told_as_a_table_and_drawn() {
     assert_eq!(told["planning"]["rounds"], 120, "one a minute");
     assert!(told["bytesMoved"].as_u64().unwrap() > 0, "a node has failed for good");
 }
+
+#[tokio::test]
+async fn the_example_of_a_fleet_in_a_file_is_simulated_for_its_two_days() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/simulate/day.yaml");
+    let json = run(THERMOCTL.as_ref(), &["simulate", "--file", file, "-o", "json"], "").await;
+    assert_eq!(json.code, 0, "{json:?}");
+    let told: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
+    assert_eq!(told["planning"]["rounds"], 48 * 60, "one a minute");
+    assert!(told["bytesMoved"].as_u64().unwrap() > 0, "a node fails, and two are added");
+}

@@ -5,8 +5,17 @@ use std::collections::BTreeMap;
 use super::Controller;
 use crate::copies;
 use crate::desired::{Desired, fingerprint};
-use crate::home::{Home, NodeRun, Observed};
+use crate::home::{Home, NodeRun, Observed, Protection};
 use crate::reconcile::Plan;
+
+/// What this supervisor has told those who clear machines.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Told {
+    Nothing,
+    /// A write that failed may have been made all the same.
+    Unknown,
+    So(Protection),
+}
 
 impl<H: Home> Controller<H> {
     /// Keeps the routing and what nodes are started with as declared, as far as they may have it now.
@@ -44,13 +53,14 @@ impl<H: Home> Controller<H> {
         let statuses = self.watches.latest();
         let are_complete = copies::are_complete(desired, &statuses);
         // What another supervisor told stands until this one has heard the leaders.
-        if are_complete.is_none() && self.protected.is_none() && self.home.is_published() {
+        if are_complete.is_none() && self.protected == Told::Nothing && self.home.is_published() {
             return Ok(());
         }
         let told = copies::protection(desired.nodes.keys(), &statuses, are_complete == Some(true));
-        if self.protected.as_ref() != Some(&told) || !self.home.is_published() {
+        if !matches!(&self.protected, Told::So(known) if *known == told) || !self.home.is_published() {
+            self.protected = Told::Unknown;
             self.home.protect(&told).await?;
-            self.protected = Some(told);
+            self.protected = Told::So(told);
         }
         Ok(())
     }

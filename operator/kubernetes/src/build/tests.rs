@@ -57,7 +57,7 @@ fn a_node_finds_a_tier_that_was_taken_away_once_more_and_its_log_always() {
     };
     let plain = NodePod { image: "an-image", root_tier: "warm", ..NodePod::default() };
     let tiers = ["hot:/data/tiers/hot", "cold:/data/tiers/cold"];
-    let others = ["warm:/data/root", "configuration:/etc/thermocline"];
+    let others = ["warm:/data/root", "thermocline-configuration:/etc/thermocline"];
     assert_eq!(mounted(&plain), [tiers, others].concat());
     let once_more = NodePod { let_go: vec!["warm".to_owned()], ..plain };
     assert_eq!(mounted(&once_more), [&tiers[..], &["warm:/data/tiers/warm"], &others].concat());

@@ -85,6 +85,9 @@ fn a_node_stays_while_nobody_can_take_what_it_holds_and_is_replaced_on_its_own_m
     place.kubectl(&["uncordon", &used[0], &used[1], &used[2]]);
     place.plugin(&["drain", "main-1"]);
     place.wait_for("another node in its place", || place.nodes() == ["main-0", "main-2", "main-4"]);
+    place.wait_for("all nodes to count again", || {
+        place.field("pdb/demo", "{.spec.selector.matchExpressions}").is_empty()
+    });
     assert_eq!(machine_of(&place, "main-4").1, used[1]);
     recording.judge();
     place.holds(&written);

@@ -68,12 +68,12 @@ fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_us
     let folder = tempfile::tempdir().expect("a folder");
     let values = folder.path().join("values.yaml").display().to_string();
     fs::write(&values, helm(&["get", "values", "thermocline", "-o", "yaml"])).expect("they are kept");
-    helm(&["uninstall", "thermocline", "--wait"]);
     let (place, shell) = (Place::new("page"), Shell::new("page"));
     let _as_before = Afterwards(|| {
         shell.run("helm uninstall thermocline --ignore-not-found --wait");
-        helm(&["install", "thermocline", CHART, "--values", &values, "--wait"]);
+        helm(&["upgrade", "--install", "thermocline", CHART, "--values", &values, "--wait"]);
     });
+    helm(&["uninstall", "thermocline", "--wait"]);
     define_monitors(&place);
     let of_chart: Vec<_> = commands("kubernetes.md").into_iter().filter(|line| line.starts_with("helm ")).collect();
     let [install, monitor, uninstall] = of_chart.as_slice() else { panic!("{of_chart:?}") };

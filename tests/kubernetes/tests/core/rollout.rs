@@ -64,8 +64,9 @@ fn a_pod_that_its_machine_rejects_is_made_again_after_growing_pauses_and_its_eve
         node = place.nodes().into_iter().find(|node| reasons(node).contains("CrashLooping")).unwrap_or_default();
         !node.is_empty()
     });
-    // The kubelet tells of each pod once. The pauses are of a second by now, and double.
+    // The kubelet tells of each pod once.
     let rejected = || place.events(&node, "SysctlForbidden", "{.involvedObject.uid}").lines().count();
+    place.wait_for("the pauses to be of a second", || rejected() >= 3);
     let (before, begun) = (rejected(), Instant::now());
     std::thread::sleep(Duration::from_secs(20));
     let (more, allowed) = (rejected() - before, 7 + begun.elapsed().as_secs() / 30);

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use thermocline_crds::v1alpha1::MigrationPhase;
 use tokio::sync::mpsc;
 
 use super::shards::Spread;
@@ -22,6 +23,9 @@ pub(super) struct Evening {
     pub(super) imbalance_percent: f64,
     /// Moves of shards and of leads that were made for it.
     pub(super) moves: usize,
+    /// Those that only look like it.
+    #[serde(skip)]
+    uncounted: usize,
 }
 
 impl Evening {
@@ -31,7 +35,14 @@ impl Evening {
             imbalance_percent_before: loaded.imbalance_percent,
             imbalance_percent: loaded.imbalance_percent,
             moves: 0,
+            uncounted: 0,
         }
+    }
+
+    /// What was moved since the last look does not count: until the planner knows that a node is lost, it takes from that one to
+    /// even the new one out.
+    pub(super) fn skip_repairs(&mut self, stage: Stage<'_>) {
+        self.uncounted = stage.balancing_moves(MigrationPhase::Completed).saturating_sub(self.moves);
     }
 
     /// Waits until the nodes are as even as the planner makes them, or it has had its time; `say` is told what happens.
@@ -42,9 +53,10 @@ impl Evening {
             tokio::time::sleep(LOOK).await;
             let now = Spread::of(&stage.statuses().await).imbalance_percent;
             // Objects that cannot be read for a moment count as none.
-            let moves = stage.balancing_moves().max(self.moves);
+            let moves = stage.balancing_moves(MigrationPhase::Completed).saturating_sub(self.uncounted).max(self.moves);
             // A copy that has arrived makes them look even before its move has ended.
-            let is_owed = moves == 0 && self.imbalance_percent_before > stage.uneven_over;
+            let is_owed = (moves == 0 && self.imbalance_percent_before > stage.uneven_over)
+                || stage.balancing_moves(MigrationPhase::Running) > 0;
             if now > stage.uneven_over || moves > self.moves || is_owed {
                 uneven = Instant::now();
             }

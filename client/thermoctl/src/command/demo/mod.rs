@@ -254,6 +254,7 @@ async fn play(
         evening.play(stage, Duration::from_secs(seconds) / UNTIL_LOSS, &say).await;
         let recovery = disaster::play(stage, &say).await?;
         drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
+        evening.skip_repairs(stage);
         evening.play(stage, AFTER_LOSS, &say).await;
         Ok((recovery, evening))
     };
@@ -435,7 +436,7 @@ async fn prove(context: &Context, client: &Client, written: &Written) -> Result<
 /// What was lost and what was not.
 fn end_text(recovery: &Recovery, evening: &Evening, proof: Proof) -> String {
     let Recovery { node, replacement, copies_lost, whole_after_seconds } = recovery;
-    let Evening { imbalance_percent_before, imbalance_percent, moves } = evening;
+    let Evening { imbalance_percent_before, imbalance_percent, moves, .. } = evening;
     let Proof { read, missing, different } = proof;
     format!(
         "Moves to even the nodes out: {moves}; imbalance {imbalance_percent_before:.0} % after loading, {imbalance_percent:.0} % in the end.\n\

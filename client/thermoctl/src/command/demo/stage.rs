@@ -46,26 +46,26 @@ impl Stage<'_> {
 
     /// Moves between nodes that were made, by the objects.
     pub(super) fn moves(&self) -> usize {
-        self.moves_that(|_| true)
+        self.moves_that(MigrationPhase::Completed, |_| true)
     }
 
-    /// Those that balance the nodes: neither splits nor what makes copies.
-    pub(super) fn balancing_moves(&self) -> usize {
-        self.moves_that(|spec| {
+    /// Those in a phase that take from a node which has more than others, or too much: neither splits nor what makes copies.
+    pub(super) fn balancing_moves(&self, phase: MigrationPhase) -> usize {
+        use MigrationReason::{DiskFull, NodeOverload, Rebalance};
+        self.moves_that(phase, |spec| {
             let moves = matches!(spec.kind, MigrationKind::MoveReplica | MigrationKind::TransferLeader);
-            moves && matches!(spec.reason, MigrationReason::Rebalance)
+            moves && matches!(spec.reason, Rebalance | DiskFull | NodeOverload)
         })
     }
 
-    fn moves_that(&self, count: impl Fn(&MigrationSpec) -> bool) -> usize {
-        let is_done = |object: &Object| match object {
+    fn moves_that(&self, phase: MigrationPhase, count: impl Fn(&MigrationSpec) -> bool) -> usize {
+        let is_one = |object: &Object| match object {
             Object::Migration(migration) => {
-                let status = migration.status.as_ref();
-                status.is_some_and(|status| status.phase == MigrationPhase::Completed) && count(&migration.spec)
+                migration.status.as_ref().is_some_and(|status| status.phase == phase) && count(&migration.spec)
             }
             _ => false,
         };
-        fleet::store(self.layout).list().map_or(0, |objects| objects.iter().filter(|object| is_done(object)).count())
+        fleet::store(self.layout).list().map_or(0, |objects| objects.iter().filter(|object| is_one(object)).count())
     }
 
     /// Waits until every shard is on as many nodes as the pool declares.

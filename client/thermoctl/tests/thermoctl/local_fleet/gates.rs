@@ -161,17 +161,30 @@ async fn supervisors_that_are_killed(fleet: &Fleet) {
     for pause in [0, 300, 1000, 2500] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
         kill(SupervisorRecord::alive(&fleet.layout()).unwrap().process.pid);
-        // Not by `local up`, which waits until all is well again.
-        let begun = Command::new("setsid")
-            .args(["--fork", env!("CARGO_BIN_EXE_thermoctl"), "--verbose", "local", "supervise"])
-            .env("THERMOCLINE_HOME", fleet.home())
-            .env("THERMOCLINE_NODE_BINARY", node_program())
-            .stdout(Stdio::null())
-            .stderr(std::fs::File::options().append(true).open(fleet.layout().supervisor_log()).unwrap())
-            .status();
-        assert!(begun.unwrap().success());
-        until("another one supervises", || SupervisorRecord::alive(&fleet.layout()));
+        supervise(fleet);
     }
+}
+
+/// Kills the supervisor as soon as some work is half done, which it must still be then, and starts another one.
+fn supervisor_is_killed_midway(fleet: &Fleet, is_midway: impl Fn() -> bool) {
+    let supervisor = SupervisorRecord::alive(&fleet.layout()).unwrap().process.pid;
+    until("the work is half done", || is_midway().then_some(()));
+    kill(supervisor);
+    assert!(is_midway(), "it had ended the work: {}", fleet.log());
+    supervise(fleet);
+}
+
+/// Not by `local up`, which waits until all is well again.
+fn supervise(fleet: &Fleet) {
+    let begun = Command::new("setsid")
+        .args(["--fork", env!("CARGO_BIN_EXE_thermoctl"), "--verbose", "local", "supervise"])
+        .env("THERMOCLINE_HOME", fleet.home())
+        .env("THERMOCLINE_NODE_BINARY", node_program())
+        .stdout(Stdio::null())
+        .stderr(std::fs::File::options().append(true).open(fleet.layout().supervisor_log()).unwrap())
+        .status();
+    assert!(begun.unwrap().success());
+    until("another one supervises", || SupervisorRecord::alive(&fleet.layout()));
 }
 
 /// Waits until another node is in the place of one that is gone, and every shard is whole.
@@ -198,6 +211,7 @@ async fn a_supervisor_that_is_killed_in_the_middle_of_a_drain_or_a_replacement_l
     let client = ready(&fleet).await;
     let drained = members(&client).await.0.remove(0);
     fleet.ok(&["drain", &drained, "--no-wait"]);
+    supervisor_is_killed_midway(&fleet, || fleet.pids().len() == 4);
     supervisors_that_are_killed(&fleet).await;
     until_replaced(&fleet, &drained).await;
 
@@ -240,6 +254,9 @@ async fn supervisors_that_are_killed_while_a_cluster_begins_splits_merges_and_re
 
     let before = fleet.pids();
     fleet.ok(&["apply", "-f", &fleet.edited("tiers.yaml", "size: 1Gi", "size: 1Gi\n  profile: {openFiles: 900}")]);
+    supervisor_is_killed_midway(&fleet, || {
+        (1..before.len()).contains(&fleet.pids().iter().filter(|node| before.contains(node)).count())
+    });
     supervisors_that_are_killed(&fleet).await;
     let begun = Instant::now();
     while fleet.pids().len() < before.len() || fleet.pids().iter().any(|node| before.contains(node)) {
