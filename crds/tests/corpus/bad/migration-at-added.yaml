@@ -17,4 +17,4 @@ spec:
   cluster: demo
   kind: SplitShard
   shard: 7
-  at: n
+  at: "n"

@@ -18,4 +18,4 @@ spec:
   cluster: demo
   kind: SplitShard
   shard: 7
-  at: n
+  at: "n"
