@@ -9,15 +9,16 @@ use crate::place::Place;
 use crate::{Afterwards, cluster, machine_of, operator};
 
 const TOOLS: &str = "thermocline.test/tools:test";
+/// A program that listens and answers, and needs nothing for it.
+const LISTENER: [&str; 3] = ["/bin/prometheus", "--config.file=/dev/null", "--storage.tsdb.path=/tmp/data"];
 const OPEN: u16 = 8080;
 const OTHER: u16 = 9090;
 
 /// The operator has one port. So a pod with its labels and a second one shows what the policy keeps out.
 fn pod_like_the_operator() -> String {
     let listener = |name: &str, port: u16| {
-        let command = ["/bin/prometheus", "--config.file=/dev/null", "--storage.tsdb.path=/tmp/data"];
         json!({
-            "name": name, "image": TOOLS, "command": command, "args": [format!("--web.listen-address=:{port}")],
+            "name": name, "image": TOOLS, "command": LISTENER, "args": [format!("--web.listen-address=:{port}")],
             "ports": [{"name": name, "containerPort": port}],
         })
     };
@@ -44,8 +45,7 @@ fn the_policy_lets_in_who_asks_for_metrics_and_nobody_else_and_the_operator_work
     let asking = Place::new("network");
     let elsewhere = if machine_of(&system, "like").1 == "n1" { "n2" } else { "n1" };
     let on = format!(r#"--overrides={{"spec":{{"nodeName":"{elsewhere}"}}}}"#);
-    let idle = ["/bin/prometheus", "--config.file=/dev/null", "--storage.tsdb.path=/tmp/data"];
-    asking.kubectl(&[&["run", "asking", &on, "--image", TOOLS, "--command", "--"][..], &idle].concat());
+    asking.kubectl(&[&["run", "asking", &on, "--image", TOOLS, "--command", "--"][..], &LISTENER].concat());
     let address = system.field("pod/like", "{.status.podIP}");
     let reaches = |port: u16| {
         let url = format!("http://{address}:{port}");

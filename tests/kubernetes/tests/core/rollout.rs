@@ -59,7 +59,7 @@ fn a_pod_that_its_machine_rejects_is_made_again_after_growing_pauses_and_its_eve
     let unsafe_setting = r#"{"securityContext":{"sysctls":[{"name":"kernel.msgmax","value":"65536"}]}}"#;
     place.declare("storagepool/main", &format!(r#"{{"podTemplate":{{"spec":{unsafe_setting}}}}}"#));
     let mut node = String::new();
-    place.wait_for("a node to say that it ends again and again", || {
+    place.wait_for("a node to say that its pod has ended", || {
         let reasons = |node: &String| place.field(&format!("storagenode/{node}"), "{.status.conditions[*].reason}");
         node = place.nodes().into_iter().find(|node| reasons(node).contains("CrashLooping")).unwrap_or_default();
         !node.is_empty()
