@@ -96,9 +96,13 @@ impl Played {
 fn shard(shard: u64, number: u64) -> v1::ShardStatus {
     let member =
         |node: u64| v1::MemberStatus { replica: node, node, witness: node == NODES, votes: true, lag: Some(0) };
+    // Of shards that overlap nothing is planned, and what planning costs would not be measured.
+    let (start, end) = if shard == 0 { ("", "m") } else { ("m", "") };
     v1::ShardStatus {
         shard,
         epoch: 1,
+        start: start.into(),
+        end: end.into(),
         replica: number + 1,
         witness: number + 1 == NODES,
         leads: number == 0,
