@@ -6,6 +6,7 @@ mod busy;
 mod failures;
 mod imbalance;
 mod level;
+mod news;
 mod policies;
 mod state;
 #[cfg(test)]
@@ -16,6 +17,7 @@ pub use busy::BusyShards;
 pub use failures::Failures;
 pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;
+pub use news::RefusalNews;
 pub use policies::{policies, policy};
 pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_counted_on, is_empty, is_lost, led, named,

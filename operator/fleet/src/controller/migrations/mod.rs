@@ -46,8 +46,7 @@ pub(super) struct Migrations {
     failures: Failures,
     level: rebalance::LevelDisks,
     asking: Asking,
-    /// When a refusal of a kind was told.
-    told: BTreeMap<RefusalKind, Instant>,
+    news: rebalance::RefusalNews,
     /// The refusals that last, in the words in which they were first made: figures in them that change are no news.
     pub(super) refusals: BTreeMap<RefusalKind, String>,
     /// As it was last judged.

@@ -16,8 +16,6 @@ use crate::rebalance::{self, Balance};
 
 /// Between two rounds of planning.
 const EVERY: Duration = Duration::from_secs(1);
-/// The same refusal is told once in so long.
-const SAME_REFUSAL: Duration = Duration::from_secs(60);
 /// Refusals that do not pass within minutes by themselves.
 const LASTING: [RefusalKind; 7] = [
     RefusalKind::NoTarget,
@@ -88,21 +86,18 @@ impl<H: Home> Controller<H> {
         self.note(Kind::Migration, &name, "Planned", &why).await;
     }
 
-    /// Tells what the planner would do and must not, of each kind once in a while; what nobody could do, once.
+    /// Tells what the planner would do and must not, where that is news, and keeps what lasts for the status.
     async fn tell_refusals(&mut self, plan: &Plan, scene: &Scene<'_>) {
         let pool = scene.desired.first_pool();
         self.migrations.refusals.retain(|kind, _| plan.refusals.iter().any(|(refused, ..)| refused == *kind));
-        let wished = |kind: RefusalKind| matches!(kind, RefusalKind::Paused | RefusalKind::Disabled);
-        for (kind, count, examples) in plan.refusals.iter().filter(|(kind, ..)| !wished(*kind)) {
+        let news = self.migrations.news.of(&plan.refusals, scene.moment());
+        for (kind, count, examples) in plan.refusals.iter() {
             let Some(example) = examples.first() else { continue };
             let words = scene.in_words(example);
             if LASTING.contains(&kind) {
                 self.migrations.refusals.entry(kind).or_insert_with(|| words.clone());
             }
-            let again = kind != RefusalKind::NotPossible;
-            let due = self.migrations.told.get(&kind).is_none_or(|at| again && at.elapsed() >= SAME_REFUSAL);
-            if due {
-                self.migrations.told.insert(kind, Instant::now());
+            if news.contains(&kind) {
                 let more = if count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
                 self.warn(Kind::StoragePool, pool, &format!("{kind:?}"), &format!("{words}{more}")).await;
             }
