@@ -109,10 +109,11 @@ impl Cluster {
         Ok(admin.change_shard(request).await.with_context(|| format!("ask {} for {change:?}", led.node))?.into_inner())
     }
 
-    /// Waits until a shard has no job under way, and says how the last one ended.
-    pub async fn ended(&self, shard: u64) -> anyhow::Result<String> {
+    /// Waits until a shard has no job under way, and says how the last one ended; `see` is shown each look.
+    pub async fn ended(&self, shard: u64, mut see: impl FnMut(&v1::ShardStatus)) -> anyhow::Result<String> {
         loop {
             let led = self.led(shard).await?;
+            see(&led.shard);
             if led.shard.job.is_none() {
                 return Ok(led.shard.ended.last().map(|job| job.outcome.clone()).unwrap_or_default());
             }

@@ -3,8 +3,10 @@
 //! every node restarts in turn; what a move at full rate costs those who write meanwhile; how long lost copies take to come back.
 
 mod plain_copy;
+mod stages;
 mod writers;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::process::Command;
@@ -17,11 +19,12 @@ use thermocline_client::{Batch, Client, Options};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 
+use self::stages::{Stage, Stages};
 use self::writers::{Met, Writers};
 use crate::cluster::{Cluster, FIRST_SHARD, LOOK};
 use crate::fleet::Fleet;
 use crate::load::{Bench, key, value};
-use crate::report::Report;
+use crate::report::{Report, median};
 
 /// The users' shard and the cluster's own.
 const SHARDS: usize = 2;
@@ -212,15 +215,27 @@ impl Measured<'_> {
         let mut job = 0;
         for pace in paces {
             let (mut beyond, mut p99, mut noticed) = (Vec::new(), Vec::new(), 0);
+            let mut by_stage = BTreeMap::<Stage, (Vec<f64>, Vec<(f64, f64)>)>::new();
             for round in 0..self.bench.rounds {
-                let begun = Instant::now();
+                let (writers, begun) = (self.writers(round), Instant::now());
                 job += 1;
-                let moved = self.during(round, self.move_leader(job, pace << 20)).await?;
+                tokio::time::sleep(CALM).await;
+                let stages = self.move_leader(job, pace << 20).await?;
+                tokio::time::sleep(CALM).await;
+                let (ended, answers) = (Instant::now(), writers.answers().await?);
+                let moved = answers.met()?;
                 let calm = self.during(round, self.look_on(begun.elapsed().saturating_sub(2 * CALM))).await?;
                 eprintln!("moved: {moved:?}; calm: {calm:?}");
                 beyond.push(seconds(moved.gap.saturating_sub(calm.gap)) * 1e3);
                 p99.push((seconds(moved.p99) * 1e3, seconds(calm.p99) * 1e3));
                 noticed += moved.failed + moved.long;
+                for (stage, begun, length) in stages.spans(ended) {
+                    // In a stage of a few milliseconds nobody may be answered.
+                    let Ok(met) = answers.within(begun, length).met() else { continue };
+                    let (lengths, p99) = by_stage.entry(stage).or_default();
+                    lengths.push(seconds(length));
+                    p99.push((seconds(met.p99) * 1e3, seconds(calm.p99) * 1e3));
+                }
             }
             let rate = if *pace == 0 { "as fast as nodes allow".to_owned() } else { format!("at {pace} MiB/s") };
             let name = format!(
@@ -232,6 +247,15 @@ impl Measured<'_> {
             });
             let name = "p99 of writes during the move, against a calm run";
             report.pair(name, "ms", &p99, "<= 1.1 x", |ratio| ratio <= 1.1);
+            for (stage, (lengths, p99)) in by_stage {
+                report.pair(
+                    &format!("that p99 in its {:.1} s of {stage:?}", median(&lengths)),
+                    "ms",
+                    &p99,
+                    "-",
+                    |_| true,
+                );
+            }
         }
         Ok(())
     }
@@ -264,7 +288,7 @@ impl Measured<'_> {
         Ok(())
     }
 
-    async fn move_leader(&self, job: u64, bytes_per_second: u64) -> anyhow::Result<()> {
+    async fn move_leader(&self, job: u64, bytes_per_second: u64) -> anyhow::Result<Stages> {
         let led = self.cluster.led(FIRST_SHARD).await?;
         let from = self.node_of(&led.shard).context("the leader is no member")?;
         let told = self.cluster.statuses().await;
@@ -272,9 +296,10 @@ impl Measured<'_> {
         let to = told.iter().map(|(_, status)| status.node_id).find(free).context("there is no spare node")?;
         let order = v1::MoveReplica { job, from, to, bytes_per_second };
         self.cluster.change(FIRST_SHARD, Change::MoveReplica(order)).await?;
-        let outcome = self.cluster.ended(FIRST_SHARD).await?;
+        let mut stages = Stages::default();
+        let outcome = self.cluster.ended(FIRST_SHARD, |shard| stages.see(shard)).await?;
         ensure!(outcome == "Done", "the move ended as {outcome}");
-        Ok(())
+        Ok(stages)
     }
 
     fn node_of(&self, led: &v1::ShardStatus) -> Option<u64> {

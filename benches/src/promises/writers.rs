@@ -26,6 +26,7 @@ pub struct Writers {
     begun: Instant,
 }
 
+#[derive(Clone, Copy)]
 struct Answer {
     at: Instant,
     took: Duration,
@@ -57,13 +58,38 @@ impl Writers {
     }
 
     /// Ends the writing and says what the writers met.
-    pub async fn end(mut self) -> anyhow::Result<Met> {
+    pub async fn end(self) -> anyhow::Result<Met> {
+        self.answers().await?.met()
+    }
+
+    /// Ends the writing.
+    pub async fn answers(mut self) -> anyhow::Result<Answers> {
         self.stop.store(true, Ordering::Relaxed);
         let mut answers = Vec::new();
         while let Some(ended) = self.tasks.join_next().await {
             answers.extend(ended.context("a writer stopped")?);
         }
         answers.sort_by_key(|answer| answer.at);
+        Ok(Answers { begun: self.begun, answers })
+    }
+}
+
+/// What all writers were answered, in the order of time.
+pub struct Answers {
+    begun: Instant,
+    answers: Vec<Answer>,
+}
+
+impl Answers {
+    /// Those of some of the time.
+    pub fn within(&self, begun: Instant, length: Duration) -> Self {
+        let answers = self.answers.iter().filter(|answer| (begun..begun + length).contains(&answer.at));
+        Self { begun, answers: answers.copied().collect() }
+    }
+
+    /// What they come to.
+    pub fn met(&self) -> anyhow::Result<Met> {
+        let answers = &self.answers;
         let (mut last, mut gap) = (self.begun, Duration::ZERO);
         for answer in answers.iter().filter(|answer| !answer.failed) {
             gap = gap.max(answer.at.duration_since(last));

@@ -162,6 +162,9 @@ pub trait Replica: Send + Sync + 'static {
     /// Where it is sending another one a snapshot, the entry behind which that one will want the log.
     fn copies_to(&self, replica: ReplicaId) -> Option<u64>;
 
+    /// Has a learner get its entries seldom and many at once, for as long as what this gives is there.
+    fn at_leisure(&self, learner: ReplicaId) -> impl Send;
+
     /// Whether another one may be installing the snapshot that it was sent: it answers nothing meanwhile.
     fn may_install(&self, replica: ReplicaId) -> bool;
 

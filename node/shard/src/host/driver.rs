@@ -253,7 +253,10 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
             None => raft.propose_at(&Command::Verify(vec![raft.id(), new.replica])).await?,
         };
         self.done.comparing = Some(index);
+        // A repair has no budget, and its new replica is to vote as soon as it can.
+        let unhurried = (self.job.bytes_per_second > 0).then(|| raft.at_leisure(new.replica));
         let hashed = self.hashes(new, index).await;
+        drop(unhurried);
         if !matches!(hashed, Ok(_) | Err(StepError::Ask(AskError::Unreachable { .. }))) {
             // One of them was opened anew, or cannot be read: this one comes to no end.
             self.done.comparing = None;

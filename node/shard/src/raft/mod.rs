@@ -2,8 +2,8 @@
 //!
 //! `types` and `pace` (what openraft is told), `encoding` (bytes on disk and wire), `log` (its log and vote), `logs` (where they
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
-//! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network` and
-//! `notices` (what it sends).
+//! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network`,
+//! `notices` and `leisure` (what it sends, and when).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
@@ -12,6 +12,7 @@
 mod encoding;
 mod freshness;
 mod group_view;
+mod leisure;
 mod log;
 mod log_size;
 mod logs;
@@ -26,6 +27,7 @@ mod types;
 
 pub use freshness::SteadyClock;
 pub use group_view::GroupView;
+pub use leisure::Unhurried;
 pub use log::ReplicaLog;
 pub use logs::{Durable, Logs};
 pub use network::{Network, Peer, Transport, TransportError};

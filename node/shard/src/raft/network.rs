@@ -18,6 +18,7 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
+use super::leisure::Leisure;
 use super::notices::with_fewer_notices;
 use super::state_machine::SnapshotData;
 use super::types::{Member, Payload, SnapshotMeta, TypeConfig, Vote};
@@ -143,6 +144,7 @@ pub struct Network<S, T> {
     transport: T,
     unheard: Arc<AtomicBool>,
     copying: Arc<Copying>,
+    leisure: Arc<Leisure>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -153,14 +155,15 @@ pub struct Peer<S, T> {
     transport: T,
     unheard: Arc<AtomicBool>,
     copying: Arc<Copying>,
+    leisure: Arc<Leisure>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
 impl<S, T> Network<S, T> {
     /// Connections over a transport. While no quorum answers the
-    /// replica, `unheard`, it sends no entries. `copying` tells who is being sent a snapshot.
-    pub const fn new(transport: T, unheard: Arc<AtomicBool>, copying: Arc<Copying>) -> Self {
-        Self { transport, unheard, copying, store: std::marker::PhantomData }
+    /// replica, `unheard`, it sends no entries. `copying` tells who is being sent a snapshot, `leisure` who is in no hurry.
+    pub const fn new(transport: T, unheard: Arc<AtomicBool>, copying: Arc<Copying>, leisure: Arc<Leisure>) -> Self {
+        Self { transport, unheard, copying, leisure, store: std::marker::PhantomData }
     }
 }
 
@@ -170,19 +173,24 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
     async fn new_client(&mut self, to: ReplicaId, member: &Member) -> Peer<S, T> {
         let transport = self.transport.clone();
         let (unheard, copying) = (Arc::clone(&self.unheard), Arc::clone(&self.copying));
-        Peer { to, member: *member, transport, unheard, copying, store: std::marker::PhantomData }
+        let leisure = Arc::clone(&self.leisure);
+        Peer { to, member: *member, transport, unheard, copying, leisure, store: std::marker::PhantomData }
     }
 }
 
 /// How long entries may take to arrive. openraft allows them no more than a heartbeat: over a slow connection, or to a busy node, the
 /// same ones would be given up and sent again for ever.
-fn time_on_the_way(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+fn time_on_the_way(bytes: usize) -> Duration {
     const SLOWEST_BYTES_PER_SECOND: f64 = 256.0 * 1024.0;
+    Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_SECOND)
+}
+
+fn bytes_of(request: &AppendEntriesRequest<TypeConfig>) -> usize {
     let bytes = request.entries.iter().map(|entry| match &entry.payload {
         Payload::Normal(command) => command.0.len(),
         Payload::Blank | Payload::Membership(_) => 0,
     });
-    Duration::from_secs_f64(bytes.sum::<usize>() as f64 / SLOWEST_BYTES_PER_SECOND)
+    bytes.sum()
 }
 
 fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {
@@ -201,8 +209,13 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             let reason = "no quorum answers this leader: it is not to be heard either".to_owned();
             return Err(unreachable(TransportError::Unreachable { to: self.to, reason }).into());
         }
-        let within = option.hard_ttl() + time_on_the_way(&request);
+        let (entries, bytes) = (request.entries.len(), bytes_of(&request));
+        let within = option.hard_ttl() + time_on_the_way(bytes);
         let answer = self.transport.append_entries(self.to, self.member, request, within).await;
+        // openraft makes the next request when it has this answer, of all that has gathered by then.
+        if let Some(pause) = self.leisure.pause_after(self.to, entries, bytes) {
+            tokio::time::sleep(pause).await;
+        }
         answer.map_err(|error| unreachable(error).into())
     }
 

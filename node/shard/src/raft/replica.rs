@@ -28,6 +28,7 @@ use tokio::time::Instant;
 
 use super::freshness::SteadyClock;
 use super::group_view::GroupView;
+use super::leisure::{Leisure, Unhurried};
 use super::log::ReplicaLog;
 use super::log_size::LogSizes;
 use super::logs::Logs;
@@ -99,6 +100,7 @@ pub struct RaftReplica<S: ShardStore> {
     replaced: Arc<Replaced>,
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
+    leisure: Arc<Leisure>,
     /// Whether such a snapshot may have arrived.
     arrived: Box<dyn Fn(ReplicaId) -> bool + Send + Sync>,
 }
@@ -125,7 +127,9 @@ impl<S: ShardStore> RaftReplica<S> {
         let sizes = log.sizes().await.map_err(StartError::ReadLog)?;
         let unheard = Arc::<AtomicBool>::default();
         let copying = Arc::<Copying>::default();
-        let network = Network::<S, _>::new(transport.clone(), Arc::clone(&unheard), Arc::clone(&copying));
+        let leisure = Arc::<Leisure>::default();
+        let network =
+            Network::<S, _>::new(transport.clone(), Arc::clone(&unheard), Arc::clone(&copying), Arc::clone(&leisure));
         let raft = Raft::new(replica, Arc::new(config), network, log, machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
         let heard = Arc::new(Mutex::new(Instant::now()));
@@ -158,6 +162,7 @@ impl<S: ShardStore> RaftReplica<S> {
             reader,
             replaced,
             copying,
+            leisure,
             arrived,
         })
     }
@@ -292,6 +297,11 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Where it is sending another one a snapshot, the entry behind which that one will want the log.
     pub fn copies_to(&self, replica: ReplicaId) -> Option<u64> {
         self.copying.from(replica)
+    }
+
+    /// Has a learner get its entries a few times a second, for as long as what this gives is there.
+    pub fn at_leisure(&self, learner: ReplicaId) -> Unhurried {
+        self.leisure.grant(learner)
     }
 
     /// Whether another one may be installing the snapshot that it was sent: it answers nothing meanwhile.

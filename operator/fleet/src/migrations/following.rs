@@ -12,7 +12,9 @@ use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change as Ask;
 
 use crate::rebalance::{Known, is_absorbed, is_lost, led};
-use crate::restart::is_near;
+
+/// A replica that is compared gets its entries seldom and many at once: it may lack so many.
+const COMPARED_LAG: u64 = 1024;
 
 /// The kind of a job that merges.
 const MERGE: &str = "MergeShards";
@@ -305,7 +307,7 @@ fn stage(told: &v1::ShardStatus, job: &v1::ShardJob) -> (MigrationPhase, i32, &'
         _ if job.paused => (Paused, copied(job), "spec.desired is Pause"),
         _ if job.to == 0 => (Running, 10, "the replica goes"),
         None => (Running, 1, "the new replica is made"),
-        Some(member) if member.lag.is_some_and(is_near) => (Verifying, 85, "the copy is compared"),
+        Some(member) if member.lag.is_some_and(|lag| lag < COMPARED_LAG) => (Verifying, 85, "the copy is compared"),
         Some(_) => (Running, copied(job), "the new replica is filled"),
     }
 }

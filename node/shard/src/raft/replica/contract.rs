@@ -119,6 +119,10 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
         self.copies_to(replica)
     }
 
+    fn at_leisure(&self, learner: ReplicaId) -> impl Send {
+        self.at_leisure(learner)
+    }
+
     fn may_install(&self, replica: ReplicaId) -> bool {
         self.may_install(replica)
     }

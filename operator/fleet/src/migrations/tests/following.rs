@@ -42,6 +42,8 @@ fn a_job_is_followed_through_its_stages_and_progress_only_grows() {
     look(&told);
     told.members[2].lag = Some(100);
     look(&told);
+    (told.job, told.members[2].lag) = (Some(job()), Some(400));
+    look(&told);
     told.job = Some(v1::ShardJob { cut_over: true, ..job() });
     look(&told);
     told.members[2].votes = true;
@@ -50,9 +52,9 @@ fn a_job_is_followed_through_its_stages_and_progress_only_grows() {
     look(&told);
     use MigrationPhase::{Running, Verifying};
     let phases: Vec<MigrationPhase> = seen.iter().map(|(phase, _)| *phase).collect();
-    assert_eq!(phases, [Running, Running, Running, Verifying, Running, Running, Running]);
+    assert_eq!(phases, [Running, Running, Running, Verifying, Verifying, Running, Running, Running]);
     let progress: Vec<i32> = seen.iter().map(|(_, progress)| *progress).collect();
-    assert_eq!(progress, [1, 5, 42, 85, 90, 95, 97]);
+    assert_eq!(progress, [1, 5, 42, 85, 85, 90, 95, 97]);
 }
 
 #[test]

@@ -40,6 +40,8 @@ pub struct Switchboard {
     /// How often a leader gave a sign of life that is answered, and one that is not.
     heartbeats: Arc<AtomicU64>,
     signs: Arc<AtomicU64>,
+    /// Messages with entries.
+    appends: Arc<AtomicU64>,
     /// What the clock by which states are old is ahead, in seconds.
     ahead: Arc<AtomicU64>,
     /// So many seconds such an answer is on its way.
@@ -100,6 +102,7 @@ impl Transport for Line {
         request: AppendEntriesRequest<TypeConfig>,
         within: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
+        self.board.appends.fetch_add(u64::from(!request.entries.is_empty()), Ordering::Relaxed);
         let replica = self.to(to)?;
         self.board.heartbeats.fetch_add(u64::from(request.entries.is_empty()), Ordering::SeqCst);
         let delay = *self.board.delay_of_entries.lock().unwrap();
@@ -307,6 +310,11 @@ impl Group {
     /// Signs of life that nobody answers.
     pub fn signs(&self) -> u64 {
         self.board.signs.load(Ordering::SeqCst)
+    }
+
+    /// How many messages with entries were sent.
+    pub fn appends(&self) -> u64 {
+        self.board.appends.load(Ordering::SeqCst)
     }
 
     pub fn replica(&self, replica: ReplicaId) -> Arc<RaftReplica<Engine>> {
