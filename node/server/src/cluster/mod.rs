@@ -224,6 +224,7 @@ impl Cluster {
     /// Gives up the lead of every shard, as far as others can take it, within a time.
     pub async fn hand_over(&self, within: Duration) {
         let until = tokio::time::Instant::now() + within;
+        let mut most = 0;
         loop {
             let led = self.host.all().into_iter().filter_map(|resident| {
                 let group = resident.replica().group();
@@ -231,8 +232,15 @@ impl Cluster {
                 (group.leads() && !heirs.is_empty()).then_some((resident, group, heirs))
             });
             let led: Vec<_> = led.collect();
-            if led.is_empty() || tokio::time::Instant::now() >= until {
+            most = led.len().max(most);
+            if led.is_empty() {
+                if most > 0 {
+                    tracing::info!(shards = most, "handed over the lead");
+                }
                 return;
+            }
+            if tokio::time::Instant::now() >= until {
+                return tracing::warn!(shards = led.len(), "nobody took the lead in time: writes wait for an election");
             }
             for (resident, group, heirs) in led {
                 let Some(to) = heirs.into_iter().find(|heir| group.can_be_asked_to_lead(*heir)) else { continue };
