@@ -8,6 +8,8 @@ use thermocline_planner::{Moment, RefusalKind, Refusals};
 
 /// A refusal that comes and goes is told once in so long.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// One that was made in every round for so long does not pass by itself, whatever its kind.
+const LASTS_AFTER: Duration = Duration::from_secs(300);
 
 /// When the refusals of each kind were told.
 #[derive(Debug, Default)]
@@ -21,6 +23,12 @@ impl RefusalNews {
         let news: Vec<_> = kinds.filter(|kind| !is_wished(*kind) && !self.0.contains_key(kind)).collect();
         self.0.extend(news.iter().map(|kind| (*kind, now)));
         news
+    }
+
+    /// Whether a refusal was told long ago and is still made: its event expires, so the status is to say it.
+    #[must_use]
+    pub fn lasts(&self, kind: RefusalKind, now: Moment) -> bool {
+        self.0.get(&kind).is_some_and(|told| now.since(*told) >= LASTS_AFTER)
     }
 }
 
@@ -56,6 +64,18 @@ mod tests {
     #[test]
     fn a_refusal_that_comes_and_goes_is_told_once_a_minute() {
         assert_eq!(told(&NO_LEADER, &[(0, true), (1, false), (2, true), (61, false), (62, true)]), [0, 62]);
+    }
+
+    #[test]
+    fn a_refusal_lasts_after_five_minutes_and_until_it_is_no_longer_made() {
+        let (mut news, mut refusals) = (RefusalNews::default(), Refusals::default());
+        refusals.add(NO_LEADER);
+        let rounds = [(0, &refusals), (299, &refusals), (300, &refusals), (301, &Refusals::default())];
+        let lasts = rounds.map(|(second, refusals)| {
+            news.of(refusals, Moment(second * 1000));
+            news.lasts(RefusalKind::NoLeader, Moment(second * 1000))
+        });
+        assert_eq!(lasts, [false, false, true, false]);
     }
 
     #[test]

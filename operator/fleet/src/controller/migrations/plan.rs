@@ -94,7 +94,7 @@ impl<H: Home> Controller<H> {
         for (kind, count, examples) in plan.refusals.iter() {
             let Some(example) = examples.first() else { continue };
             let words = scene.in_words(example);
-            if LASTING.contains(&kind) {
+            if LASTING.contains(&kind) || self.migrations.news.lasts(kind, scene.moment()) {
                 self.migrations.refusals.entry(kind).or_insert_with(|| words.clone());
             }
             if news.contains(&kind) {
