@@ -35,8 +35,8 @@ const INTERVAL_MS: u32 = 500;
 /// What is heard of one node.
 #[derive(Debug)]
 struct Voice {
-    /// Boxed: a map has room for eleven from the first on, and an operator has a map for each store.
-    latest: Option<Box<v1::NodeStatus>>,
+    /// Shared with whoever remembers it: an operator hears thousands of nodes.
+    latest: Option<Arc<v1::NodeStatus>>,
     /// When it last said something; before that, since when it is listened to.
     heard: Instant,
 }
@@ -94,18 +94,14 @@ impl Watches {
     #[must_use]
     pub fn latest(&self) -> BTreeMap<String, v1::NodeStatus> {
         let voices = self.voices.lock();
-        voices.iter().filter_map(|(name, voice)| Some((name.clone(), *voice.latest.clone()?))).collect()
+        voices.iter().filter_map(|(name, voice)| Some((name.clone(), voice.latest.as_deref()?.clone()))).collect()
     }
 
     /// What the nodes said last, and when: on a stream that is still open, one that hangs has said nothing for a while.
     #[must_use]
-    pub fn heard(&self) -> BTreeMap<String, (v1::NodeStatus, Instant)> {
+    pub fn heard(&self) -> BTreeMap<String, (Arc<v1::NodeStatus>, Instant)> {
         let voices = self.voices.lock();
-        let heard = voices.iter().filter_map(|(name, voice)| {
-            let status = *voice.latest.clone()?;
-            Some((name.clone(), (status, voice.heard)))
-        });
-        heard.collect()
+        voices.iter().filter_map(|(name, voice)| Some((name.clone(), (voice.latest.clone()?, voice.heard)))).collect()
     }
 
     /// The nodes that have said nothing for so long that nothing is expected of them.
@@ -126,7 +122,7 @@ impl Watches {
     /// Notes what a node has just confirmed, so that it is not asked again before its stream says so too.
     pub fn note(&self, node: &str, change: impl FnOnce(&mut v1::NodeStatus)) {
         if let Some(status) = self.voices.lock().get_mut(node).and_then(|voice| voice.latest.as_mut()) {
-            change(status);
+            change(Arc::make_mut(status));
         }
     }
 
@@ -171,18 +167,21 @@ async fn follow_once(name: &str, uri: &str, voices: &Voices, changed: &Notify) -
     let mut stream = Box::pin(open(uri)).await?;
     loop {
         let message = tokio::time::timeout(SILENCE, stream.message()).await.map_err(|error| error.to_string())?;
-        let Some(status) = message.map_err(|status| status.message().to_owned())? else {
+        let Some(mut status) = message.map_err(|status| status.message().to_owned())? else {
             return Ok(());
         };
         // Somebody else may listen on that address.
         if status.node != name {
             return Err(format!("{uri} is the node {}, not {name}", status.node));
         }
+        // Decoding leaves room for up to as many again.
+        status.shards.shrink_to_fit();
+        status.tiers.shrink_to_fit();
         if let Some(voice) = voices.lock().get_mut(name) {
             if voice.latest.as_ref().is_none_or(|before| is_news(before, &status)) {
                 changed.notify_one();
             }
-            *voice = Voice { latest: Some(Box::new(status)), heard: Instant::now() };
+            *voice = Voice { latest: Some(Arc::new(status)), heard: Instant::now() };
         }
     }
 }
@@ -212,7 +211,7 @@ mod tests {
         let mut watches = Watches::default();
         let nodes = [("main-0".to_owned(), "http://127.255.255.254:9".to_owned())].into();
         watches.watch(&nodes);
-        watches.voices.lock().get_mut("main-0").unwrap().latest = Some(Box::default());
+        watches.voices.lock().get_mut("main-0").unwrap().latest = Some(Arc::default());
         watches.tasks["main-0"].1.abort();
         while !watches.tasks["main-0"].1.is_finished() {
             tokio::task::yield_now().await;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{GaugeVec, Opts};
 use thermocline_crds::condition::{ConditionType, is_true};
 use thermocline_crds::v1alpha1::{Migration, MigrationPhase, StorageCluster, StorageNode, StoragePool, StorageTier};
 
+use super::figure::Figure;
 use crate::cache::Cache;
 
 const CLUSTER: [&str; 2] = ["namespace", "cluster"];
@@ -28,17 +28,17 @@ pub struct Objects {
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: Gauges,
+    descriptions: [Desc; 6],
 }
 
 /// One set of them, for one answer.
 struct Gauges {
-    ready: GaugeVec,
-    nodes: GaugeVec,
-    prices: GaugeVec,
-    imbalance: GaugeVec,
-    moves_back: GaugeVec,
-    migrations: GaugeVec,
+    ready: Figure,
+    nodes: Figure,
+    prices: Figure,
+    imbalance: Figure,
+    moves_back: Figure,
+    migrations: Figure,
 }
 
 impl ClusterFigures {
@@ -57,16 +57,14 @@ impl ClusterFigures {
     }
 
     fn of(objects: impl Fn() -> Objects + Send + Sync + 'static) -> prometheus::Result<Self> {
-        Ok(Self { objects: Box::new(objects), descriptions: Gauges::new()? })
+        Ok(Self { objects: Box::new(objects), descriptions: Gauges::new()?.all().map(|figure| figure.description) })
     }
 }
 
 impl Gauges {
     fn new() -> prometheus::Result<Self> {
-        let gauge = |name: &str, help: &str, more: &[&'static str]| {
-            let labels = [&CLUSTER[..], more].concat();
-            GaugeVec::new(Opts::new(name, help), &labels)
-        };
+        let gauge =
+            |name: &str, help: &str, more: &[&'static str]| Figure::new(name, help, &[&CLUSTER[..], more].concat());
         Ok(Self {
             ready: gauge("thermocline_cluster_ready", "1 while the cluster is as declared, else 0.", &[])?,
             nodes: gauge("thermocline_cluster_nodes", "Nodes that its pools want, and those that serve.", &["state"])?,
@@ -90,66 +88,85 @@ impl Gauges {
     }
 
     #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only
-    fn set(&self, objects: &Objects) {
+    fn set(&mut self, objects: &Objects) {
         let Objects { clusters, tiers, pools, nodes, migrations } = objects;
+        let tiers = ByCluster::of(tiers, |tier| &tier.spec.cluster);
+        let pools = ByCluster::of(pools, |pool| &pool.spec.cluster);
+        let nodes = ByCluster::of(nodes, |node| &node.spec.cluster);
+        let migrations = ByCluster::of(migrations, |migration| &migration.spec.cluster);
         for cluster in clusters {
             let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
             let at = [namespace.as_str(), name.as_str()];
             let status = cluster.status.as_ref();
             let conditions = status.map_or(&[][..], |status| &status.conditions);
             let is_ready = is_true(conditions, ConditionType::Ready, cluster.metadata.generation);
-            self.ready.with_label_values(&at).set(if is_ready { 1.0 } else { 0.0 });
+            self.ready.add(&at, if is_ready { 1.0 } else { 0.0 });
             if let Some(percent) = status.and_then(|status| status.imbalance_percent) {
-                self.imbalance.with_label_values(&at).set(percent as f64 / 100.0);
+                self.imbalance.add(&at, percent as f64 / 100.0);
             }
-            self.moves_back.with_label_values(&at).set(status.and_then(|status| status.moves_back).unwrap_or(0) as f64);
-            let ours = |of: Option<String>, cluster: &str| of.as_deref() == Some(at[0]) && cluster == at[1];
-            let mut tiers: Vec<_> = tiers.iter().filter(|tier| ours(tier.namespace(), &tier.spec.cluster)).collect();
+            self.moves_back.add(&at, status.and_then(|status| status.moves_back).unwrap_or(0) as f64);
+            let mut tiers: Vec<_> = tiers.at(at).collect();
             tiers.sort_by_key(|tier| tier.spec.rank);
             for (place, tier) in tiers.iter().enumerate() {
                 let labels = [at[0], at[1], &tier.name_any(), &place.to_string()];
-                self.prices.with_label_values(&labels).set(tier.spec.cost_per_gib_month());
+                self.prices.add(&labels, tier.spec.cost_per_gib_month());
             }
-            let pools = pools.iter().filter(|pool| ours(pool.namespace(), &pool.spec.cluster));
-            let wanted: f64 = pools.map(|pool| f64::from(pool.spec.replicas)).sum();
-            let nodes = nodes.iter().filter(|node| ours(node.namespace(), &node.spec.cluster));
-            let serves = |node: &&Arc<StorageNode>| {
+            let wanted: f64 = pools.at(at).map(|pool| f64::from(pool.spec.replicas)).sum();
+            let serves = |node: &&StorageNode| {
                 let status = node.status.as_ref();
                 status.is_some_and(|status| is_true(&status.conditions, ConditionType::Ready, node.metadata.generation))
             };
-            let serving = nodes.filter(serves).count();
+            let serving = nodes.at(at).filter(serves).count();
             for (state, count) in [("wanted", wanted), ("serving", serving as f64)] {
-                self.nodes.with_label_values(&[at[0], at[1], state]).set(count);
+                self.nodes.add(&[at[0], at[1], state], count);
             }
             // All phases from the beginning: what fails for the first time is a change, not a new figure.
             let mut phases: BTreeMap<String, f64> =
                 MigrationPhase::ALL.iter().map(|phase| (format!("{phase:?}"), 0.0)).collect();
-            for migration in migrations.iter().filter(|one| ours(one.namespace(), &one.spec.cluster)) {
+            for migration in migrations.at(at) {
                 let phase = migration.status.as_ref().map(|status| status.phase).unwrap_or_default();
                 *phases.entry(format!("{phase:?}")).or_default() += 1.0;
             }
             for (phase, count) in phases {
-                self.migrations.with_label_values(&[at[0], at[1], &phase]).set(count);
+                self.migrations.add(&[at[0], at[1], &phase], count);
             }
         }
     }
 
-    const fn all(&self) -> [&GaugeVec; 6] {
+    fn all(self) -> [Figure; 6] {
         let Self { ready, nodes, prices, imbalance, moves_back, migrations } = self;
         [ready, nodes, prices, imbalance, moves_back, migrations]
     }
 }
 
+/// Objects of one kind by their namespace and cluster: an answer looks at each once, not once for every cluster.
+struct ByCluster<'a, K>(BTreeMap<[&'a str; 2], Vec<&'a K>>);
+
+impl<'a, K: Resource> ByCluster<'a, K> {
+    fn of(objects: &'a [Arc<K>], cluster: fn(&K) -> &String) -> Self {
+        let mut found = BTreeMap::<_, Vec<&K>>::new();
+        for object in objects {
+            let namespace = object.meta().namespace.as_deref().unwrap_or_default();
+            found.entry([namespace, cluster(object)]).or_default().push(object);
+        }
+        Self(found)
+    }
+
+    fn at(&self, place: [&'a str; 2]) -> impl Iterator<Item = &'a K> {
+        self.0.get(&place).into_iter().flatten().copied()
+    }
+}
+
 impl Collector for ClusterFigures {
     fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.all().into_iter().flat_map(GaugeVec::desc).collect()
+        self.descriptions.iter().collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         // The names were valid when this was made.
-        let Ok(gauges) = Gauges::new() else { return Vec::new() };
+        let Ok(mut gauges) = Gauges::new() else { return Vec::new() };
         gauges.set(&(self.objects)());
-        gauges.all().into_iter().flat_map(GaugeVec::collect).collect()
+        gauges.all().map(Figure::into_family).into()
     }
 }
 

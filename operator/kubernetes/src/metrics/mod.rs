@@ -2,6 +2,7 @@
 
 mod api_requests;
 mod clusters;
+mod figure;
 
 use std::sync::Arc;
 use std::time::Duration;

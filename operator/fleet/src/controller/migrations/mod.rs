@@ -11,6 +11,7 @@ mod follow;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -37,8 +38,8 @@ const FORGOTTEN: Duration = Duration::from_secs(60);
 pub(super) struct Migrations {
     /// When it was last planned.
     planned: Option<Instant>,
-    /// By a node's number: its name, what it said last with its load averaged, and when.
-    heard: BTreeMap<u64, (String, Box<v1::NodeStatus>, Instant)>,
+    /// By a node's number: its name, what it said last, and when.
+    heard: BTreeMap<u64, (String, Arc<v1::NodeStatus>, Instant)>,
     averages: BTreeMap<u64, LoadAverage>,
     /// From when to when nodes were last silent.
     away: BTreeMap<u64, (Instant, Instant)>,
@@ -64,21 +65,21 @@ struct Scene<'a> {
 }
 
 impl Migrations {
-    pub(super) fn hear(&mut self, heard: impl IntoIterator<Item = (String, (v1::NodeStatus, Instant))>) {
-        for (name, (mut status, at)) in heard {
-            self.average(&mut status, at);
+    pub(super) fn hear(&mut self, heard: impl IntoIterator<Item = (String, (Arc<v1::NodeStatus>, Instant))>) {
+        for (name, (status, at)) in heard {
+            self.average(&status, at);
             if let Some((_, _, before)) = self.heard.get(&status.node_id)
                 && rebalance::was_away(at.saturating_duration_since(*before))
             {
                 self.away.insert(status.node_id, (*before, at));
             }
-            self.heard.insert(status.node_id, (name, Box::new(status), at));
+            self.heard.insert(status.node_id, (name, status, at));
         }
         let now = Instant::now();
         // From now on they are waited for.
         for stranger in rebalance::strangers(&self.known()) {
             let status = v1::NodeStatus { node_id: stranger, ..v1::NodeStatus::default() };
-            self.heard.insert(stranger, (format!("node {stranger}"), Box::new(status), now));
+            self.heard.insert(stranger, (format!("node {stranger}"), Arc::new(status), now));
         }
         let members: BTreeSet<u64> = self.members();
         self.heard.retain(|node, (_, _, at)| members.contains(node) || at.elapsed() < FORGOTTEN);
@@ -86,14 +87,13 @@ impl Migrations {
         self.away.retain(|node, _| self.heard.contains_key(node));
     }
 
-    fn average(&mut self, status: &mut v1::NodeStatus, at: Instant) {
-        let Some(load) = status.load.as_mut() else { return };
+    fn average(&mut self, status: &v1::NodeStatus, at: Instant) {
+        let Some(load) = status.load.as_ref() else { return };
         let before = self.heard.get(&status.node_id).map(|(_, _, before)| *before);
         let average = match (self.averages.get(&status.node_id), before) {
             (Some(average), Some(before)) => average.and(load, at.saturating_duration_since(before)),
             _ => LoadAverage::beginning(load),
         };
-        average.tell(load);
         self.averages.insert(status.node_id, average);
     }
 
@@ -130,7 +130,11 @@ impl Migrations {
     fn known(&self) -> Known {
         let known = self.heard.iter().map(|(node, (name, status, at))| {
             let away = self.away.get(node).map(|(gone, back)| (gone.elapsed(), back.elapsed()));
-            (*node, Heard { name: name.clone(), status: (**status).clone(), ago: at.elapsed(), away, is_gone: false })
+            let mut status = (**status).clone();
+            if let Some((load, average)) = status.load.as_mut().zip(self.averages.get(node)) {
+                average.tell(load);
+            }
+            (*node, Heard { name: name.clone(), status, ago: at.elapsed(), away, is_gone: false })
         });
         known.collect()
     }
@@ -235,7 +239,7 @@ mod tests {
         let (mut migrations, spoke) = (Migrations::default(), Instant::now());
         tokio::time::sleep(Duration::from_secs(12)).await;
         let status = v1::NodeStatus { node_id: 1, ..v1::NodeStatus::default() };
-        migrations.hear([("main-0".to_owned(), (status, spoke))]);
+        migrations.hear([("main-0".to_owned(), (Arc::new(status), spoke))]);
         assert_eq!(migrations.known()[&1].ago, Duration::from_secs(12));
     }
 
@@ -244,7 +248,7 @@ mod tests {
         let (mut migrations, seconds) = (Migrations::default(), Duration::from_secs);
         let says = |node_id, round_trips| {
             let status = v1::NodeStatus { node_id, round_trips, ..v1::NodeStatus::default() };
-            [(format!("main-{node_id}"), (status, Instant::now()))]
+            [(format!("main-{node_id}"), (Arc::new(status), Instant::now()))]
         };
         migrations.hear(says(1, Vec::new()));
         tokio::time::sleep(seconds(40)).await;
