@@ -65,7 +65,7 @@ struct Arguments {
     log: String,
 }
 
-// Not one for each core of the machine: each thread keeps a heap of its own, and 500 stores take a third of one core.
+// Not one for each core of the machine: each thread keeps a heap of its own, and 500 stores take a quarter of one core.
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();

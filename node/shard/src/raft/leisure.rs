@@ -1,4 +1,4 @@
-//! A learner that is being compared gets its entries a few times a second.
+//! A learner that is being compared gets its entries seldom and many at once.
 //!
 //! No write waits for it, and the comparison takes long. Sent each entry at once, it would cost as much as a voter does: a message, a
 //! sync of its log and a batch for every few writes.
@@ -35,7 +35,7 @@ impl Leisure {
     }
 }
 
-/// While this is there, a learner gets its entries a few times a second.
+/// While this is there, a learner gets its entries seldom and many at once.
 #[derive(Debug)]
 #[must_use]
 pub struct Unhurried {

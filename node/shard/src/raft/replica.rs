@@ -299,7 +299,7 @@ impl<S: ShardStore> RaftReplica<S> {
         self.copying.from(replica)
     }
 
-    /// Has a learner get its entries a few times a second, for as long as what this gives is there.
+    /// Has a learner get its entries seldom and many at once, for as long as what this gives is there.
     pub fn at_leisure(&self, learner: ReplicaId) -> Unhurried {
         self.leisure.grant(learner)
     }
