@@ -55,8 +55,8 @@ pub struct StoragePoolSpec {
     /// most copies decides.
     #[serde(default)]
     pub replication: Replication,
-    /// The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added, and one that holds
-    /// nothing can be taken away.
+    /// The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added or taken away; on
+    /// Kubernetes nodes that hold records in it are replaced for that, and the local fleet refuses it.
     #[schemars(length(min = 1, max = 4))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub tiers: Vec<PoolTier>,

@@ -13,6 +13,7 @@ use thermocline_node_config::{Listen, NodeConfig, ShardsConfig};
 use thermocline_proto::v1;
 
 use crate::followed;
+use crate::held_tiers;
 use crate::home::{NodeRun, Observed, Placement};
 use crate::parts::{Parts, contradictions};
 use crate::policy_message::policy_message;
@@ -229,8 +230,11 @@ fn add_pool(
     // One after the other: each of them gives away all that it holds.
     let is_free = !before.numbers().any(|number| before.is_offline(number));
     let misfit = before.numbers().filter(|_| is_free).find_map(|number| {
-        let why = placement.misfit(&node_name(pool_name, number), tiers)?;
-        Some((number, why))
+        let name = node_name(pool_name, number);
+        let holding = parts.nodes.get(name.as_str()).and_then(|node| held_tiers::undeclared(node, tiers));
+        let gone = roster.displace(number, holding, |name| tiers.iter().any(|tier| tier.name.as_str() == name));
+        let gone = gone.map(|tier| format!("{tier} was taken from its pool, and held records"));
+        Some((number, gone.or_else(|| placement.misfit(&name, tiers))?))
     });
     let misfit = |number| misfit.as_ref().filter(|(of, _)| *of == number).map(|(_, why)| why.clone());
     let nodes = roster.fill(pool.replicas, |number| before.is_offline(number) || misfit(number).is_some());

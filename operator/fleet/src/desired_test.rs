@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use super::*;
 use crate::home::Place;
 use crate::local::OneMachine;
+use thermocline_crds::v1alpha1::{NodeTierStatus, StorageNodeStatus};
 use thermocline_crds::validate;
 
 /// Everything that a manifest can say of a node, in one place.
@@ -320,6 +321,32 @@ fn nodes_whose_disks_cannot_be_what_is_declared_are_replaced_one_after_the_other
     assert_eq!((next.nodes.len(), leaving(&next)), (5, vec!["main-2"]));
     placement.1.clear();
     assert_eq!(leaving(&desired(&all, &placement, &mut memory)), ["main-5"], "taken back, the newest one goes");
+}
+
+#[test]
+fn nodes_that_hold_records_in_a_tier_that_was_taken_away_are_replaced_one_after_the_other() {
+    let with = |manifests: &str, keys_in_cold: [i64; 2]| {
+        let mut all = objects(&format!("{manifests}{}{}", node("main-0", false), node("main-1", false)));
+        let nodes =
+            all.iter_mut().filter_map(|one| if let Object::StorageNode(node) = one { Some(node) } else { None });
+        for (node, keys) in nodes.zip(keys_in_cold) {
+            let tiers = vec![NodeTierStatus { name: "cold".to_owned(), capacity_bytes: 0, used_bytes: 0, keys }];
+            node.status = Some(StorageNodeStatus { tiers, ..StorageNodeStatus::default() });
+        }
+        all
+    };
+    let (without, mut memory) = (ALL.replace("{name: cold}, ", ""), Memory::default());
+    assert!(leaving(&of(&with(ALL, [7, 7]), &mut memory)).is_empty(), "it is declared");
+    assert!(leaving(&of(&with(&without, [0, 0]), &mut memory)).is_empty(), "a restart does for an empty one");
+    let first = of(&with(&without, [7, 7]), &mut memory);
+    assert_eq!((first.nodes.len(), leaving(&first)), (3, vec!["main-0"]));
+    assert!(first.nodes["main-0"].misfit.as_ref().unwrap().starts_with("cold was taken"));
+    let mut memory: Memory = serde_json::from_str(&serde_json::to_string(&memory).unwrap()).unwrap();
+    let mut emptied = of(&with(&without, [0, 7]), &mut memory);
+    assert_eq!(leaving(&emptied), ["main-0"], "it has emptied the tier by going, and goes on");
+    emptied.release(&mut memory.rosters, |node| node == "main-0", |_| true);
+    assert_eq!(leaving(&of(&with(&without, [0, 7]), &mut memory)), ["main-1"]);
+    assert_eq!(leaving(&of(&with(ALL, [0, 7]), &mut memory)), ["main-3"], "taken back, the newest one goes");
 }
 
 #[test]

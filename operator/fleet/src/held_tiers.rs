@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use thermocline_crds::Object;
-use thermocline_crds::v1alpha1::{StorageNode, ValidatedPool};
+use thermocline_crds::v1alpha1::{StorageNode, ValidatedPool, ValidatedTier};
 
 /// Per node, the tiers that hold records and how many keys.
 pub type HeldTiers = BTreeMap<String, BTreeMap<String, u64>>;
@@ -15,6 +15,12 @@ pub type HeldTiers = BTreeMap<String, BTreeMap<String, u64>>;
 #[must_use]
 pub fn held_tiers(objects: &[Object]) -> HeldTiers {
     nodes(objects).map(|node| (node.metadata.name.clone().unwrap_or_default(), held(node))).collect()
+}
+
+/// A tier in which a node holds records although it is not among those that are declared.
+#[must_use]
+pub fn undeclared(node: &StorageNode, tiers: &[ValidatedTier]) -> Option<String> {
+    held(node).into_keys().find(|held| tiers.iter().all(|tier| tier.name.as_str() != held))
 }
 
 /// Why a pool cannot have these tiers and no others: its nodes hold records in one that it does not name.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{
-    MigrationPolicy, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier, ZONE_LABEL,
+    MigrationPolicy, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier, ZONE_LABEL,
 };
 use thermocline_crds::validate::{self, Violation};
 use thermocline_crds::{Kind, Object, Validated};
@@ -19,6 +19,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
     /// Of each node that has an object, whether it is to go.
     pub(crate) offline: BTreeMap<&'a str, bool>,
+    /// The objects of nodes, with what they told last.
+    pub(crate) nodes: BTreeMap<&'a str, &'a StorageNode>,
     /// The zones that pools and nodes are labelled with.
     pub(crate) zones: BTreeMap<(Kind, &'a str), &'a str>,
     pub(crate) invalid: Vec<(Kind, String, String)>,
@@ -33,6 +35,7 @@ impl<'a> Parts<'a> {
             pools: BTreeMap::new(),
             policies: Vec::new(),
             offline: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             zones: BTreeMap::new(),
             invalid: Vec::new(),
         };
@@ -54,7 +57,8 @@ impl<'a> Parts<'a> {
                 (Ok(Validated::MigrationPolicy(policy)), Object::MigrationPolicy(raw)) => {
                     parts.policies.push((raw, policy));
                 }
-                (Ok(Validated::StorageNode(node)), _) => {
+                (Ok(Validated::StorageNode(node)), Object::StorageNode(raw)) => {
+                    parts.nodes.insert(object.name(), raw);
                     parts.offline.insert(object.name(), node.offline);
                 }
                 (Ok(_), _) => {}

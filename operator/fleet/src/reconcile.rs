@@ -2,8 +2,8 @@
 //!
 //! Rules: a node that does not run is run, after a pause that grows while it keeps ending; nodes are replaced one at a time,
 //! only while all others serve, and only while the shards can do without them ([`crate::restart`]); one that was not heard yet is
-//! waited for, until it counts as silent; what a running node can change is sent to it; a tier that holds data is not taken away,
-//! and a node that ended is run as it was while one would be; nodes of a pool that cannot be followed are left as they are; while
+//! waited for, until it counts as silent; what a running node can change is sent to it; a tier that holds data is not taken away
+//! (its node is replaced, see [`crate::desired`]), and a node that ended is run as it was while one would be; nodes of a pool that cannot be followed are left as they are; while
 //! the cluster is paused nothing is done at all.
 
 use std::cell::LazyCell;
@@ -182,7 +182,7 @@ fn lost_tier(name: &str, node: &DesiredNode, facts: Facts<'_>) -> Option<String>
     let stays = |name: &str| node.run.config.tiers.iter().any(|tier| tier.name == name);
     let (tier, keys) = held.into_iter().find(|(tier, keys)| !stays(tier) && *keys > 0)?;
     Some(format!(
-        "{tier} is not taken away from {name}: it holds {keys} keys; move them with a Migration to a slower tier first; what the slowest one holds cannot leave it yet"
+        "{tier} is not taken away from {name}: it holds {keys} keys, so another node takes its place when it is its turn; naming the tier again takes that back"
     ))
 }
 

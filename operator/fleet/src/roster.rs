@@ -16,6 +16,9 @@ pub struct Roster {
     /// Those that a person wants to go.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     offline: BTreeSet<u32>,
+    /// Those that have begun to go because they held records in a tier that was taken away, with that tier.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    displaced: BTreeMap<u32, String>,
 }
 
 impl Roster {
@@ -23,7 +26,7 @@ impl Roster {
     #[must_use]
     pub fn of(nodes: impl IntoIterator<Item = u32>) -> Self {
         let nodes: BTreeSet<u32> = nodes.into_iter().collect();
-        Self { next: nodes.last().map_or(0, |last| last + 1), nodes, offline: BTreeSet::new() }
+        Self { next: nodes.last().map_or(0, |last| last + 1), nodes, ..Self::default() }
     }
 
     /// The numbers of the nodes.
@@ -43,6 +46,20 @@ impl Roster {
     #[must_use]
     pub fn is_offline(&self, node: u32) -> bool {
         self.offline.contains(&node)
+    }
+
+    /// The tier for whose loss a node goes: one that it is `holding` records in, else the one that it began to go for, unless that
+    /// is declared again. It empties that tier by going, and must not be taken for one that can stay then.
+    pub fn displace(
+        &mut self,
+        node: u32,
+        holding: Option<String>,
+        is_declared: impl Fn(&str) -> bool,
+    ) -> Option<String> {
+        let before = self.displaced.remove(&node).filter(|tier| !is_declared(tier));
+        let tier = holding.or(before)?;
+        self.displaced.insert(node, tier.clone());
+        Some(tier)
     }
 
     /// Gives the pool as many nodes as it is to have beside those that are not wanted any more. All of its nodes, each with
@@ -119,6 +136,7 @@ pub fn strike_off(rosters: &mut Rosters, node: &str) -> bool {
     let roster = place_of(node).and_then(|(pool, number)| Some((rosters.get_mut(pool)?, number)));
     roster.is_some_and(|(roster, number)| {
         roster.offline.remove(&number);
+        roster.displaced.remove(&number);
         roster.nodes.remove(&number)
     })
 }

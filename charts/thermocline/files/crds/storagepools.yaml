@@ -125,8 +125,8 @@ spec:
                 type: object
               tiers:
                 description: |-
-                  The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added, and one that holds
-                  nothing can be taken away.
+                  The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added or taken away; on
+                  Kubernetes nodes that hold records in it are replaced for that, and the local fleet refuses it.
                 items:
                   description: A tier of every node of the pool.
                   properties:

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kube::ResourceExt;
 use thermocline_crds::v1alpha1::Evenly;
+use thermocline_fleet::held_tiers;
 
 use super::KubernetesHome;
 
@@ -11,8 +12,11 @@ impl KubernetesHome {
     /// The node that is to be replaced next: by a person's wish, or for its volumes.
     pub(super) fn leaving(&self) -> Option<String> {
         let nodes = self.cache.nodes.of(&self.key());
-        let is_misfit = |name: &String| self.misfit_of(name, &self.tiers_of(name)).is_some();
-        let misfits = nodes.iter().map(|node| node.name_any()).filter(is_misfit);
+        let misfits = nodes.iter().filter_map(|node| {
+            let name = node.name_any();
+            let tiers = self.tiers_of(&name);
+            held_tiers::undeclared(node, &tiers).or_else(|| self.misfit_of(&name, &tiers)).map(|_| name)
+        });
         let offline = nodes.iter().find(|node| node.spec.offline).map(|node| node.name_any());
         offline
             .or_else(|| misfits.min_by_key(|name| thermocline_fleet::roster::place_of(name).map(|(_, number)| number)))
