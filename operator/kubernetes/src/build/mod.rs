@@ -1,13 +1,15 @@
 //! The objects of Kubernetes that a cluster's nodes are made of. Pure: the home applies what is built here.
 
 mod configuration;
+mod place;
 mod pod;
 mod services;
 mod surroundings;
 mod volumes;
 
 pub use configuration::{configuration, memory, node_config};
-pub use pod::{NodePod, ROOT, TIERS, pod};
+pub use place::place;
+pub use pod::{NodePod, pod};
 pub use services::{budget, services};
 pub use surroundings::Surroundings;
 pub use volumes::{Fate, claims, fate, shortfall};

@@ -2,9 +2,13 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use thermocline_fleet::desired::run_of;
+use thermocline_crds::v1alpha1::ValidatedPool;
+use thermocline_fleet::desired::{desired, run_of};
+use thermocline_fleet::home::{Place, Placement};
+use thermocline_fleet::revision::Memory;
 use thermocline_node_config::NodeConfig;
 
+use super::pod::{ROOT, TIERS};
 use super::*;
 use crate::names::ROOT_LABEL;
 
@@ -29,6 +33,37 @@ fn owner() -> Owner {
         ..OwnerReference::default()
     };
     Owner { namespace: "store".to_owned(), cluster: "demo".to_owned(), reference: Some(reference) }
+}
+
+struct Pods;
+
+impl Placement for Pods {
+    fn place(&self, node: &str, _: u32, _: &ValidatedPool) -> Place {
+        place("store", "demo", node, Surroundings { image: "an-image".to_owned(), template: None })
+    }
+}
+
+#[test]
+fn the_manifests_of_the_quick_start_become_these_objects() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart");
+    let files = ["cluster", "tiers", "pool", "policy"]
+        .map(|name| std::fs::read_to_string(format!("{folder}/{name}.yaml")).unwrap());
+    let objects = thermocline_crds::validate::manifest(&files.join("\n---\n")).unwrap();
+    let objects: Vec<_> = objects.into_iter().map(|located| located.object).collect();
+    let desired = desired(&objects, &Pods, &mut Memory::default());
+    assert_eq!(Vec::from_iter(desired.nodes.keys()), ["main-0", "main-1", "main-2"]);
+    let (owner, run) = (owner(), &desired.nodes["main-0"].run);
+    let built = [
+        serde_yaml::to_string(&configuration(&owner, &run.config, Some("zone-a")).unwrap()),
+        serde_yaml::to_string(&claims(&Owner { reference: None, ..owner.clone() }, run, "hot", |_| None)),
+        serde_yaml::to_string(&pod(
+            &owner,
+            run,
+            &NodePod { image: "an-image", root_tier: "hot", ..NodePod::default() },
+        )),
+    ];
+    // The fingerprint is among them: where that changes, an upgrade of the operator restarts every node.
+    insta::assert_snapshot!("quickstart", built.map(Result::unwrap).join("---\n"));
 }
 
 #[test]

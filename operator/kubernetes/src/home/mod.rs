@@ -8,7 +8,6 @@ mod spread;
 mod volumes;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -257,13 +256,8 @@ fn is_of_a_namespace_that_goes(status: &kube::core::Status) -> bool {
 
 impl Placement for KubernetesHome {
     fn place(&self, node: &str, _: u32, pool: &ValidatedPool) -> Place {
-        Place {
-            address: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-            host: Some(format!("{node}.{}.{}.svc", nodes_service(&self.cluster), self.namespace)),
-            root: build::ROOT.into(),
-            tiers: build::TIERS.into(),
-            runs_in: Surroundings { image: self.image(), template: pool.pod_template.as_deref().cloned() }.written(),
-        }
+        let surroundings = Surroundings { image: self.image(), template: pool.pod_template.as_deref().cloned() };
+        build::place(&self.namespace, &self.cluster, node, surroundings)
     }
 
     fn misfit(&self, node: &str, tiers: &[ValidatedTier]) -> Option<String> {
