@@ -42,15 +42,13 @@ impl Report {
         self.part(kubectl, "events.txt", &["get", "events", "--sort-by=.lastTimestamp"])?;
         self.part(kubectl, "machines.txt", &["get", "nodes", "-o", "wide"])?;
         self.part(kubectl, "volumes.txt", &["get", "persistentvolumes"])?;
-        for Pod { namespace, name: pod, http } in self.pods(kubectl, &["-l", "thermocline.dev/node"]) {
-            self.part(kubectl, &format!("logs/{pod}.txt"), &["logs", &pod, LINES])?;
+        let mut pods = self.pods(kubectl, &["-l", "thermocline.dev/node"]);
+        pods.extend(self.pods(kubectl, &["--all-namespaces", "-l", "app.kubernetes.io/name=thermocline-operator"]));
+        for Pod { namespace, name: pod, http } in pods {
+            self.part(kubectl, &format!("logs/{pod}.txt"), &["logs", &pod, "--namespace", &namespace, LINES])?;
             // By the API server: the pod has no other way out. It knows ports by their numbers alone.
             let metrics = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{http}/proxy/metrics");
             self.part(kubectl, &format!("metrics/{pod}.txt"), &["get", "--raw", &metrics])?;
-        }
-        let operators = ["--all-namespaces", "-l", "app.kubernetes.io/name=thermocline-operator"];
-        for Pod { namespace, name: pod, http: _ } in self.pods(kubectl, &operators) {
-            self.part(kubectl, &format!("logs/{pod}.txt"), &["logs", &pod, "--namespace", &namespace, LINES])?;
         }
         Ok(())
     }
