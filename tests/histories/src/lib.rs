@@ -26,6 +26,6 @@ pub use halves::Half;
 pub use history::{History, HistoryError};
 pub use minimums::{Counts, Minimums, TooFew};
 pub use operation::{Action, Operation, Outcome, operations};
-pub use record::{Plan, RecordError, record, record_until};
+pub use record::{Part, Plan, RecordError, record, record_until};
 pub use store::{Answer, Mutation, Request, Store};
 pub use workload::{Keys, Workload};

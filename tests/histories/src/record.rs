@@ -33,6 +33,16 @@ pub struct Plan {
     pub patience: Duration,
 }
 
+/// Which part of a history a recording is. Those of one plan and one start, whose clients differ, are judged as one history: so clients
+/// can be on both sides of a partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Part {
+    /// From when times are counted.
+    pub start: Instant,
+    /// The number of its first client.
+    pub first_client: u32,
+}
+
 /// A recording that did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
@@ -55,21 +65,21 @@ pub enum RecordError {
 /// # Errors
 /// A client that stopped, or a key that cannot be read in the end.
 pub async fn record<S: Store>(stores: Vec<S>, plan: &Plan) -> Result<History, RecordError> {
-    record_until(stores, plan, Arc::default()).await
+    record_until(stores, plan, Part { start: Instant::now(), first_client: 0 }, Arc::default()).await
 }
 
-/// As [`record`], but the clients end before their time once `stop` is set.
+/// As [`record`], but of one part of a history, and the clients end before their time once `stop` is set.
 ///
 /// # Errors
 /// As there.
 pub async fn record_until<S: Store>(
     stores: Vec<S>,
     plan: &Plan,
+    Part { start, first_client }: Part,
     stop: Arc<AtomicBool>,
 ) -> Result<History, RecordError> {
-    let start = Instant::now();
     let mut tasks = JoinSet::new();
-    for (client, store) in (0..).zip(stores) {
+    for (client, store) in (first_client..).zip(stores) {
         tasks.spawn(run_client(store, client, plan.clone(), start, Arc::clone(&stop)));
     }
     let mut history = History::default();
@@ -77,7 +87,7 @@ pub async fn record_until<S: Store>(
     while let Some(ended) = tasks.join_next().await {
         let (store, client, lines) = ended.map_err(RecordError::Client)?;
         history.operations.extend(lines);
-        if client == 0 {
+        if client == first_client {
             first = Some(store);
         }
     }

@@ -4,12 +4,13 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
 use thermocline_client::{Client, Durability, Endpoints, Options};
-use thermocline_histories::{Checker, Counts, Keys, Minimums, Plan, Verdict, record_until};
+use thermocline_histories::{Checker, Counts, Keys, Minimums, Part, Plan, Verdict, record_until};
+use tokio::time::Instant;
 
 /// Records and judges histories of concurrent clients.
 #[derive(Debug, Parser)]
@@ -58,6 +59,12 @@ enum What {
         /// A port on the loopback address by which `stop` ends the calls before their time.
         #[arg(long)]
         stop_port: Option<u16>,
+        /// Counts times from this second since 1970. Recordings of one run under one clock are then judged as one, their lines put together.
+        #[arg(long)]
+        since: Option<u64>,
+        /// The number of the first client: those of recordings that are judged as one must differ.
+        #[arg(long, default_value_t = 0)]
+        first_client: u32,
     },
     /// Ends the calls of a recording on this machine.
     Stop {
@@ -92,6 +99,8 @@ async fn main() -> anyhow::Result<()> {
             minimum,
             tell,
             stop_port,
+            since,
+            first_client,
         } => {
             let stop = stop_port.map(stopped_at).transpose()?.unwrap_or_default();
             let endpoints = match endpoints {
@@ -112,7 +121,8 @@ async fn main() -> anyhow::Result<()> {
                 pause: Duration::from_millis(pause),
                 patience: Duration::from_secs(60),
             };
-            let history = record_until(stores, &plan, stop).await?;
+            let start = since.map_or_else(|| Ok(Instant::now()), instant_of)?;
+            let history = record_until(stores, &plan, Part { start, first_client }, stop).await?;
             let operations = |count| Counts::of([("operations", count)]);
             Minimums(operations(minimum)).check(&operations(history.completed() as u64))?;
             if tell {
@@ -121,6 +131,19 @@ async fn main() -> anyhow::Result<()> {
             history.write(&out)?;
             println!("{} operations, {} without an answer, in {}", history.completed(), history.open(), out.display());
             judge(&out, Duration::from_secs(120))
+        }
+    }
+}
+
+/// A past second since 1970 on the clock that calls are timed by, exact to far less than a call takes.
+#[allow(clippy::disallowed_methods, reason = "the edge: processes have nothing else in common to count from")]
+fn instant_of(second: u64) -> anyhow::Result<Instant> {
+    loop {
+        let (before, now) = (Instant::now(), SystemTime::now());
+        // Else this thread was interrupted between the two clocks.
+        if before.elapsed() < Duration::from_micros(10) {
+            let ago = now.duration_since(SystemTime::UNIX_EPOCH + Duration::from_secs(second)).ok();
+            return ago.and_then(|ago| before.checked_sub(ago)).context("--since must be a short while ago");
         }
     }
 }

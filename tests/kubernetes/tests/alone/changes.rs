@@ -1,6 +1,8 @@
 //! What people change of a store that runs, as far as `core` has no time for it.
 
-use crate::place::Place;
+use std::collections::BTreeSet;
+
+use crate::place::{Place, QUICKSTART};
 use crate::recording::Recording;
 use crate::{Afterwards, machine_of};
 
@@ -17,6 +19,10 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     place.declare("storagetier/hot", r#"{"profile":{"cache":"32Mi"}}"#);
     place.wait_for("a node to be restarted", || place.pods() != before);
     crate::kill_operator();
+    place.wait_for("all nodes to be restarted for it", || {
+        place.assert_one_after_the_other();
+        place.pods().split_whitespace().filter(|pod| !before.contains(pod)).count() == 3
+    });
     place.declare("storagepool/main", r#"{"podTemplate":{"metadata":{"labels":{"team":"a"}}}}"#);
     place.wait_for("all nodes to be restarted", || {
         place.assert_one_after_the_other();
@@ -25,6 +31,35 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     place.wait_ready();
     recording.judge();
     place.holds(&written);
+}
+
+#[test]
+fn nodes_are_in_three_zones_and_are_replaced_where_a_tier_with_records_is_taken_away() {
+    let place = Place::new("tier-in-use");
+    // Two of the machines are in one zone.
+    place.kubectl(&["apply", "-f", &format!("{QUICKSTART}/pool.yaml")]);
+    place.declare("storagepool/main", r#"{"spread":{"zones":"Required"}}"#);
+    place.kubectl(&["apply", "-f", QUICKSTART]);
+    place.wait_ready();
+    let zone = |node: &String| place.field(&format!("configmap/{node}"), "{.data.zone}");
+    assert_eq!(place.nodes().iter().map(zone).collect::<BTreeSet<_>>().len(), 3);
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    let down = "{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {name: down},
+        spec: {cluster: demo, kind: ChangeTier, range: {prefix: k/}, toTier: cold}}";
+    place.feed(&["apply", "-f", "-"], down);
+    let in_cold = || place.field("storagenodes", r#"{.items[*].status.tiers[?(@.name=="cold")].keys}"#);
+    place.wait_for("both copies to be in the slowest tier", || {
+        in_cold().split_whitespace().filter(|keys| *keys != "0").count() == 2
+    });
+    place.declare("storagepool/main", r#"{"tiers":[{"name":"hot"},{"name":"warm"}],"spread":{"zones":"Preferred"}}"#);
+    place.wait_for("another node", || place.nodes().contains(&"main-3".to_owned()));
+    crate::kill_operator();
+    place.wait_for("three nodes without it", || {
+        place.field("storagenodes", "{range .items[*]}{.status.tiers[*].name};{end}") == "hot warm;".repeat(3)
+    });
+    place.wait_ready();
+    place.holds(&written);
+    recording.judge();
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::json;
 
@@ -12,11 +12,15 @@ use crate::place::{Place, QUICKSTART};
 
 pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/thermocline");
 
-pub fn helm(arguments: &[&str]) -> String {
+fn helm_output(arguments: &[&str]) -> Output {
     let folder = std::env::var_os("THERMOCLINE_CLUSTER_PROGRAMS").expect("`make e2e-full` names the programs");
     let output =
         Command::new(Path::new(&folder).join("helm")).args(["--namespace", "thermocline"]).args(arguments).output();
-    let output = output.expect("helm starts");
+    output.expect("helm starts")
+}
+
+pub fn helm(arguments: &[&str]) -> String {
+    let output = helm_output(arguments);
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -60,6 +64,22 @@ fn define_monitors(place: &Place) {
         });
         place.feed(&["apply", "-f", "-"], &definition.to_string());
         place.wait_for("it to be served", || place.tries(&["get", &plural], ""));
+    }
+}
+
+#[test]
+fn values_reach_the_objects_and_wrong_ones_are_refused_by_name() {
+    let values = "extraEnvs[0].name=ANSWER,extraEnvs[0].value=yes-please,resources.limits.memory=333Mi,podDisruptionBudget.minAvailable=77";
+    let objects = helm(&["template", "thermocline", CHART, "--set", values]);
+    for expected in ["value: yes-please", "memory: 333Mi", "minAvailable: 77"] {
+        assert!(objects.contains(expected), "{expected} is missing: {objects}");
+    }
+    for (wrong, said) in
+        [("scope.kind=Everywhere", "Namespace"), ("replicas=many", "replicas"), ("replcas=2", "replcas")]
+    {
+        let Output { status, stderr, .. } = helm_output(&["template", "thermocline", CHART, "--set", wrong]);
+        let refusal = String::from_utf8_lossy(&stderr);
+        assert!(!status.success() && refusal.contains(said), "{wrong}: {refusal}");
     }
 }
 

@@ -6,10 +6,14 @@ use crate::place::Place;
 use crate::recording::Recording;
 use crate::{Afterwards, cluster, kill_operator, machine_of};
 
-/// Records on another machine than that of a node.
-fn recording_apart_from<'a>(place: &'a Place, node: &str) -> Recording<'a> {
+/// Another machine than that of a node.
+fn apart_from(place: &Place, node: &str) -> String {
     let other = place.nodes().into_iter().find(|other| other != node).expect("there are three");
-    Recording::begin_on(place, &machine_of(place, &other).1)
+    machine_of(place, &other).1
+}
+
+fn recording_apart_from<'a>(place: &'a Place, node: &str) -> Recording<'a> {
+    Recording::begin_on(place, &[&apart_from(place, node)])
 }
 
 fn kill_operator_while_a_node_is_replaced(place: &Place) {
@@ -35,11 +39,16 @@ fn a_node_whose_machine_is_dead_is_replaced_by_one_on_another_machine() {
 #[test]
 fn two_machines_that_are_away_at_once_are_waited_for_and_nothing_is_lost() {
     let place = Place::with_store("two-machines");
-    let (written, recording) = (place.fill(2000), Recording::begin_on(&place, &machine_of(&place, "main-2").1));
+    let (written, recording) = (place.fill(2000), Recording::begin_on(&place, &[&machine_of(&place, "main-2").1]));
     let machines = ["main-0", "main-1"].map(|pod| machine_of(&place, pod).0);
     machines.iter().for_each(|machine| machine.connect(false).expect("it is cut off"));
     place.wait_until_told("storagecluster/demo", "Degraded", "bring its disks back");
     kill_operator();
+    // So that what stands there next is the word of the one that takes over.
+    let forget = ["patch", "storagecluster/demo", "--subresource=status", "--type=merge", "-p"];
+    place.kubectl(&[&forget[..], &[r#"{"status":{"conditions":null}}"#]].concat());
+    place.wait_until_told("storagecluster/demo", "Degraded", "bring its disks back");
+    assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
     machines.iter().for_each(|machine| machine.connect(true).expect("it is back"));
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
@@ -51,7 +60,9 @@ fn two_machines_that_are_away_at_once_are_waited_for_and_nothing_is_lost() {
 fn a_machine_that_is_cut_off_with_its_containers_running_is_replaced_and_what_it_has_is_not_believed_when_it_is_back() {
     let place = Place::with_store("cut-off");
     let (written, lost) = (place.fill(2000), place.leader());
-    let ((machine, _), recording) = (machine_of(&place, &lost), recording_apart_from(&place, &lost));
+    let (machine, name) = machine_of(&place, &lost);
+    // Clients on both sides: those beside the old leader go on asking it.
+    let recording = Recording::begin_on(&place, &[&name, &apart_from(&place, &lost)]);
     machine.connect(false).expect("it is cut off");
     kill_operator_while_a_node_is_replaced(&place);
     machine.connect(true).expect("it is back");

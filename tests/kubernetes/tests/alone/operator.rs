@@ -66,9 +66,11 @@ fn what_cannot_be_followed_is_looked_at_seldom_and_not_written_again() {
 #[test]
 fn the_store_serves_while_the_operator_is_away_and_what_was_declared_meanwhile_is_done_when_it_is_back() {
     let (place, system) = (Place::with_store("operator-away"), Place::there("thermocline"));
+    let other = Place::with_store("deleted-without-operator");
     system.kubectl(&["scale", OPERATOR, "--replicas=0"]);
     system.wait_for("the operators to end", || system.kubectl(&["get", "pods", "-o", "name"]).is_empty());
     assert_eq!(system.field("lease/thermocline", "{.spec.holderIdentity}"), "", "one that is asked to end gives it up");
+    other.kubectl(&["delete", "namespace", "deleted-without-operator", "--timeout=5m"]);
     let load = Load::begin(&place);
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     sleep(Duration::from_secs(20));
@@ -98,6 +100,34 @@ fn another_operator_acts_when_the_one_that_did_is_killed() {
     let killed = kill_operator();
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
     assert_ne!(holder(), killed);
+    place.holds(&written);
+    recording.judge();
+}
+
+#[test]
+fn a_pool_grows_to_five_shrinks_to_three_and_gets_a_pod_back_although_the_operator_is_killed_in_each() {
+    let place = Place::with_store("scaling-killed");
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
+    // There are fewer machines.
+    place.declare("storagepool/main", r#"{"spread":{"machines":"Preferred"}}"#);
+    place.kubectl(&["scale", "storagepool/main", "--replicas=5"]);
+    place.wait_for("a new pod", || place.tries(&["get", "pod/main-3"], ""));
+    kill_operator();
+    place.wait_for("five nodes", || place.field("storagecluster/demo", "{.status.nodes}") == "5/5");
+    place.move_leader("main-4", "32Mi");
+    place.wait_for("data on the last node", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
+    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
+    place.wait_for("it to be emptied", || place.field("storagenode/main-4", "{.status.state}") == "Draining");
+    kill_operator();
+    assert!(place.nodes().contains(&"main-4".to_owned()), "it was killed too late");
+    place.wait_for("the last nodes to go", || place.nodes() == ["main-0", "main-1", "main-2"]);
+    place.wait_ready();
+    let before = place.pods();
+    place.kubectl(&["delete", "pod", &place.leader(), "--wait=false"]);
+    kill_operator();
+    place.wait_for("another pod", || Some(place.pods()).is_some_and(|now| now != before && now.len() == before.len()));
+    place.wait_ready();
+    assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
     place.holds(&written);
     recording.judge();
 }
@@ -150,7 +180,13 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         }
         let process = Pid::from_child(&running.0);
         kill_process(process, Signal::STOP).expect("it is frozen");
-        system.wait_for("one in the cluster to act", || ![name, ""].contains(&holder().as_str()));
+        place.kubectl(&["delete", "service/demo"]);
+        system.wait_for("one in the cluster to act", || {
+            // In this order: whoever has made it had the lease before.
+            let (is_back, holder) = (place.tries(&["get", "service/demo"], ""), holder());
+            assert!(!is_back || holder != name, "one without the lease has acted");
+            is_back && !holder.is_empty()
+        });
         kill_process(process, Signal::CONT).expect("it thaws");
         system.wait_for("the deposed one to end", || running.0.try_wait().expect("it is a child").is_some());
         assert_ne!(holder(), name);
@@ -209,11 +245,20 @@ fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_agai
 fn the_store_serves_while_the_api_server_is_away_and_the_operator_acts_again_when_it_is_back() {
     let (cluster, place) = (cluster(), Place::with_store("api-server"));
     let recording = Recording::begin(&place);
-    cluster.kill_api_server().expect("it ends");
-    // Longer than the lease: nobody acts any more.
-    std::thread::sleep(Duration::from_secs(20));
-    cluster.start_api_server().expect("it starts");
+    let restart = || {
+        cluster.kill_api_server().expect("it ends");
+        // Longer than the lease: nobody acts any more.
+        sleep(Duration::from_secs(20));
+        cluster.start_api_server().expect("it starts");
+    };
+    restart();
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
+    // Once more, in the middle of something, and the operator dies too.
+    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
+    kill_operator();
+    restart();
+    place.wait_for("the fourth node to go", || place.nodes() == ["main-0", "main-1", "main-2"]);
+    place.wait_ready();
     recording.judge();
 }

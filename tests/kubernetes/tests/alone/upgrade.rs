@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use crate::page::{Shell, commands};
 use crate::place::Place;
 use crate::recording::Recording;
 
@@ -23,7 +24,8 @@ fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
     std::thread::sleep(Duration::from_secs(30));
     assert_eq!(place.pods(), before, "the operator's own upgrade restarts no node");
     let logs: Vec<_> = place.nodes().iter().map(|node| follow_log(&place, node)).collect();
-    place.kubectl(&["patch", "storagecluster/demo", "--type=merge", "-p", r#"{"spec":{"version":"0.1.1"}}"#]);
+    let of_page = commands("kubernetes.md").into_iter().find(|line| line.contains(r#""version":"0.1.1""#));
+    Shell::new("upgrade").run(&of_page.expect("the page says how"));
     place.wait_for("the first node to be restarted", || place.pods() != before);
     crate::kill_operator();
     place.wait_for("all nodes to be of the new version", || {

@@ -19,6 +19,8 @@ fn only_who_has_the_verb_approve_approves_a_migration() {
     let approved = PROPOSAL
         .replace("reason: Rebalance", "reason: Rebalance, approved: true")
         .replace("name: proposal", "name: other");
-    assert!(!place.tries(&["create", as_editor, "-f", "-"], &approved), "approved from the beginning is approved too");
-    place.kubectl(&approve);
+    let refused = place.refusal(&["create", as_editor, "-f", "-"], &approved).expect("approved from the beginning");
+    assert!(refused.contains("the right to approve"), "{refused}");
+    place.kubectl(&["create", "rolebinding", "admin", "--clusterrole=admin", "--serviceaccount=approval:editor"]);
+    place.wait_for("an admin of the namespace to approve", || place.tries(&[&approve[..], &[as_editor]].concat(), ""));
 }

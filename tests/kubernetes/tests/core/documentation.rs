@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::page::{ROOT, Shell, commands};
+use crate::page::{ROOT, Shell, blocks, commands};
 use crate::place::Place;
 
-/// What would take the operator away from the other tests: `make e2e-full` makes the image and runs those of the chart.
-const LEFT_OUT: [&str; 2] = ["make image", "helm "];
+/// What would take the operator away from the other tests: `make e2e-full` makes the image, and runs those of the chart and of another version.
+const LEFT_OUT: [&str; 3] = ["make image", "helm ", "kubectl patch storagecluster/demo"];
 
 #[test]
 fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
@@ -28,6 +28,7 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
             }
             "kubectl thermocline status" => {
                 assert!(said.contains("main-0"), "{said}");
+                assert!(run("kubectl thermocline tiers").contains("cold"));
                 assert!(of_runbooks.iter().all(|line| !run(line).is_empty()));
             }
             "kubectl thermocline explain greeting" => {
@@ -40,7 +41,9 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
                 let listed = run(&format!("tar -tf {} && tar -xOf {0} missing.txt >&2", archive.display()));
                 assert!(!run(&format!("tar -xOf {}", archive.display())).contains("not-for-reports"));
                 std::fs::remove_file(archive).expect("it was written");
-                for part in ["objects.yaml", "events.txt", "logs/main-0.txt", "metrics/main-0.txt"] {
+                for part in
+                    ["objects.yaml", "events.txt", "logs/main-0.txt", "metrics/main-0.txt", "metrics/thermocline-"]
+                {
                     assert!(listed.contains(part), "{part} is missing: {listed}");
                 }
             }
@@ -48,6 +51,17 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
         }
     }
     assert!(place.kubectl(&["get", "pvc", "-o", "name"]).is_empty(), "the data is gone");
+}
+
+#[test]
+fn the_api_server_takes_the_manifests_of_the_page_on_kubernetes() {
+    let manifests = blocks("kubernetes.md", "yaml");
+    assert!(!manifests.is_empty());
+    for manifest in manifests {
+        // The test cluster has a class of that name.
+        let manifest = manifest.replace("local-nvme", "of-the-page");
+        Place::there("default").feed(&["create", "--dry-run=server", "-f", "-"], &manifest);
+    }
 }
 
 #[test]

@@ -37,6 +37,8 @@ fn a_pool_grows_and_shrinks_and_loses_nothing() {
     place.wait_for("the last nodes to go", || place.nodes() == ["main-0", "main-1", "main-2"]);
     place.wait_ready();
     place.holds(&written);
+    let refused = place.refused(&["scale", "storagepool/main", "--replicas=2"]);
+    assert!(refused.contains("too few nodes for the replication"), "{refused}");
     recording.judge();
     // They were emptied, and their names never come again.
     place.wait_for("its volumes to go", || place.kubectl(&["get", "pvc", "-o", "name"]).lines().count() == 9);

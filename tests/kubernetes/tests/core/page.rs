@@ -8,11 +8,18 @@ use tempfile::TempDir;
 /// Where the commands are typed.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
+/// The blocks in a language of a page in `docs`.
+pub fn blocks(page: &str, language: &str) -> Vec<String> {
+    let page = std::fs::read_to_string(Path::new(ROOT).join("docs").join(page)).expect("the page");
+    let blocks = page.split("```").skip(1).step_by(2);
+    blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).map(ToOwned::to_owned).collect()
+}
+
 /// The lines of all blocks of commands of a page in `docs`, without their remarks.
 pub fn commands(page: &str) -> Vec<String> {
-    let page = std::fs::read_to_string(Path::new(ROOT).join("docs").join(page)).expect("the page");
-    let blocks = page.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix("sh\n"));
-    let lines = blocks.flat_map(str::lines).map(|line| line.split("  #").next().unwrap_or(line).trim());
+    let blocks = blocks(page, "sh");
+    let lines =
+        blocks.iter().flat_map(|block| block.lines()).map(|line| line.split("  #").next().unwrap_or(line).trim());
     lines.filter(|line| !line.is_empty()).map(ToOwned::to_owned).collect()
 }
 

@@ -2,7 +2,7 @@
 //! and no acknowledged write may be missing in the end.
 #![allow(dead_code)] // each suite uses a part
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use thermocline_histories::{Checker, Verdict};
 
@@ -11,46 +11,47 @@ use crate::place::Place;
 /// Clients call for so long at least, so that a busy machine has the fewest operations that count.
 const SHORTEST: Duration = Duration::from_secs(30);
 const STOP_PORT: &str = "7499";
+const STAYS: &str = r#"{"operator":"Exists","effect":"NoExecute"}"#;
 
 /// A recording that runs.
 pub struct Recording<'a> {
     place: &'a Place,
     begun: Instant,
+    pods: Vec<String>,
 }
 
 impl<'a> Recording<'a> {
     /// Begins one that lasts until it is judged.
     pub fn begin(place: &'a Place) -> Self {
-        Self::begin_on(place, "")
+        Self::begin_on(place, &[""])
     }
 
-    /// The same on a machine that the test leaves alone.
-    pub fn begin_on(place: &'a Place, machine: &str) -> Self {
-        let on = format!(r#"--overrides={{"spec":{{"nodeName":"{machine}"}}}}"#);
-        let arguments =
-            ["run", "recording", &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
-        let record =
-            ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
-        // It ends by itself where the test has failed, and leaves Kubernetes some of the processors to do what is recorded.
-        let bounds = ["--seconds=1200", "--pause=50", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
-        place.kubectl(&[&arguments[..], &record, &bounds].concat());
-        // Something happens under load, not before it.
-        place.wait_for("the recording to begin", || place.field("pod/recording", "{.status.phase}") == "Running");
-        Self { place, begun: Instant::now() }
+    /// The same with clients on each of some machines, which stay there whatever becomes of them. Several need one clock.
+    #[allow(clippy::disallowed_methods, reason = "the edge: what the pods count from")]
+    pub fn begin_on(place: &'a Place, machines: &[&str]) -> Self {
+        let since = format!("--since={}", SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later").as_secs());
+        let pods: Vec<String> = (0..machines.len()).map(|number| format!("recording-{number}")).collect();
+        for (number, (pod, machine)) in pods.iter().zip(machines).enumerate() {
+            let on = format!(r#"--overrides={{"spec":{{"nodeName":"{machine}","tolerations":[{STAYS}]}}}}"#);
+            let run = ["run", pod, &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
+            let record =
+                ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
+            // It ends by itself where the test has failed, and leaves Kubernetes some of the processors to do what is recorded.
+            let bounds = ["--seconds=1200", "--pause=50", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
+            let first = format!("--first-client={}", number * 4);
+            let part: &[&str] = if machines.len() > 1 { &[&since, &first] } else { &[] };
+            place.kubectl(&[&run[..], &record, &bounds, part].concat());
+            // Something happens under load, not before it.
+            place.wait_for("the recording to begin", || phase(place, pod) == "Running");
+        }
+        Self { place, begun: Instant::now(), pods }
     }
 
     /// Ends it and judges it.
     pub fn judge(self) {
-        let Self { place, begun } = self;
+        let Self { place, begun, pods } = self;
         std::thread::sleep(SHORTEST.saturating_sub(begun.elapsed()));
-        let phase = || place.field("pod/recording", "{.status.phase}");
-        assert_ne!(phase(), "Succeeded", "it has ended before what it was to record");
-        // The pod may end under the command that stops it.
-        let stop = || place.tries(&["exec", "recording", "--", "/bin/histories", "stop", STOP_PORT], "");
-        place.wait_for("the recording to be stopped", || stop() || phase() != "Running");
-        place.wait_for("the recording to end", || phase() != "Running");
-        let told = place.kubectl(&["logs", "recording"]);
-        assert_eq!(phase(), "Succeeded", "{}", told.lines().last().unwrap_or_default());
+        let told: String = pods.iter().map(|pod| end(place, pod)).collect();
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("history.jsonl");
         std::fs::write(&file, told).expect("it is written");
@@ -61,6 +62,24 @@ impl<'a> Recording<'a> {
                 panic!("{said}: {} in {}", picture.display(), folder.keep().display());
             }
         }
-        place.kubectl(&["delete", "pod", "recording"]);
+        for pod in &pods {
+            place.kubectl(&["delete", "pod", pod]);
+        }
     }
+}
+
+/// Stops the clients of a pod; their history.
+fn end(place: &Place, pod: &str) -> String {
+    assert_ne!(phase(place, pod), "Succeeded", "it has ended before what it was to record");
+    // The pod may end under the command that stops it.
+    let stop = || place.tries(&["exec", pod, "--", "/bin/histories", "stop", STOP_PORT], "");
+    place.wait_for("the recording to be stopped", || stop() || phase(place, pod) != "Running");
+    place.wait_for("the recording to end", || phase(place, pod) != "Running");
+    let told = place.kubectl(&["logs", pod]);
+    assert_eq!(phase(place, pod), "Succeeded", "{}", told.lines().last().unwrap_or_default());
+    told
+}
+
+fn phase(place: &Place, pod: &str) -> String {
+    place.field(&format!("pod/{pod}"), "{.status.phase}")
 }

@@ -32,23 +32,23 @@ fn an_image_that_does_not_start_stops_at_the_first_node_and_says_so() {
     let place = Place::with_store("bad-image");
     let written = place.fill(2000);
     let recording = Recording::begin(&place);
-    place.set_image(Some("thermocline.test/nowhere:1"));
-    place.wait_for("the status to say why", || {
-        let degraded = "{.status.conditions[?(@.type==\"Degraded\")].message}";
-        place.field("storagecluster/demo", degraded).contains("ImagePull")
-    });
-    let serving = place.kubectl(&[
-        "get",
-        "pods",
-        "-l",
-        "thermocline.dev/node",
-        "-o",
-        "jsonpath={.items[*].status.containerStatuses[0].ready}",
-    ]);
-    assert_eq!(serving.split_whitespace().filter(|ready| *ready == "true").count(), 2, "{serving}");
-    place.holds(&written);
-    place.set_image(None);
-    place.wait_ready();
+    // One that is nowhere, and one without the program.
+    for (image, why) in [("thermocline.test/nowhere:1", "ImagePull"), ("thermocline.test/tools:test", "exit status")] {
+        place.set_image(Some(image));
+        place.wait_until_told("storagecluster/demo", "Degraded", why);
+        let serving = place.kubectl(&[
+            "get",
+            "pods",
+            "-l",
+            "thermocline.dev/node",
+            "-o",
+            "jsonpath={.items[*].status.containerStatuses[0].ready}",
+        ]);
+        assert_eq!(serving.split_whitespace().filter(|ready| *ready == "true").count(), 2, "{serving}");
+        place.holds(&written);
+        place.set_image(None);
+        place.wait_ready();
+    }
     recording.judge();
     place.holds(&written);
 }
