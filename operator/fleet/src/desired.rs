@@ -20,7 +20,7 @@ use crate::policy_message::policy_message;
 use crate::pools;
 use crate::render::{self, NodeSource};
 use crate::revision::{self, Memory};
-use crate::roster::{self, Rosters, node_name, place_of, pool_of};
+use crate::roster::{self, Roster, Rosters, node_name, place_of, pool_of};
 
 /// What one node should be.
 #[derive(Debug, Clone, PartialEq)]
@@ -227,15 +227,7 @@ fn add_pool(
         }
     }
     let before = roster.clone();
-    // One after the other: each of them gives away all that it holds.
-    let is_free = !before.numbers().any(|number| before.is_offline(number));
-    let misfit = before.numbers().filter(|_| is_free).find_map(|number| {
-        let name = node_name(pool_name, number);
-        let holding = parts.nodes.get(name.as_str()).and_then(|node| held_tiers::undeclared(node, tiers));
-        let gone = roster.displace(number, holding, |name| tiers.iter().any(|tier| tier.name.as_str() == name));
-        let gone = gone.map(|tier| format!("{tier} was taken from its pool, and held records"));
-        Some((number, gone.or_else(|| placement.misfit(&name, tiers))?))
-    });
+    let misfit = misfit(roster, parts, pool_name, tiers, placement);
     let misfit = |number| misfit.as_ref().filter(|(of, _)| *of == number).map(|(_, why)| why.clone());
     let nodes = roster.fill(pool.replicas, |number| before.is_offline(number) || misfit(number).is_some());
     let nodes: Vec<_> = nodes.into_iter().map(|(number, leaves)| (number, leaves, place(number))).collect();
@@ -272,6 +264,29 @@ fn add_pool(
             governed_by: chosen.map(|(_, policy)| (*policy).clone()),
         };
         desired.nodes.insert(name, node);
+    }
+}
+
+/// The node of a pool whose turn it is to be replaced for its disks, and why. One after the other: each gives away all that it holds.
+fn misfit(
+    roster: &mut Roster,
+    parts: &Parts<'_>,
+    pool: &str,
+    tiers: &[ValidatedTier],
+    placement: &impl Placement,
+) -> Option<(u32, String)> {
+    if roster.numbers().any(|number| roster.is_offline(number)) {
+        return None;
+    }
+    let told = |number| Some((number, *parts.nodes.get(node_name(pool, number).as_str())?));
+    let told: Vec<_> = roster.numbers().filter_map(told).collect();
+    // Those that a restart does for come first: else they would be given records for that tier, and had to go too.
+    let may_begin = !told.iter().any(|(_, node)| held_tiers::has_only_empty_undeclared(node, tiers));
+    let next = told.iter().find_map(|(number, node)| Some((*number, held_tiers::undeclared(node, tiers)?)));
+    let is_declared = |name: &str| tiers.iter().any(|tier| tier.name.as_str() == name);
+    match roster.displace(next.filter(|_| may_begin), is_declared) {
+        Some((number, tier)) => Some((number, format!("{tier} was taken from its pool, and held records"))),
+        None => roster.numbers().find_map(|number| Some((number, placement.misfit(&node_name(pool, number), tiers)?))),
     }
 }
 

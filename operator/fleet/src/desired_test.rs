@@ -338,6 +338,7 @@ fn nodes_that_hold_records_in_a_tier_that_was_taken_away_are_replaced_one_after_
     let (without, mut memory) = (ALL.replace("{name: cold}, ", ""), Memory::default());
     assert!(leaving(&of(&with(ALL, [7, 7]), &mut memory)).is_empty(), "it is declared");
     assert!(leaving(&of(&with(&without, [0, 0]), &mut memory)).is_empty(), "a restart does for an empty one");
+    assert!(leaving(&of(&with(&without, [7, 0]), &mut memory)).is_empty(), "and comes first");
     let first = of(&with(&without, [7, 7]), &mut memory);
     assert_eq!((first.nodes.len(), leaving(&first)), (3, vec!["main-0"]));
     assert!(first.nodes["main-0"].misfit.as_ref().unwrap().starts_with("cold was taken"));

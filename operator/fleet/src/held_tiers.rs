@@ -23,6 +23,13 @@ pub fn undeclared(node: &StorageNode, tiers: &[ValidatedTier]) -> Option<String>
     held(node).into_keys().find(|held| tiers.iter().all(|tier| tier.name.as_str() != held))
 }
 
+/// Whether a node has tiers that are not declared, and all of them are empty: a restart takes them away.
+#[must_use]
+pub fn has_only_empty_undeclared(node: &StorageNode, tiers: &[ValidatedTier]) -> bool {
+    let mut told = node.status.iter().flat_map(|status| &status.tiers);
+    told.any(|told| tiers.iter().all(|tier| tier.name.as_str() != told.name)) && undeclared(node, tiers).is_none()
+}
+
 /// Why a pool cannot have these tiers and no others: its nodes hold records in one that it does not name.
 #[must_use]
 pub fn refusals(pool: &ValidatedPool, objects: &[Object]) -> Vec<String> {

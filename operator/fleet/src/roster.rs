@@ -16,9 +16,9 @@ pub struct Roster {
     /// Those that a person wants to go.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     offline: BTreeSet<u32>,
-    /// Those that have begun to go because they held records in a tier that was taken away, with that tier.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    displaced: BTreeMap<u32, String>,
+    /// The one that has begun to go because it held records in a tier that was taken away, with that tier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    displaced: Option<(u32, String)>,
 }
 
 impl Roster {
@@ -48,18 +48,15 @@ impl Roster {
         self.offline.contains(&node)
     }
 
-    /// The tier for whose loss a node goes: one that it is `holding` records in, else the one that it began to go for, unless that
-    /// is declared again. It empties that tier by going, and must not be taken for one that can stay then.
+    /// The node that goes for the loss of a tier, and that tier: the one that has begun to, unless its tier is declared again, else
+    /// `next`. A node empties that tier by going, and must not be taken for one that can stay then.
     pub fn displace(
         &mut self,
-        node: u32,
-        holding: Option<String>,
+        next: Option<(u32, String)>,
         is_declared: impl Fn(&str) -> bool,
-    ) -> Option<String> {
-        let before = self.displaced.remove(&node).filter(|tier| !is_declared(tier));
-        let tier = holding.or(before)?;
-        self.displaced.insert(node, tier.clone());
-        Some(tier)
+    ) -> Option<(u32, String)> {
+        self.displaced = self.displaced.take().filter(|(_, tier)| !is_declared(tier)).or(next);
+        self.displaced.clone()
     }
 
     /// Gives the pool as many nodes as it is to have beside those that are not wanted any more. All of its nodes, each with
@@ -136,7 +133,7 @@ pub fn strike_off(rosters: &mut Rosters, node: &str) -> bool {
     let roster = place_of(node).and_then(|(pool, number)| Some((rosters.get_mut(pool)?, number)));
     roster.is_some_and(|(roster, number)| {
         roster.offline.remove(&number);
-        roster.displaced.remove(&number);
+        roster.displaced.take_if(|(node, _)| *node == number);
         roster.nodes.remove(&number)
     })
 }

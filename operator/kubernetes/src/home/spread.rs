@@ -14,7 +14,10 @@ impl KubernetesHome {
         let nodes = self.cache.nodes.of(&self.key());
         let misfits = nodes.iter().filter_map(|node| {
             let name = node.name_any();
+            // One that was let go keeps its object and its volumes until its pod has ended.
+            self.cache.pods.get(&self.namespace, &name).filter(|pod| pod.metadata.deletion_timestamp.is_none())?;
             let tiers = self.tiers_of(&name);
+            self.pool_of(&name).filter(|pool| pool.tiers.len() == tiers.len())?;
             held_tiers::undeclared(node, &tiers).or_else(|| self.misfit_of(&name, &tiers)).map(|_| name)
         });
         let offline = nodes.iter().find(|node| node.spec.offline).map(|node| node.name_any());

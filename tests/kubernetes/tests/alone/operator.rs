@@ -104,6 +104,21 @@ fn another_operator_acts_when_the_one_that_did_is_killed() {
     recording.judge();
 }
 
+fn set_budget(place: &Place, bytes_per_second: &str) {
+    place.declare("migrationpolicy/by-heat", &format!(r#"{{"budget":{{"bytesPerSecond":{bytes_per_second}}}}}"#));
+}
+
+/// The last node is given data, which it is giving back at that moment: slowly, by a budget that stays.
+fn kill_operator_while_it_shrinks_to_three(place: &Place, last: &str) {
+    place.move_leader(last, "32Mi");
+    place.wait_for("data on the last node", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
+    set_budget(place, r#""4Ki""#);
+    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
+    place.wait_for("it to be emptied", || place.field(&format!("storagenode/{last}"), "{.status.state}") == "Draining");
+    kill_operator();
+    assert!(place.nodes().contains(&last.to_owned()), "it was killed too late");
+}
+
 #[test]
 fn a_pool_grows_to_five_shrinks_to_three_and_gets_a_pod_back_although_the_operator_is_killed_in_each() {
     let place = Place::with_store("scaling-killed");
@@ -114,12 +129,8 @@ fn a_pool_grows_to_five_shrinks_to_three_and_gets_a_pod_back_although_the_operat
     place.wait_for("a new pod", || place.tries(&["get", "pod/main-3"], ""));
     kill_operator();
     place.wait_for("five nodes", || place.field("storagecluster/demo", "{.status.nodes}") == "5/5");
-    place.move_leader("main-4", "32Mi");
-    place.wait_for("data on the last node", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
-    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
-    place.wait_for("it to be emptied", || place.field("storagenode/main-4", "{.status.state}") == "Draining");
-    kill_operator();
-    assert!(place.nodes().contains(&"main-4".to_owned()), "it was killed too late");
+    kill_operator_while_it_shrinks_to_three(&place, "main-4");
+    set_budget(&place, "null");
     place.wait_for("the last nodes to go", || place.nodes() == ["main-0", "main-1", "main-2"]);
     place.wait_ready();
     let before = place.pods();
@@ -244,7 +255,7 @@ fn everything_declared_is_reached_although_whoever_acts_is_killed_again_and_agai
 #[test]
 fn the_store_serves_while_the_api_server_is_away_and_the_operator_acts_again_when_it_is_back() {
     let (cluster, place) = (cluster(), Place::with_store("api-server"));
-    let recording = Recording::begin(&place);
+    let (written, recording) = (place.fill(2000), Recording::begin(&place));
     let restart = || {
         cluster.kill_api_server().expect("it ends");
         // Longer than the lease: nobody acts any more.
@@ -255,10 +266,11 @@ fn the_store_serves_while_the_api_server_is_away_and_the_operator_acts_again_whe
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
     // Once more, in the middle of something, and the operator dies too.
-    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
-    kill_operator();
+    kill_operator_while_it_shrinks_to_three(&place, "main-3");
     restart();
+    set_budget(&place, "null");
     place.wait_for("the fourth node to go", || place.nodes() == ["main-0", "main-1", "main-2"]);
     place.wait_ready();
+    place.holds(&written);
     recording.judge();
 }
