@@ -187,8 +187,11 @@ async fn a_node_that_ends_before_its_tier_is_empty_is_run_with_the_tier() {
     }
     scene.controller.round().await.unwrap();
     let held = scene.home.0.lock();
-    assert_eq!(held.run, [before]);
-    assert_eq!(held.prepared, [], "what it is run with next time has the tier too");
+    let [again, successor] = held.run.as_slice() else { panic!("{:?}", held.run) };
+    assert_eq!(*again, before);
+    let tiers: Vec<&str> = successor.config.tiers.iter().map(|tier| tier.name.as_str()).collect();
+    assert_eq!((successor.name.as_str(), tiers), ("main-1", vec!["hot"]), "another one is to take its place");
+    assert_eq!(held.prepared, std::slice::from_ref(successor), "what it is run with next time has the tier too");
 }
 
 #[tokio::test]
