@@ -20,6 +20,6 @@ pub use level::LevelDisks;
 pub use news::RefusalNews;
 pub use policies::{policies, policy};
 pub use state::{
-    Heard, Known, Moves, all_shards, fleet_parts, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
+    Heard, Known, Moves, all_shards, fleet_parts, involved, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
     one_a_shard, strangers, was_away,
 };

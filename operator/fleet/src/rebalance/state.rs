@@ -62,13 +62,24 @@ pub struct Moves {
 /// under the same name.
 pub type Known = BTreeMap<u64, Heard>;
 
-/// Nodes that have members of shards, as their leaders say, and that nobody knows anything else of: a fleet that has just begun
-/// has not heard one that is gone.
+/// The nodes that have members of shards or are about to get one, as the leaders among `statuses` say.
+#[must_use]
+pub fn involved<'a>(statuses: impl Iterator<Item = &'a v1::NodeStatus>) -> BTreeSet<u64> {
+    let shards = statuses.flat_map(|status| &status.shards).filter(|shard| shard.leads);
+    let nodes = shards.flat_map(|shard| {
+        let arriving = shard.job.iter().map(|job| job.to).filter(|node| *node != 0);
+        shard.members.iter().map(|member| member.node).chain(arriving)
+    });
+    nodes.collect()
+}
+
+/// Nodes that are [`involved`] and that nobody knows anything else of: a fleet that has just begun has not heard one that is gone,
+/// and a move to it would never be given up.
 #[must_use]
 pub fn strangers(known: &Known) -> BTreeSet<u64> {
-    let shards = known.values().flat_map(|heard| &heard.status.shards).filter(|shard| shard.leads);
-    let members = shards.flat_map(|shard| &shard.members).map(|member| member.node);
-    members.filter(|node| !known.contains_key(node)).collect()
+    let mut nodes = involved(known.values().map(|heard| &heard.status));
+    nodes.retain(|node| !known.contains_key(node));
+    nodes
 }
 
 /// What the node that leads a shard says of it, as far as it was heard a moment ago.
@@ -169,7 +180,8 @@ pub fn is_counted_on(known: &Known, name: &str) -> bool {
 #[must_use]
 pub fn fleet_parts(desired: &Desired, known: &Known, moves: &Moves, now: Moment) -> FleetParts {
     let pool = desired.joint_pool();
-    let leaves = |heard: &Heard| desired.nodes.get(&heard.name).is_some_and(|node| node.leaves);
+    // One that was let go is not desired any more, and counts as heard for some seconds still.
+    let leaves = |heard: &Heard| heard.is_gone || desired.nodes.get(&heard.name).is_some_and(|node| node.leaves);
     let nodes = known.values().map(|heard| {
         let mut node = node(&pool, heard, known, now);
         if node.availability == Availability::Live && leaves(heard) {

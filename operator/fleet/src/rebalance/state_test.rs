@@ -223,6 +223,29 @@ fn a_member_on_a_node_that_the_fleet_has_never_heard_is_on_a_stranger() {
 }
 
 #[test]
+fn a_node_that_was_let_go_a_moment_ago_is_given_nothing() {
+    let members = [(10, 1, false), (11, 2, false), (12, 3, true)];
+    let of = |replica, leads| vec![all_keys(shard(1, replica, leads, &members))];
+    let mut desired = desired(4);
+    desired.nodes.get_mut("main-2").unwrap().leaves = true;
+    let moves = |is_gone| {
+        let empty = Heard { is_gone, ..heard(4, 0, vec![]) };
+        let nodes = vec![heard(1, 0, of(10, true)), heard(2, 0, of(11, false)), heard(3, 0, of(12, false)), empty];
+        let state = FleetState::new(fleet_parts(&desired, &named(nodes), &Moves::default(), NOW)).unwrap();
+        let plan = plan(&state, &policies(&desired), NOW);
+        plan.proposals.iter().filter(|proposal| proposal.change.to() == Some(NodeId(4))).count()
+    };
+    assert_eq!((moves(false), moves(true)), (1, 0));
+}
+
+#[test]
+fn a_node_that_a_replica_is_to_come_to_and_that_nobody_has_heard_is_waited_for_like_a_member() {
+    let job = Some(v1::ShardJob { to: 9, ..v1::ShardJob::default() });
+    let moving = v1::ShardStatus { job, ..shard(1, 10, true, &[(10, 1, false)]) };
+    assert_eq!(strangers(&named(vec![heard(1, 0, vec![moving])])), BTreeSet::from([9]));
+}
+
+#[test]
 fn a_node_that_was_gone_before_the_fleet_began_is_replaced_too() {
     let members = [(10, 1, false), (11, 9, false), (12, 3, true)];
     let stranger = v1::NodeStatus { node_id: 9, ..v1::NodeStatus::default() };

@@ -10,7 +10,7 @@ mod begin;
 mod follow;
 mod plan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,8 +81,8 @@ impl Migrations {
             let status = v1::NodeStatus { node_id: stranger, ..v1::NodeStatus::default() };
             self.heard.insert(stranger, (format!("node {stranger}"), Arc::new(status), now));
         }
-        let members: BTreeSet<u64> = self.members();
-        self.heard.retain(|node, (_, _, at)| members.contains(node) || at.elapsed() < FORGOTTEN);
+        let involved = rebalance::involved(self.heard.values().map(|(_, status, _)| &**status));
+        self.heard.retain(|node, (_, _, at)| involved.contains(node) || at.elapsed() < FORGOTTEN);
         self.averages.retain(|node, _| self.heard.contains_key(node));
         self.away.retain(|node, _| self.heard.contains_key(node));
     }
@@ -119,12 +119,6 @@ impl Migrations {
         let mut known = self.known();
         known.retain(|_, heard| is_one(&heard.name));
         rebalance::all_shards(&known).is_some()
-    }
-
-    /// The nodes that have members of shards.
-    fn members(&self) -> BTreeSet<u64> {
-        let shards = self.heard.values().flat_map(|(_, status, _)| &status.shards).filter(|shard| shard.leads);
-        shards.flat_map(|shard| &shard.members).map(|member| member.node).collect()
     }
 
     fn known(&self) -> Known {
