@@ -147,7 +147,7 @@ impl<H: Home> Controller<H> {
         // A node that was struck off must not be back, nor one be made twice, whenever this ends.
         self.remember().await?;
         self.watch(&desired, &observed);
-        self.tell_ends(&observed).await;
+        self.tell_ends(&self.seen, &observed).await;
         // What could not be done is not wanted any more, or was done by others.
         self.unstarted.retain(|node, _| !runs_as_declared(node, &desired, &observed));
         if act && !desired.paused {
@@ -181,7 +181,9 @@ impl<H: Home> Controller<H> {
         }
         self.memory.moves = self.moves.ids();
         self.remember().await?;
-        let observed = self.home.observe().await?;
+        let (at_first, observed) = (observed, self.home.observe().await?);
+        // The next round compares with this look, and would not see what ended before it.
+        self.tell_ends(&at_first, &observed).await;
         let statuses = self.watches.latest();
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         self.write_statuses(
@@ -292,9 +294,9 @@ impl<H: Home> Controller<H> {
         Ok(())
     }
 
-    async fn tell_ends(&self, observed: &BTreeMap<String, Observed>) {
+    async fn tell_ends(&self, before: &BTreeMap<String, Observed>, observed: &BTreeMap<String, Observed>) {
         for (name, node) in observed {
-            let ran = self.seen.get(name).is_some_and(|before| matches!(before.presence, Presence::Running { .. }));
+            let ran = before.get(name).is_some_and(|before| matches!(before.presence, Presence::Running { .. }));
             if let (true, Presence::Absent { ended: Some(ended) }) = (ran, &node.presence)
                 && !ended.asked
             {

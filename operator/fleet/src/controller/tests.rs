@@ -175,6 +175,21 @@ async fn nodes_of_a_pool_whose_tier_is_missing_for_a_while_are_neither_stopped_n
 }
 
 #[tokio::test]
+async fn the_end_of_a_node_in_the_middle_of_a_round_is_told_once() {
+    let mut scene = Scene::new(Memory::default()).await;
+    scene.node_runs_at(SocketAddr::from(([127, 255, 255, 254], 9)));
+    scene.controller.round().await.unwrap();
+    let reason = "it was ended by signal 9".to_owned();
+    let ended = Some(crate::home::Ended { in_a_row: 1, ago: Duration::ZERO, asked: false, refused: false, reason });
+    let gone = Observed { presence: Presence::Absent { ended }, restarts: 0, listen: None, hindrance: None };
+    scene.home.0.lock().observed_next = Some([("main-0".to_owned(), gone)].into());
+    for _ in 0..3 {
+        scene.controller.round().await.unwrap();
+    }
+    assert_eq!(scene.home.0.lock().events.iter().filter(|event| event.reason == "Ended").count(), 1);
+}
+
+#[tokio::test]
 async fn a_node_that_ends_before_its_tier_is_empty_is_run_with_the_tier() {
     let mut scene = Scene::new(Memory::default()).await;
     let before = scene.declared();

@@ -21,6 +21,9 @@ pub struct MemoryHome(pub Mutex<Held>);
 pub struct Held {
     pub objects: Vec<Object>,
     pub observed: BTreeMap<String, Observed>,
+    /// What is so once that has been observed.
+    pub observed_next: Option<BTreeMap<String, Observed>>,
+    pub events: Vec<Event>,
     pub memory: Memory,
     pub kept: BTreeMap<String, NodeConfig>,
     /// What was run, in order.
@@ -135,7 +138,9 @@ impl Home for MemoryHome {
     }
 
     async fn observe(&self) -> Result<BTreeMap<String, Observed>, NotHere> {
-        Ok(self.0.lock().observed.clone())
+        let mut held = self.0.lock();
+        let next = held.observed_next.take().unwrap_or_else(|| held.observed.clone());
+        Ok(std::mem::replace(&mut held.observed, next))
     }
 
     async fn run(&self, run: &NodeRun) -> Result<(), NotHere> {
@@ -179,7 +184,8 @@ impl Home for MemoryHome {
         Ok(())
     }
 
-    async fn event(&self, _: Event) -> Result<(), NotHere> {
+    async fn event(&self, event: Event) -> Result<(), NotHere> {
+        self.0.lock().events.push(event);
         Ok(())
     }
 }
