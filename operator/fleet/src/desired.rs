@@ -127,7 +127,7 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
     let declared = objects.iter().filter(|object| object.kind() == Kind::StoragePool);
     let declared: BTreeSet<String> = declared.map(|pool| pool.name().to_owned()).collect();
     desired.unfollowed.clone_from(&declared);
-    roster::recall(&mut memory.rosters, parts.offline.keys().copied());
+    roster::recall(&mut memory.rosters, parts.nodes.keys().copied());
     // Also where the rest of the cluster cannot be followed.
     desired.paused =
         objects.iter().any(|object| matches!(object, Object::StorageCluster(cluster) if cluster.spec.pause));
@@ -221,9 +221,9 @@ fn add_pool(
     let tiers_generation = revision::generation(&mut memory.tiers, pool_name, format!("{settings:?}"));
     let place = |number| placement.place(&node_name(pool_name, number), number, pool);
     let roster = roster::of_pool(&mut memory.rosters, pool_name);
-    for (node, offline) in &parts.offline {
+    for (node, object) in &parts.nodes {
         if let Some((_, number)) = place_of(node).filter(|(of, _)| *of == pool_name) {
-            roster.hear(number, *offline);
+            roster.hear(number, object.spec.offline);
         }
     }
     let before = roster.clone();

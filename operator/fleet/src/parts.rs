@@ -17,9 +17,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) tiers: BTreeMap<&'a str, ValidatedTier>,
     pub(crate) pools: BTreeMap<&'a str, ValidatedPool>,
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
-    /// Of each node that has an object, whether it is to go.
-    pub(crate) offline: BTreeMap<&'a str, bool>,
-    /// The objects of nodes, with what they told last.
+    /// The objects of nodes, with whether they are to go and what they told last.
     pub(crate) nodes: BTreeMap<&'a str, &'a StorageNode>,
     /// The zones that pools and nodes are labelled with.
     pub(crate) zones: BTreeMap<(Kind, &'a str), &'a str>,
@@ -34,7 +32,6 @@ impl<'a> Parts<'a> {
             tiers: BTreeMap::new(),
             pools: BTreeMap::new(),
             policies: Vec::new(),
-            offline: BTreeMap::new(),
             nodes: BTreeMap::new(),
             zones: BTreeMap::new(),
             invalid: Vec::new(),
@@ -57,9 +54,8 @@ impl<'a> Parts<'a> {
                 (Ok(Validated::MigrationPolicy(policy)), Object::MigrationPolicy(raw)) => {
                     parts.policies.push((raw, policy));
                 }
-                (Ok(Validated::StorageNode(node)), Object::StorageNode(raw)) => {
+                (Ok(Validated::StorageNode(_)), Object::StorageNode(raw)) => {
                     parts.nodes.insert(object.name(), raw);
-                    parts.offline.insert(object.name(), node.offline);
                 }
                 (Ok(_), _) => {}
                 (Err(error), _) => {

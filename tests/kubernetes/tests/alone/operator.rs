@@ -136,7 +136,10 @@ fn a_pool_grows_to_five_shrinks_to_three_and_gets_a_pod_back_although_the_operat
     let before = place.pods();
     place.kubectl(&["delete", "pod", &place.leader(), "--wait=false"]);
     kill_operator();
-    place.wait_for("another pod", || Some(place.pods()).is_some_and(|now| now != before && now.len() == before.len()));
+    place.wait_for("another pod", || {
+        let now = place.pods();
+        now != before && now.len() == before.len()
+    });
     place.wait_ready();
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
     place.holds(&written);
