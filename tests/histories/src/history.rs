@@ -49,6 +49,9 @@ pub enum HistoryError {
 }
 
 impl History {
+    /// The line after a history that is handed over, by which its reader knows that it has all. The last reads are those that find a lost write.
+    pub const END: &str = "end of the history";
+
     /// Operations with an answer.
     #[must_use]
     pub fn completed(&self) -> usize {

@@ -1,15 +1,17 @@
 //! Records a history against a running cluster, and judges histories.
 
+use std::io::Write;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Parser, Subcommand};
 use thermocline_client::{Client, Durability, Endpoints, Options};
-use thermocline_histories::{Checker, Counts, Keys, Minimums, Part, Plan, Verdict, record_until};
+use thermocline_histories::{Checker, Counts, History, Keys, Minimums, Part, Plan, Verdict, record_until};
 use tokio::time::Instant;
 
 /// Records and judges histories of concurrent clients.
@@ -53,12 +55,10 @@ enum What {
         /// The fewest operations with an answer that make the run count.
         #[arg(long, default_value_t = 1000)]
         minimum: u64,
-        /// Prints the history, and leaves it to another machine to judge it.
+        /// Leaves the judging to another machine: the calls go on until `fetch` comes to this port of the loopback address, and this
+        /// program until it is ended.
         #[arg(long)]
-        tell: bool,
-        /// A port on the loopback address by which `stop` ends the calls before their time.
-        #[arg(long)]
-        stop_port: Option<u16>,
+        port: Option<u16>,
         /// Counts times from this second since 1970. Recordings of one run under one clock are then judged as one, their lines put together.
         #[arg(long)]
         since: Option<u64>,
@@ -66,9 +66,9 @@ enum What {
         #[arg(long, default_value_t = 0)]
         first_client: u32,
     },
-    /// Ends the calls of a recording on this machine.
-    Stop {
-        /// Its `--stop-port`.
+    /// Ends the calls of a recording on this machine and prints its history, then a line that ends it. Can be repeated.
+    Fetch {
+        /// Its `--port`.
         port: u16,
     },
     /// Judges a history.
@@ -85,7 +85,7 @@ enum What {
 async fn main() -> anyhow::Result<()> {
     match Arguments::parse().what {
         What::Check { history, timeout } => judge(&history, Duration::from_secs(timeout)),
-        What::Stop { port } => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map(drop).context("reach the recording"),
+        What::Fetch { port } => fetch(port),
         What::Record {
             endpoints,
             nodes,
@@ -97,12 +97,12 @@ async fn main() -> anyhow::Result<()> {
             prefixes,
             run,
             minimum,
-            tell,
-            stop_port,
+            port,
             since,
             first_client,
         } => {
-            let stop = stop_port.map(stopped_at).transpose()?.unwrap_or_default();
+            let handover = port.map(Handover::open).transpose()?;
+            let stop = handover.as_ref().map(|handover| Arc::clone(&handover.is_asked)).unwrap_or_default();
             let endpoints = match endpoints {
                 Some(file) => Endpoints::read(&file)?,
                 None => Endpoints::parse_list(&nodes.unwrap_or_default())?,
@@ -125,8 +125,8 @@ async fn main() -> anyhow::Result<()> {
             let history = record_until(stores, &plan, Part { start, first_client }, stop).await?;
             let operations = |count| Counts::of([("operations", count)]);
             Minimums(operations(minimum)).check(&operations(history.completed() as u64))?;
-            if tell {
-                return Ok(history.tell(std::io::stdout().lock())?);
+            if let Some(handover) = handover {
+                return handover.serve(&history);
             }
             history.write(&out)?;
             println!("{} operations, {} without an answer, in {}", history.completed(), history.open(), out.display());
@@ -148,13 +148,46 @@ fn instant_of(second: u64) -> anyhow::Result<Instant> {
     }
 }
 
-/// Set once somebody has connected to a port.
-fn stopped_at(port: u16) -> anyhow::Result<Arc<AtomicBool>> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).context("listen for the stop")?;
-    let stop = Arc::<AtomicBool>::default();
-    let set = Arc::clone(&stop);
-    std::thread::spawn(move || set.store(listener.accept().is_ok(), Ordering::Relaxed));
-    Ok(stop)
+/// Where a history is fetched. A container's log will not do: containerd 1.6 drops the last of it when the container ends, and the kubelet
+/// the first once it is long.
+struct Handover {
+    /// Set once somebody has connected.
+    is_asked: Arc<AtomicBool>,
+    readers: Receiver<TcpStream>,
+}
+
+impl Handover {
+    fn open(port: u16) -> anyhow::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).context("listen for who fetches the history")?;
+        let (is_asked, (waiting, readers)) = (Arc::<AtomicBool>::default(), sync_channel(0));
+        let asked = Arc::clone(&is_asked);
+        std::thread::spawn(move || {
+            listener.incoming().flatten().try_for_each(|reader| {
+                asked.store(true, Ordering::Relaxed);
+                waiting.send(reader)
+            })
+        });
+        Ok(Self { is_asked, readers })
+    }
+
+    /// Gives the history to each who connects, for ever.
+    fn serve(self, history: &History) -> anyhow::Result<()> {
+        ensure!(
+            self.is_asked.load(Ordering::Relaxed),
+            "the calls ended before what they were to record: give more --seconds"
+        );
+        for mut reader in self.readers {
+            if let Err(error) = history.tell(&reader).and_then(|()| writeln!(reader, "{}", History::END)) {
+                eprintln!("a reader did not get the whole history: {error}");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn fetch(port: u16) -> anyhow::Result<()> {
+    let mut recording = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).context("reach the recording")?;
+    std::io::copy(&mut recording, &mut std::io::stdout().lock()).map(drop).context("pass the history on")
 }
 
 fn judge(history: &std::path::Path, timeout: Duration) -> anyhow::Result<()> {

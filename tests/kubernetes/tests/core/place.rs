@@ -67,6 +67,11 @@ impl Place {
         output(self.command().args(arguments), input).status.success()
     }
 
+    /// Runs `kubectl`; what it printed, also where it failed.
+    pub fn printed(&self, arguments: &[&str]) -> String {
+        String::from_utf8_lossy(&output(self.command().args(arguments), "").stdout).into_owned()
+    }
+
     /// Runs `kubectl` with something to read; what it said, where it refused.
     pub fn refusal(&self, arguments: &[&str], input: &str) -> Option<String> {
         let Output { status, stderr, .. } = output(self.command().args(arguments), input);

@@ -4,13 +4,13 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use thermocline_histories::{Checker, Verdict};
+use thermocline_histories::{Checker, History, Verdict};
 
 use crate::place::Place;
 
 /// Clients call for so long at least, so that a busy machine has the fewest operations that count.
 const SHORTEST: Duration = Duration::from_secs(30);
-const STOP_PORT: &str = "7499";
+const PORT: &str = "7499";
 const STAYS: &str = r#"{"operator":"Exists","effect":"NoExecute"}"#;
 
 /// A recording that runs.
@@ -34,10 +34,9 @@ impl<'a> Recording<'a> {
         for (number, (pod, machine)) in pods.iter().zip(machines).enumerate() {
             let on = format!(r#"--overrides={{"spec":{{"nodeName":"{machine}","tolerations":[{STAYS}]}}}}"#);
             let run = ["run", pod, &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
-            let record =
-                ["/bin/histories", "record", "--tell", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
+            let record = ["/bin/histories", "record", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
             // It ends by itself where the test has failed, and leaves Kubernetes some of the processors to do what is recorded.
-            let bounds = ["--seconds=1200", "--pause=50", "--stop-port", STOP_PORT, "--nodes", &place.endpoints()];
+            let bounds = ["--seconds=1200", "--pause=50", "--port", PORT, "--nodes", &place.endpoints()];
             let first = format!("--first-client={}", number * 4);
             let part: &[&str] = if machines.len() > 1 { &[&since, &first] } else { &[] };
             place.kubectl(&[&run[..], &record, &bounds, part].concat());
@@ -63,21 +62,21 @@ impl<'a> Recording<'a> {
             }
         }
         for pod in &pods {
-            place.kubectl(&["delete", "pod", pod]);
+            place.kubectl(&["delete", "pod", pod, "--now"]);
         }
     }
 }
 
-/// Stops the clients of a pod; their history.
+/// Stops the clients of a pod; their history, whole.
 fn end(place: &Place, pod: &str) -> String {
-    assert_ne!(phase(place, pod), "Succeeded", "it has ended before what it was to record");
-    // The pod may end under the command that stops it.
-    let stop = || place.tries(&["exec", pod, "--", "/bin/histories", "stop", STOP_PORT], "");
-    place.wait_for("the recording to be stopped", || stop() || phase(place, pod) != "Running");
-    place.wait_for("the recording to end", || phase(place, pod) != "Running");
-    let told = place.kubectl(&["logs", pod]);
-    assert_eq!(phase(place, pod), "Succeeded", "{}", told.lines().last().unwrap_or_default());
-    told
+    let mut history = None;
+    place.wait_for("the history", || {
+        assert_eq!(phase(place, pod), "Running", "the recording has ended: {}", place.kubectl(&["logs", pod]));
+        let told = place.printed(&["exec", pod, "--", "/bin/histories", "fetch", PORT]);
+        history = told.trim_end().strip_suffix(History::END).map(ToOwned::to_owned);
+        history.is_some()
+    });
+    history.expect("it was waited for")
 }
 
 fn phase(place: &Place, pod: &str) -> String {
