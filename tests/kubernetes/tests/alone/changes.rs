@@ -136,13 +136,17 @@ fn a_pool_that_is_to_shrink_keeps_its_node_where_that_is_taken_back_in_time() {
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
     place.move_leader("main-3", "32Mi");
     place.wait_for("data on it", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
-    // So that there is time.
-    place.declare("migrationpolicy/by-heat", r#"{"mode":"Paused"}"#);
-    let pods = place.pods();
-    for (replicas, state) in [("--replicas=3", "Draining"), ("--replicas=4", "Ready")] {
-        place.kubectl(&["scale", "storagepool/main", replicas]);
-        place.wait_for(state, || place.field("storagenode/main-3", "{.status.state}") == state);
-    }
+    // So that there is time: no mode of a policy holds a drain back, but its budget sets the pace.
+    place.declare("migrationpolicy/by-heat", r#"{"budget":{"bytesPerSecond":"1Ki"}}"#);
+    place.wait_for("the budget", || place.field("migrationpolicy/by-heat", "{.status.observedGeneration}") == "2");
+    let (pods, state) = (place.pods(), || place.field("storagenode/main-3", "{.status.state}"));
+    let drains = || place.field("migrations", r#"{.items[?(@.spec.reason=="Drain")].status.phase}"#);
+
+    place.kubectl(&["scale", "storagepool/main", "--replicas=3"]);
+    place.wait_for("its data to be on the way", || state() == "Draining" && drains().contains("Running"));
+    place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
+    place.wait_for("it to stay", || state() == "Ready");
+    place.declare("migrationpolicy/by-heat", r#"{"budget":{"bytesPerSecond":null}}"#);
     place.wait_ready();
     assert_eq!(place.pods(), pods);
     recording.judge();
