@@ -95,7 +95,7 @@ leaks: ## A short run of the engine under a leak checker
 e2e: ## What needs a Kubernetes: one of this machine, made for it, or the one that KUBECONFIG names
 	@scripts/e2e
 
-e2e-full: ## As e2e, and volumes, monitoring, machines and operators that are lost (an hour and a half)
+e2e-full: ## As e2e, and volumes, monitoring, machines and operators that are lost (more than an hour)
 	@scripts/e2e --full
 
 cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says how to reach it
