@@ -53,6 +53,17 @@ pub enum EngineError {
         /// Bytes to be written beside it, where they are known beforehand; else 0.
         needed: u64,
     },
+    /// The fastest tier has reached its size and nothing can leave it. Reads and deletes go on.
+    #[error("writes are refused: tier {tier} is full at its size of {size_bytes} bytes, and {reason}")]
+    #[non_exhaustive]
+    Full {
+        /// The fastest tier.
+        tier: String,
+        /// Its size.
+        size_bytes: u64,
+        /// Why nothing leaves it, and what helps.
+        reason: &'static str,
+    },
     /// Buffered writes cannot be written to storage and no more fit into their queue. This one was not taken; the ones
     /// that wait stay visible and are written when storage takes them.
     #[error(

@@ -22,11 +22,11 @@
 //! - **I1** user writes touch the fastest tier only: by construction, writers know no other;
 //! - **I2** for every key the version in a faster tier is at least the version in a slower one;
 //! - **I3** a copy leaves a tier only when the same or a newer version is durable below, or it is a clean copy whose
-//!   source is there, or a tombstone with nothing left below;
+//!   source is there, or a tombstone with nothing left below, or a faster tier has superseded it for every reader;
 //! - **I4** only the holder of a range lease writes slower tiers.
 //!
 //! Where to read on: `write/writer.rs` and `read/point.rs` (the paths of users), `mover/demote.rs` and
-//! `mover/promote.rs` (the protocol of moves), `lease` and `mover/journal.rs` (who may, and what a crash leaves).
+//! `mover/promote.rs` (the protocol of moves), `placement` (which records move), `lease` and `mover/journal.rs` (who may, and what a crash leaves).
 
 // Tests race threads against each other in real time; what they hand to the code is a clock of their own.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -45,6 +45,7 @@ mod lease;
 mod limits;
 mod mover;
 mod options;
+mod placement;
 mod prefetch;
 mod range;
 mod read;
@@ -68,7 +69,7 @@ pub use lease::RangeLease;
 pub use limits::{
     MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_QUEUED_BYTES, MAX_QUEUED_ENTRIES, MAX_TIERS, MAX_VALUE_BYTES, MAX_VERSION,
 };
-pub use mover::{Backlog, Cancel, MoveReason, MoveStep, Moved};
+pub use mover::{Backlog, Cancel, HintCursor, MoveReason, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
 pub use range::KeyRange;
 pub use read::held::{HeldSnapshot, RangeSnapshot};

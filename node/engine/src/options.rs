@@ -34,7 +34,8 @@ pub struct EngineOptions {
     pub row_cache_bytes: Option<u64>,
     /// The bound of the WAL on disk.
     pub max_wal_bytes: u64,
-    /// Whether a background thread classifies and moves by the policy. Without it `reclassify` does on demand.
+    /// Whether background threads promote, evict, reclaim and demote by age. Without them `place`, `reclaim` and `reclassify` do
+    /// so on demand, and writes are not held to the fastest tier's size.
     pub background_moves: bool,
     /// How often free space is asked for, at least; while much is written it is more often.
     pub space_interval: Duration,
@@ -46,13 +47,15 @@ impl EngineOptions {
     /// The defaults for these tiers, for a process that may use `memory_bytes`.
     #[must_use]
     pub fn new(tiers: Vec<TierSpec>, memory_bytes: u64) -> Self {
+        // The WAL is on the device of the fastest tier unless `root` says otherwise.
+        let fastest_bytes = tiers.iter().min_by_key(|tier| tier.rank).map_or(u64::MAX, |tier| tier.settings.size_bytes);
         Self {
             root: None,
             tiers,
             policy: Policy::default(),
             memory_bytes,
             row_cache_bytes: None,
-            max_wal_bytes: (memory_bytes / 8).clamp(16 << 20, 512 << 20),
+            max_wal_bytes: (memory_bytes / 8).clamp(16 << 20, 512 << 20).min((fastest_bytes / 16).max(4 << 20)),
             background_moves: true,
             space_interval: Duration::from_secs(1),
             heat_sampling: 8,

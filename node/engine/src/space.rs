@@ -129,6 +129,13 @@ impl Space {
         size.min(used.saturating_add(free))
     }
 
+    /// What a tier may hold before its device reaches its reserve.
+    pub(crate) fn usable(&self, tier: usize, size: u64, used: u64) -> u64 {
+        let device = &self.devices[tier];
+        let free = device.free.load(Ordering::Relaxed).saturating_sub(device.reserve.load(Ordering::Relaxed));
+        size.min(used.saturating_add(free))
+    }
+
     /// Changes the reserve of a tier; the log has that of the fastest one.
     pub(crate) fn set_reserve(&self, tier: usize, reserve: u64) {
         self.devices[tier].reserve.store(reserve, Ordering::Relaxed);

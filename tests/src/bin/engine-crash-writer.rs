@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_engine::{
-    Batch, Cancel, Condition, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange, MoveRequest, Moved,
+    Batch, Cancel, Condition, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange, MoveRequest,
     WriteOutcome,
 };
 use thermocline_tests::crash::history::{Change, HistoryWriter, Step, value_of};
@@ -186,7 +186,7 @@ impl Writer {
 }
 
 /// Errors that a move may end with while ranges are leased, wiped and installed.
-fn tolerable(result: Result<Moved, EngineError>) -> Result<()> {
+fn tolerable<T>(result: Result<T, EngineError>) -> Result<()> {
     match result {
         Ok(_) | Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => Ok(()),
         Err(error) => bail!("a move failed: {}", thermocline_engine::chain(&error)),
@@ -213,7 +213,11 @@ fn moves(engine: &Engine, task: &Task) -> Result<()> {
         match kind {
             0 => tolerable(engine.empty_tier("cold", &Cancel::default()))?,
             1 => tolerable(engine.empty_tier("warm", &Cancel::default()))?,
-            2 => tolerable(engine.reclassify())?,
+            2 => {
+                tolerable(engine.place())?;
+                tolerable(engine.reclaim())?;
+                tolerable(engine.reclassify())?;
+            }
             3 => {
                 let to = store::TIERS[random.random_range(1..3)];
                 move_range(engine, KeyRange::all(), to)?;

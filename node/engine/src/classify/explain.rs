@@ -7,7 +7,7 @@ use crate::heat::KeyHeat;
 use super::input::{RangeInput, TierState};
 use super::policy::{ValidPolicy, ValidTemperature};
 use super::survey::rest_of;
-use super::thresholds::{Warmth, class_of, demotion_target};
+use super::thresholds::{Warmth, class_of, demotion_target, unread_limit};
 
 /// What is known of a key.
 #[derive(Debug, Clone)]
@@ -49,6 +49,20 @@ pub fn explain(input: &ExplainInput<'_>) -> Explanation {
         class: name(input.tiers, class),
         rule: format!("{}; {measured}", rule(input, class)),
         decision: decision(input, warmth, class, slowest),
+    }
+}
+
+/// Corrects an answer for a key that its `reads` recent reads keep in `tier`. The sampled rates know few keys by themselves.
+pub(crate) fn retained(answer: Explanation, input: &ExplainInput<'_>, tier: usize, reads: u8) -> Explanation {
+    let slowest = input.tiers.len().saturating_sub(1);
+    if input.policy.paused || class_of(input.policy, measured(input).0, slowest) <= tier {
+        return answer;
+    }
+    let here = name(input.tiers, tier);
+    Explanation {
+        rule: format!("{here} holds the hottest records that fit; this key has at least {reads} recent reads"),
+        decision: format!("stays in {here} while it is read, unless hotter records need its place"),
+        class: here,
     }
 }
 
@@ -121,7 +135,7 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
     if class == at {
         return format!("stays in {here}: that is where the policy wants it");
     }
-    if let Some(ago) = moved {
+    if let Some(ago) = moved.filter(|_| class > at) {
         return format!(
             "stays in {here} for now: its range was moved {} ago and stays for at least {}",
             span(ago),
@@ -138,7 +152,7 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
                     "will move up to {there} when there is room, or in place of something colder: {there} is filled to its low watermark"
                 )
             }
-            _ => format!("will move up to {there} at the next evaluation"),
+            _ => format!("will move up to {there} with its next reads"),
         };
     }
     let target = demotion_target(input.policy, warmth, at, slowest);
@@ -156,10 +170,18 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
     } else {
         String::new()
     };
+    // A range that was never read counts as read when it arrived.
+    let grace = unread_limit(input.policy, at).div_f64(input.policy.hysteresis);
+    let (wait, why) = if input.range.heat.read_ago.is_none() && grace > input.policy.min_residency {
+        (grace, " without a read of its range")
+    } else {
+        (input.policy.min_residency, "")
+    };
     format!(
-        "will move down to {} once it has been in {here} for {}{not_further}",
+        "will move down to {} once it has been in {here} for {}{why}{not_further}; age is evaluated every {}",
         name(input.tiers, target),
-        span(input.policy.min_residency)
+        span(wait),
+        span(input.policy.evaluation_interval)
     )
 }
 

@@ -22,6 +22,7 @@ mod thresholds;
 
 pub use choice::{Classification, MoveChoice, MoveReason, StuckRange};
 pub use classifier::{EVEN, classify};
+pub(crate) use explain::retained;
 pub use explain::{ExplainInput, Explanation, explain, range_class};
 pub use input::{ClassifierInput, KeyInput, RangeInput, TierState};
 pub use policy::{Policy, PolicyError, Temperature, ValidPolicy, ValidTemperature};

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{AuditReport, Engine, Inner};
-use crate::classify::{ExplainInput, Policy, explain, is_hot};
+use crate::classify::{ExplainInput, Policy, explain, is_hot, retained};
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::heat::{KeyHeat, RangeHeat};
 use crate::lease::{Holder, RangeLease};
-use crate::mover::{Bucket, Cancel, Course, Demotion, MoveReason, MoveStep, Moved, Pace, Part, Promotion};
+use crate::mover::{Bucket, Cancel, Course, Demotion, Lookups, MoveReason, MoveStep, Moved, Pace, Part, Promotion};
 use crate::options::Durability;
 use crate::range::KeyRange;
 use crate::read::point::Record;
@@ -101,9 +101,7 @@ impl Engine {
     /// Reads a key if the row cache can answer at once; `None`: ask [`get`](Self::get).
     #[must_use]
     pub fn get_cached(&self, key: &[u8]) -> Option<Record> {
-        let row = self.inner.row_cache.get(key)?;
-        self.inner.heat.record_cached_read(key, row.value().len());
-        Some(Record::of_row(row))
+        self.inner.get_cached(key)
     }
 
     /// Reads keys; answers in the order asked.
@@ -189,6 +187,8 @@ impl Engine {
         let valid = super::open::fitted(policy, &names).validate(&names)?;
         self.inner.heat.with(|tracker, _| tracker.set_half_life(valid.half_life()));
         self.inner.policy.store(std::sync::Arc::new(valid));
+        self.inner.tune_placement();
+        self.inner.refresh_backpressure();
         Ok(())
     }
 
@@ -201,6 +201,7 @@ impl Engine {
         settings.check(tier).map_err(crate::EngineError::Invalid)?;
         self.inner.space.set_reserve(index, settings.reserve_bytes);
         self.inner.tiers[index].set_settings(settings);
+        self.inner.refresh_backpressure();
         Ok(())
     }
 
@@ -254,7 +255,8 @@ impl Engine {
                     from,
                     to,
                     reason: MoveReason::Manual,
-                    keep: &|_| false,
+                    keep: &|_, _| false,
+                    lookups: Lookups::Made,
                     pace,
                     cancel: request.cancel,
                     progress: &progress,
@@ -423,7 +425,7 @@ impl Inner {
             (tracker.key_heat(key, now), range, around)
         });
         let range = self.range_input(range_heat.clone())?;
-        let answer = explain(&ExplainInput {
+        let input = ExplainInput {
             key: key_heat.as_ref(),
             range: &range,
             range_keys: &range_keys,
@@ -431,7 +433,12 @@ impl Inner {
             tiers: &self.tier_states(),
             placed_in,
             frozen: self.mover.frozen.load(std::sync::atomic::Ordering::Relaxed),
-        });
+        };
+        let answer = explain(&input);
+        let answer = match placed_in.filter(|tier| self.placement.retains(*tier, key)) {
+            Some(tier) => retained(answer, &input, tier, self.placement.count(tier, key)),
+            None => answer,
+        };
         Ok(Explanation {
             copies,
             key_heat,

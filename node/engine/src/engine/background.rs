@@ -11,7 +11,7 @@ use rocksdb::statistics::Ticker;
 
 use super::Inner;
 use crate::error::{EngineError, chain};
-use crate::mover::{run_mover, run_sweep};
+use crate::mover::{run_evictor, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
 use crate::prefetch::run_prefetch;
 use crate::read::part_readers::run_part_reader;
@@ -44,6 +44,13 @@ impl Background {
             threads.push(spawn("prefetch", inner, run_prefetch));
             threads.push(spawn("mover", inner, run_mover));
             threads.push(spawn("sweep", inner, run_sweep));
+            threads.push(spawn("reclaimer", inner, run_reclaimer));
+            for tier in 0..inner.tiers.len() - 1 {
+                threads.push(spawn(&format!("evictor-{tier}"), inner, move |inner| run_evictor(inner, tier)));
+            }
+            if inner.tiers.len() > 1 {
+                threads.push(spawn("promoter", inner, run_promoter));
+            }
         }
         Self {
             inner: Arc::clone(inner),
@@ -117,6 +124,8 @@ fn watch_space(inner: &Inner, interval: Duration) {
         inner.database.watch_damage();
         // Here, since it always runs: the rings of samples are bounded, and a round of moves may take hours.
         inner.heat.absorb();
+        // An eviction frees space in steps, and a store with one tier has no evictor.
+        inner.refresh_backpressure();
         let logged = inner.database.options().get_ticker_count(Ticker::WalFileBytes);
         if logged.saturating_sub(looked_at) >= BYTES_PER_LOOK && inner.space.refusing().is_none() {
             looked_at = logged;

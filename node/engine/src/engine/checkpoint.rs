@@ -55,6 +55,7 @@ impl Inner {
         // With writers at work again: to another file system the whole tier is copied.
         let fastest = fastest.export(exported(0), &self.environment)?;
         let handles = tiers.iter().map(|identity| TierHandle {
+            size_bytes: u64::MAX,
             column_family: identity.column_family(),
             data: TierLayout(identity.path.clone()).data(),
             profile: Profile::for_medium(identity.medium),

@@ -10,6 +10,7 @@ mod checkpoint;
 mod lost;
 mod open;
 mod open_error;
+mod placement_api;
 mod plan;
 mod profiles;
 mod replica_api;
@@ -32,6 +33,7 @@ use crate::environment::Environment;
 use crate::error::{EngineError, Result};
 use crate::lease::{Fences, Leases};
 use crate::mover::{Bucket, MoverControl};
+use crate::placement::Placement;
 use crate::prefetch::Prefetch;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
@@ -43,6 +45,7 @@ use crate::stats::Stats;
 use crate::temperature::Temperature;
 use crate::tier::TierState;
 use crate::tier::lock::FolderLock;
+use crate::write::backpressure::Backpressure;
 use crate::write::buffered::Buffered;
 use crate::write::group_sync::GroupSync;
 use crate::write::loads::Loads;
@@ -75,11 +78,15 @@ pub(crate) struct Inner {
     pub(crate) space: Space,
     pub(crate) stats: Stats,
     pub(crate) heat: Temperature,
+    pub(crate) placement: Placement,
+    pub(crate) backpressure: Backpressure,
     pub(crate) prefetch: Prefetch,
     pub(crate) part_readers: PartReaders,
     pub(crate) policy: ArcSwap<ValidPolicy>,
     pub(crate) move_budget: Bucket,
     pub(crate) mover: MoverControl,
+    /// The most bytes of records that one move holds in memory.
+    pub(crate) chunk_bytes: u64,
     pub(crate) environment: Environment,
     profiles: Mutex<profiles::Profiles>,
     file_number: AtomicU64,

@@ -18,8 +18,9 @@ use crate::environment::Environment;
 use crate::error::{EngineError, IoContext, Result};
 use crate::format::meta;
 use crate::lease::{Fences, Leases};
-use crate::mover::{Bucket, MoverControl, forget_swept};
+use crate::mover::{Bucket, MoverControl, chunk_bytes, forget_swept};
 use crate::options::EngineOptions;
+use crate::placement::Placement;
 use crate::prefetch::Prefetch;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
@@ -32,6 +33,7 @@ use crate::temperature::Temperature;
 use crate::tier::identity;
 use crate::tier::lock::FolderLock;
 use crate::tier::{Profile, RootLayout, StoreIdentity, TierIdentity, TierLayout, TierSpec, TierState};
+use crate::write::backpressure::Backpressure;
 use crate::write::buffered::Buffered;
 use crate::write::group_sync::GroupSync;
 use crate::write::loads::Loads;
@@ -56,6 +58,8 @@ impl Engine {
         inner.recover()?;
         inner.database.set_stall_triggers(true)?;
         inner.space.refresh();
+        inner.tune_placement();
+        inner.refresh_backpressure();
         let background = Background::start(&inner, &options);
         Ok(Self { background: Arc::new(background), inner })
     }
@@ -92,16 +96,18 @@ fn open_inner(
         identity::create_folder(&layout.data())?;
     }
     let profiles = Profiles::of(tiers.iter().map(|(_, spec)| spec), options.memory_bytes);
-    let handle = |identity: &TierIdentity, profile: &Profile| TierHandle {
+    let handle = |identity: &TierIdentity, profile: &Profile, size_bytes| TierHandle {
+        size_bytes,
         column_family: identity.column_family(),
         data: TierLayout(identity.path.clone()).data(),
         profile: profile.clone(),
     };
-    let handles: Vec<_> = tiers.iter().zip(&profiles.in_force).map(|((i, _), p)| handle(i, p)).collect();
+    let handles: Vec<_> =
+        tiers.iter().zip(&profiles.in_force).map(|((i, spec), p)| handle(i, p, spec.settings.size_bytes)).collect();
     let leaving_handles: Vec<_> = leaving
         .iter()
         .filter(|i| on_disk.contains(&i.column_family()))
-        .map(|i| handle(i, &Profile::for_medium(i.medium)))
+        .map(|i| handle(i, &Profile::for_medium(i.medium), u64::MAX))
         .collect();
 
     // The store's id before the first tier that names it: ended in between, a new store would not know its own tier.
@@ -164,6 +170,7 @@ fn open_inner(
         policy.half_life(),
         &environment,
     )?;
+    let sizes: Vec<u64> = tiers.iter().map(|(_, spec)| spec.settings.size_bytes).collect();
     let states = tiers
         .into_iter()
         .map(|(identity, spec)| {
@@ -187,11 +194,14 @@ fn open_inner(
         space: Space::new(Arc::clone(&environment.probe), watched),
         stats: Stats::default(),
         heat,
+        placement: Placement::new(&sizes, options.memory_bytes, environment.clock.monotonic()),
+        backpressure: Backpressure::new(options.background_moves),
         prefetch: Prefetch::default(),
         part_readers: PartReaders::new(std::thread::available_parallelism().map_or(1, usize::from)),
         policy: ArcSwap::from_pointee(policy),
         move_budget: Bucket::default(),
-        mover: MoverControl::default(),
+        mover: MoverControl::new(sizes.len()),
+        chunk_bytes: chunk_bytes(options.memory_bytes),
         profiles: profiles.into(),
         file_number: AtomicU64::new(0),
         synced_version: AtomicU64::new(0),

@@ -16,8 +16,17 @@ pub(super) struct Profiles {
 impl Profiles {
     pub(super) fn of<'a>(tiers: impl Iterator<Item = &'a TierSpec>, memory_bytes: u64) -> Self {
         let wanted: Vec<_> = tiers.map(|tier| tier.profile.clone().fitted(tier.settings.size_bytes)).collect();
-        Self { memory_bytes, in_force: Profile::scaled(&wanted, memory_bytes), wanted }
+        Self { memory_bytes, in_force: scaled(&wanted, memory_bytes), wanted }
     }
+}
+
+/// The profiles within the memory. Under sustained writes all six write buffers of the fastest tier fill, and they share a quarter.
+fn scaled(wanted: &[Profile], memory_bytes: u64) -> Vec<Profile> {
+    let mut scaled = Profile::scaled(wanted, memory_bytes);
+    if let Some(fastest) = scaled.first_mut() {
+        fastest.write_buffer_bytes = fastest.write_buffer_bytes.min((memory_bytes / 24).max(1 << 20));
+    }
+    scaled
 }
 
 impl Engine {
@@ -32,7 +41,7 @@ impl Engine {
         let mut profiles = inner.profiles.lock();
         let mut wanted = profiles.wanted.clone();
         wanted[changed] = profile.fitted(inner.tiers[changed].settings().size_bytes);
-        for (index, scaled) in Profile::scaled(&wanted, profiles.memory_bytes).into_iter().enumerate() {
+        for (index, scaled) in scaled(&wanted, profiles.memory_bytes).into_iter().enumerate() {
             if scaled != profiles.in_force[index] {
                 inner.database.retune(index, &scaled, &inner.tiers[index].layout.data())?;
                 profiles.in_force[index] = scaled;

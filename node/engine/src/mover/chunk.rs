@@ -8,9 +8,18 @@ use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
 
-/// Bounds of a chunk: what a move holds in memory.
-const MAX_BYTES: usize = 8 << 20;
+/// The records that a chunk passes at most.
 const MAX_RECORDS: usize = 32 << 10;
+/// The records that are looked up in one call. Their blocks are in memory together.
+const LOOKED_UP: usize = 32;
+
+/// The most bytes of records that a move holds in memory, in a store with so much memory. Several moves run at once.
+pub(crate) fn chunk_bytes(memory_bytes: u64) -> u64 {
+    (memory_bytes / 16).clamp(2 << 20, 8 << 20)
+}
+
+/// Says of a key and the kind of its record whether it stays in its tier.
+pub(crate) type Keep<'a> = &'a dyn Fn(&[u8], RecordKind) -> bool;
 
 /// A record that may move.
 #[derive(Debug, Clone)]
@@ -30,6 +39,8 @@ pub(crate) struct Chunk {
     /// What of the range comes after it.
     pub(crate) rest: Option<KeyRange>,
     pub(crate) bytes: u64,
+    /// Whether records of `covered` were left out.
+    pub(crate) keeps_some: bool,
 }
 
 impl Candidate {
@@ -57,21 +68,28 @@ impl Inner {
         iterator
     }
 
-    /// The next chunk of a tier.
-    pub(crate) fn chunk(&self, tier: usize, range: &KeyRange, keep: &dyn Fn(&[u8]) -> bool) -> Result<Chunk> {
+    /// The next chunk of a tier, with all its records.
+    pub(crate) fn chunk(&self, tier: usize, range: &KeyRange) -> Result<Chunk> {
+        self.chunk_of(tier, range, &|_, _| false, self.chunk_bytes)
+    }
+
+    /// The next chunk of a tier: the records that do not stay, until they have `bytes`.
+    pub(super) fn chunk_of(&self, tier: usize, range: &KeyRange, keep: Keep<'_>, bytes: u64) -> Result<Chunk> {
         let mut iterator = self.passing(tier, range);
-        let mut chunk = Chunk { records: Vec::new(), covered: range.clone(), rest: None, bytes: 0 };
+        let mut chunk = Chunk { records: Vec::new(), covered: range.clone(), rest: None, bytes: 0, keeps_some: false };
         let mut seen = 0;
         while let (Some(data_key), Some(value)) = (iterator.key(), iterator.value()) {
             let user_key = keys::decode(data_key).unwrap_or(data_key);
-            if chunk.bytes as usize >= MAX_BYTES || seen >= MAX_RECORDS {
+            if chunk.bytes >= bytes || seen >= MAX_RECORDS {
                 chunk.covered = range.until_key(user_key);
                 chunk.rest = Some(range.from_key(user_key));
                 break;
             }
             seen += 1;
             let decoded = record::decode(value).map_err(|e| self.corrupt(tier, user_key, e.to_string()))?;
-            if !keep(user_key) {
+            if keep(user_key, decoded.kind) {
+                chunk.keeps_some = true;
+            } else {
                 let candidate = Candidate {
                     data_key: data_key.to_vec(),
                     kind: decoded.kind,
@@ -86,5 +104,16 @@ impl Inner {
         let near = chunk.records.last().map_or_else(|| range.start(), Candidate::user_key);
         iterator.status().map_err(|error| self.read_error(tier, near, error))?;
         Ok(chunk)
+    }
+
+    /// Those of the records, which are in key order, that a tier still has with the same kind and version.
+    pub(super) fn unchanged<'a>(&self, tier: usize, records: &'a [Candidate]) -> Result<Vec<&'a Candidate>> {
+        let mut unchanged = Vec::with_capacity(records.len());
+        for group in records.chunks(LOOKED_UP) {
+            let data_keys: Vec<&[u8]> = group.iter().map(|record| record.data_key.as_slice()).collect();
+            let now = group.iter().zip(self.headers_in_tier(tier, &data_keys)?);
+            unchanged.extend(now.filter(|(was, is)| *is == Some((was.kind, was.version))).map(|(record, _)| record));
+        }
+        Ok(unchanged)
     }
 }

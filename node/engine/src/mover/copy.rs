@@ -57,7 +57,7 @@ impl Inner {
             }
         }
         let _effect = lease.effect("copying to a slower tier")?;
-        self.database.write(&batch, &self.database.low_priority, "copy to a slower tier")
+        self.database.write(&batch, &self.database.wal, "copy to a slower tier")
     }
 
     fn copy_by_file(&self, lease: &RangeLease, to: usize, copies: &[Copy<'_>]) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use rocksdb::{CompactOptions, WriteBatch};
 
-use super::chunk::{Candidate, Chunk};
+use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
 use super::deletes::Left;
 use super::journal::JournalEntry;
@@ -21,13 +21,26 @@ use crate::write::stripes::Stripes;
 /// Keys dropped under their stripes at a time: short enough that no writer notices.
 const GROUP: usize = 64;
 
+/// A clean copy up to this size is cheaper to write again in a sorted file than to look up on a slow device.
+const REWRITTEN_BYTES: u64 = 4 << 10;
+
+/// Whether a move looks below to find out that a clean copy or a tombstone needs no write there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookups {
+    /// It writes nothing that is not needed, for one random read a record.
+    Made,
+    /// It writes small clean copies and every delete. A move that writers wait for cannot afford a seek a record.
+    Avoided,
+}
+
 /// A downward move.
 pub(crate) struct Demotion<'a> {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) reason: MoveReason,
-    /// Keys that stay, because they are hot by themselves. Honoured out of the fastest tier.
-    pub(crate) keep: &'a dyn Fn(&[u8]) -> bool,
+    /// The records that stay.
+    pub(crate) keep: Keep<'a>,
+    pub(crate) lookups: Lookups,
     /// `None`: as fast as the target takes it.
     pub(crate) pace: Option<Pace<'a>>,
     pub(crate) cancel: &'a Cancel,
@@ -40,21 +53,24 @@ pub(crate) struct Demotion<'a> {
 impl Inner {
     /// Moves what `from` has of the leased range down to `to`.
     pub(crate) fn demote(&self, lease: &RangeLease, demotion: &Demotion<'_>) -> Result<Moved> {
-        let Demotion { from, to, .. } = *demotion;
-        if from >= to || to >= self.database.tier_count() {
-            return Err(EngineError::Invalid(format!("a demotion goes down; from tier {from} to tier {to} does not")));
-        }
+        let (moved, read, ended) = self.demote_counted(lease, demotion);
+        // However it ended, what it did is done.
+        let deletes = if demotion.from == 0 { moved.records } else { 0 };
+        let bytes = if moved.records > 0 { read } else { 0 };
+        self.note_left(demotion.from, lease.range(), Left { deletes, bytes });
+        ended.map(|()| moved)
+    }
+
+    /// As [`demote`](Self::demote), for a caller that compacts the range itself. Returns what moved, the bytes of the records
+    /// that were to leave, and how the move ended.
+    pub(super) fn demote_counted(&self, lease: &RangeLease, demotion: &Demotion<'_>) -> (Moved, u64, Result<()>) {
         let (mut moved, mut read) = (Moved::default(), 0);
         let ended = self.demote_chunks(lease, demotion, &mut moved, &mut read);
-        // However it ended, what it did is done.
-        let deletes = if from == 0 { moved.records } else { 0 };
-        let bytes = if moved.records > 0 { read } else { 0 };
-        self.note_left(from, lease.range(), Left { deletes, bytes });
         if moved != Moved::default() {
-            let key = MoveKey { from, to, reason: demotion.reason };
+            let key = MoveKey { from: demotion.from, to: demotion.to, reason: demotion.reason };
             self.stats.moved(key, moved.records, moved.bytes);
         }
-        ended.map(|()| moved)
+        (moved, read, ended)
     }
 
     /// `read` is told the bytes of the chunks that were begun.
@@ -66,6 +82,9 @@ impl Inner {
         read: &mut u64,
     ) -> Result<()> {
         let Demotion { from, to, .. } = *demotion;
+        if from >= to || to >= self.database.tier_count() {
+            return Err(EngineError::Invalid(format!("a demotion goes down; from tier {from} to tier {to} does not")));
+        }
         let interrupts = Interrupts { cancel: demotion.cancel, lease: Some(lease) };
         let mut rest = Some(lease.range().clone());
         while let Some(range) = rest {
@@ -74,8 +93,9 @@ impl Inner {
                 break;
             }
             self.space.admit_move(to)?;
-            let keep = |key: &[u8]| from == 0 && (demotion.keep)(key);
-            let chunk = self.chunk(from, &range, &keep)?;
+            // An eviction knows how much is enough; the classifier only has estimates of its ranges.
+            let wanted = if demotion.lookups == Lookups::Avoided { demotion.enough - *read } else { u64::MAX };
+            let chunk = self.chunk_of(from, &range, demotion.keep, self.chunk_bytes.min(wanted))?;
             self.throttle(to, chunk.bytes, demotion.pace, &interrupts)?;
             *read += chunk.bytes;
             let mut step = Moved::default();
@@ -117,17 +137,26 @@ impl Inner {
         self.journal(generation, &JournalEntry::Copying { range: range.clone(), from: source, to: target }, false)?;
         self.environment.pass(CrashPoint::MoveJournaled)?;
 
-        let copies = self.plan_copies(from, to, &chunk.records)?;
+        let copies = self.plan_copies(demotion, &chunk.records)?;
         if Guard::LevelBetween.on() {
             self.level_between(lease, from, to, &chunk.records)?;
         }
         step.bytes = self.copy_down(lease, to, &copies)?;
         self.clear_between(lease, from, to, &chunk.records)?;
 
-        self.journal(generation, &JournalEntry::Dropping { range: range.clone(), from: source }, false)?;
+        // Recovery drops the whole range of a slower tier, so the entry must not name one in which records stay.
+        if from == 0 || !chunk.keeps_some {
+            self.journal(generation, &JournalEntry::Dropping { range: range.clone(), from: source }, false)?;
+        }
         self.environment.pass(CrashPoint::DropJournaled)?;
         if from == 0 {
             self.drop_by_version(lease, &chunk.records, &mut step.records)?;
+        } else if chunk.keeps_some {
+            let mut batch = WriteBatch::default();
+            chunk.records.iter().for_each(|record| batch.delete_cf(self.database.tier(from), &record.data_key));
+            let _effect = lease.effect("dropping records")?;
+            self.database.write(&batch, &self.database.wal, "drop records of a slower tier")?;
+            step.records = chunk.records.len() as u64;
         } else {
             let _effect = lease.effect("dropping a range")?;
             self.drop_range(from, &range)?;
@@ -139,12 +168,17 @@ impl Inner {
     }
 
     /// What has to be written below before the chunk may leave `from`.
-    fn plan_copies<'a>(&self, from: usize, to: usize, records: &'a [Candidate]) -> Result<Vec<Copy<'a>>> {
+    fn plan_copies<'a>(&self, demotion: &Demotion<'_>, records: &'a [Candidate]) -> Result<Vec<Copy<'a>>> {
+        let Demotion { from, to, .. } = *demotion;
+        let blind = demotion.lookups == Lookups::Avoided;
         let last = self.database.tier_count() - 1;
         let mut copies = Vec::with_capacity(records.len());
         for candidate in records {
             match candidate.kind {
                 RecordKind::Value => copies.push((candidate, CopyAs::Value)),
+                RecordKind::CleanCopy if blind && candidate.bytes() <= REWRITTEN_BYTES => {
+                    copies.push((candidate, CopyAs::Value));
+                }
                 RecordKind::CleanCopy => {
                     if Guard::CleanSourceCheck.on() && !self.source_is_below(from, candidate)? {
                         copies.push((candidate, CopyAs::Value));
@@ -152,7 +186,9 @@ impl Inner {
                 }
                 RecordKind::Tombstone if !Guard::TombstoneTravels.on() => {}
                 RecordKind::Tombstone if to == last => {
-                    if Guard::TombstoneDeletesLast.on() && self.header_in_tier(to, &candidate.data_key)?.is_some() {
+                    if Guard::TombstoneDeletesLast.on()
+                        && (blind || self.header_in_tier(to, &candidate.data_key)?.is_some())
+                    {
                         copies.push((candidate, CopyAs::Delete));
                     }
                 }
@@ -220,24 +256,13 @@ impl Inner {
             // A flush takes no stripe: what is queued of these keys is written now, not between the check and the delete.
             self.buffered.flush_before(&self.database, group.iter().map(Candidate::user_key))?;
             let mut batch = WriteBatch::default();
-            for candidate in group {
-                if self.may_leave_fastest(candidate)? {
-                    batch.delete_cf(self.database.tier(0), &candidate.data_key);
-                }
-            }
+            let leaving = if Guard::DemoteRecheck.on() { self.unchanged(0, group)? } else { group.iter().collect() };
+            leaving.iter().for_each(|candidate| batch.delete_cf(self.database.tier(0), &candidate.data_key));
             self.database.write(&batch, &self.database.wal, "drop copies from the fastest tier")?;
             drop(held);
             *dropped += batch.len() as u64;
         }
         Ok(())
-    }
-
-    fn may_leave_fastest(&self, candidate: &Candidate) -> Result<bool> {
-        if !Guard::DemoteRecheck.on() {
-            return Ok(true);
-        }
-        let now = self.header_in_tier(0, &candidate.data_key)?;
-        Ok(now == Some((candidate.kind, candidate.version)))
     }
 
     fn note_left(&self, tier: usize, range: &KeyRange, left: Left) {

@@ -6,7 +6,7 @@
 use rocksdb::WriteBatch;
 
 use super::chunk::Candidate;
-use super::demote::Demotion;
+use super::demote::{Demotion, Lookups};
 use super::{Cancel, Interrupts, MoveReason, Moved};
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
@@ -33,7 +33,8 @@ impl Inner {
                     from: tier,
                     to: tier + 1,
                     reason: MoveReason::Drain,
-                    keep: &|_| false,
+                    keep: &|_, _| false,
+                    lookups: Lookups::Made,
                     pace: None,
                     cancel,
                     progress: &|_| {},
@@ -59,7 +60,7 @@ impl Inner {
         while let Some(range) = rest {
             self.check_interrupts(&interrupts)?;
             self.space.admit_move(tier - 1)?;
-            let chunk = self.chunk(tier, &range, &|_| false)?;
+            let chunk = self.chunk(tier, &range)?;
             self.throttle(tier - 1, chunk.bytes, None, &interrupts)?;
             for group in chunk.records.chunks(64) {
                 *moved += self.lift_logged(lease, tier, group)?;

@@ -4,6 +4,9 @@
 //! ingested, or a logged batch when it is little), then clear the tiers in between, then *drop* above: by version under
 //! the stripes out of the fastest tier, by range under the lease between slower ones. A crash in between leaves copies
 //! that the faster tier shadows. Upward moves copy and leave the source.
+//!
+//! Four kinds of threads use the protocol: the [`promoter`] copies up what reads admitted, an evictor for each tier ([`evict`])
+//! keeps it within its size, the reclaimer ([`reclaim`]) frees superseded records, and the [`worker`] demotes by age.
 
 #[cfg(test)]
 mod backlog_test;
@@ -13,13 +16,18 @@ mod copy;
 mod deletes;
 mod demote;
 mod empty;
+mod evict;
+mod follow;
 pub(crate) mod journal;
+mod occupancy;
 #[cfg(test)]
 mod order_test;
 mod progress;
 mod promote;
+mod promoter;
 #[cfg(test)]
 mod race_test;
+mod reclaim;
 #[cfg(test)]
 mod round_test;
 mod survey;
@@ -27,10 +35,15 @@ mod sweep;
 mod throttle;
 mod worker;
 
-pub(crate) use demote::Demotion;
+pub(crate) use chunk::chunk_bytes;
+pub(crate) use demote::{Demotion, Lookups};
+pub(crate) use evict::{Step, run_evictor};
+pub use follow::HintCursor;
 pub use progress::MoveStep;
 pub(crate) use progress::{Course, Part};
 pub(crate) use promote::Promotion;
+pub(crate) use promoter::run_promoter;
+pub(crate) use reclaim::{Reclaimer, run_reclaimer};
 pub(crate) use sweep::{forget_swept, run_sweep};
 pub use throttle::Backlog;
 pub(crate) use throttle::{Bucket, Pace};

@@ -11,6 +11,8 @@ use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::guard::Guard;
 use crate::lease::RangeLease;
+use crate::limits::MAX_TIERS;
+use crate::placement::TierRead;
 use crate::read::point::Found;
 use crate::stats::MoveKey;
 use crate::write::stripes::{Sequence, StripeIndex, Stripes};
@@ -36,6 +38,23 @@ pub(super) struct Rising {
     found: Found,
 }
 
+impl Rising {
+    /// A value that a user's read fetched.
+    pub(super) fn of_read(key: &[u8], read: TierRead<Bytes>) -> Self {
+        let TierRead { tier, version, value, before } = read;
+        let found = Found { tier, kind: RecordKind::Value, version, value };
+        Self { data_key: keys::encode(key), stripe: Stripes::of(key), before, found }
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        keys::decode(&self.data_key).unwrap_or(&self.data_key)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        (self.data_key.len() + self.found.value.len()) as u64
+    }
+}
+
 impl Inner {
     /// Copies keys into the fastest tier. Keys that are there already, are gone, or are written meanwhile are left.
     pub(crate) fn promote_keys(
@@ -53,28 +72,25 @@ impl Inner {
             for key in group {
                 rising.extend(self.look_up_below(key)?);
             }
-            let bytes = rising.iter().map(|r| (r.data_key.len() + r.found.value.len()) as u64).sum();
-            self.throttle(0, bytes, pace, interrupts)?;
-            let mut from: Vec<usize> = rising.iter().map(|r| r.found.tier).collect();
-            from.dedup();
-            let step = self.raise(rising)?;
-            if step.records > 0 {
-                let from = from.first().copied().unwrap_or(1);
-                self.stats.moved(MoveKey { from, to: 0, reason }, step.records, step.bytes);
-            }
-            moved += step;
+            self.throttle(0, rising.iter().map(Rising::bytes).sum(), pace, interrupts)?;
+            moved += self.raise_for(reason, rising)?;
         }
         Ok(moved)
     }
 
     pub(super) fn look_up_below(&self, key: &Bytes) -> Result<Option<Rising>> {
+        self.look_up_under(0, key)
+    }
+
+    /// The value of a key, if it is in a tier slower than `to`.
+    pub(super) fn look_up_under(&self, to: usize, key: &Bytes) -> Result<Option<Rising>> {
         let stripe = Stripes::of(key);
         let before = self.stripes.sequence(stripe);
         let data_key = keys::encode(key);
-        if self.header_in_tier(0, &data_key)?.is_some() {
+        if self.is_at_or_above(to, &data_key)? {
             return Ok(None);
         }
-        for tier in 1..self.database.tier_count() {
+        for tier in to + 1..self.database.tier_count() {
             if let Some(found) = self.find_in_tier(tier, key, &data_key, false)? {
                 let rising = Rising { data_key, stripe, before, found };
                 return Ok((rising.found.kind != RecordKind::Tombstone).then_some(rising));
@@ -83,42 +99,76 @@ impl Inner {
         Ok(None)
     }
 
+    /// Probes downwards like a reader, so that a record that is being demoted is not missed.
+    fn is_at_or_above(&self, tier: usize, data_key: &[u8]) -> Result<bool> {
+        (0..=tier).try_fold(false, |found, tier| Ok(found || self.header_in_tier(tier, data_key)?.is_some()))
+    }
+
+    #[cfg(test)]
     pub(super) fn raise(&self, rising: Vec<Rising>) -> Result<Moved> {
+        self.raise_for(MoveReason::Promote, rising)
+    }
+
+    /// Copies values into the fastest tier, under their stripes.
+    pub(super) fn raise_for(&self, reason: MoveReason, rising: Vec<Rising>) -> Result<Moved> {
         let mut stripes = rising.iter().map(|r| r.stripe).collect();
         let held = Guard::PromoteRecheck.on().then(|| self.stripes.hold(&mut stripes));
         // A flush takes no stripe: what is queued of these keys is written now, so that it is seen below.
-        let keys = rising.iter().filter_map(|r| keys::decode(&r.data_key));
-        self.buffered.flush_before(&self.database, keys)?;
-        let mut batch = WriteBatch::default();
-        let mut buffer = Vec::new();
-        let mut moved = Moved::default();
-        for rise in &rising {
-            if !self.may_rise(rise)? {
-                continue;
-            }
-            record::encode_into(RecordKind::CleanCopy, rise.found.version, &rise.found.value, &mut buffer);
-            batch.put_cf(self.database.tier(0), &rise.data_key, &buffer);
-            if !Guard::PromoteCopies.on() {
-                batch.delete_cf(self.database.tier(rise.found.tier), &rise.data_key);
-            }
-            moved += Moved { records: 1, bytes: (rise.data_key.len() + rise.found.value.len()) as u64 };
-        }
-        if moved.records > 0 {
-            self.database.write(&batch, &self.database.no_wal, "copy keys up")?;
-        }
+        self.buffered.flush_before(&self.database, rising.iter().map(Rising::key))?;
+        let moved = self.write_copies(0, &rising, reason)?;
         drop(held);
+        self.note_written(moved.bytes);
         Ok(moved)
     }
 
-    /// Nothing was written to the stripe since the source was read, and the fastest tier still lacks the key.
-    fn may_rise(&self, rise: &Rising) -> Result<bool> {
+    /// Copies values into a middle tier. It needs no stripes: a later write stays above it while the lease is held.
+    pub(super) fn raise_to_middle(&self, lease: &RangeLease, to: usize, rising: &[Rising]) -> Result<Moved> {
+        if self.tiers[to].is_leaving() {
+            return Ok(Moved::default());
+        }
+        let effect = lease.effect("copying up between slower tiers")?;
+        let moved = self.write_copies(to, rising, MoveReason::Promote)?;
+        drop(effect);
+        self.tiers[to].medium_write(&*self.environment.clock, moved.bytes);
+        Ok(moved)
+    }
+
+    /// Writes clean copies of those values that are still current.
+    fn write_copies(&self, to: usize, rising: &[Rising], reason: MoveReason) -> Result<Moved> {
+        let mut batch = WriteBatch::default();
+        let mut buffer = Vec::new();
+        let mut by_source = [Moved::default(); MAX_TIERS];
+        for rise in rising {
+            if !self.may_rise(to, rise)? {
+                continue;
+            }
+            record::encode_into(RecordKind::CleanCopy, rise.found.version, &rise.found.value, &mut buffer);
+            batch.put_cf(self.database.tier(to), &rise.data_key, &buffer);
+            if !Guard::PromoteCopies.on() {
+                batch.delete_cf(self.database.tier(rise.found.tier), &rise.data_key);
+            }
+            by_source[rise.found.tier] += Moved { records: 1, bytes: rise.bytes() };
+        }
+        if !batch.is_empty() {
+            self.database.write(&batch, &self.database.no_wal, "copy keys up")?;
+        }
+        let mut moved = Moved::default();
+        for (from, step) in by_source.into_iter().enumerate().filter(|(_, step)| step.records > 0) {
+            self.stats.moved(MoveKey { from, to, reason }, step.records, step.bytes);
+            moved += step;
+        }
+        Ok(moved)
+    }
+
+    /// Nothing was written to the stripe since the source was read, and `to` and the tiers above it still lack the key.
+    fn may_rise(&self, to: usize, rise: &Rising) -> Result<bool> {
         if !Guard::PromoteRecheck.on() {
             return Ok(true);
         }
         let unchanged = rise.before.quiet() && self.stripes.sequence(rise.stripe) == rise.before;
         // A range that is wiped or installed meanwhile: its fence disturbs every stripe when it rises and when it goes.
-        let fenced = keys::decode(&rise.data_key).is_some_and(|key| self.fences.check(key).is_err());
-        Ok(unchanged && !fenced && self.header_in_tier(0, &rise.data_key)?.is_none())
+        let fenced = self.fences.check(rise.key()).is_err();
+        Ok(unchanged && !fenced && !self.is_at_or_above(to, &rise.data_key)?)
     }
 
     /// Copies what the tiers below `to` have of the leased range up to `to`.
@@ -131,7 +181,7 @@ impl Inner {
             while let Some(range) = rest {
                 // Copies into the fastest tier need no lease: without this a range operation would wait for all of them.
                 self.check_interrupts(&interrupts)?;
-                let chunk = self.chunk(from, &range, &|_| false)?;
+                let chunk = self.chunk(from, &range)?;
                 let step = if to == 0 {
                     let keys: Vec<Bytes> = chunk.records.iter().map(|c| Bytes::copy_from_slice(c.user_key())).collect();
                     self.promote_keys(&keys, reason, pace, &interrupts)?

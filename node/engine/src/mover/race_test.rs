@@ -278,3 +278,24 @@ fn what_is_queued_of_a_key_is_written_before_a_copy_up_decides() {
     }
     assert!(met > 0, "the flusher was quicker every time");
 }
+
+#[test]
+fn a_reader_between_two_probes_finds_a_key_whose_older_version_is_reclaimed() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    engine.put(b"k", b"old", Durability::Wal).unwrap();
+    move_all(&engine, "cold");
+    let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
+    let reading = inner.readers.enter();
+    assert_eq!(inner.find_in_tier(0, b"k", &data_key, false).unwrap(), None);
+    engine.put(b"k", b"new", Durability::Wal).unwrap();
+    std::thread::scope(|scope| {
+        let reclaiming = scope.spawn(|| engine.reclaim().unwrap());
+        linger(&reclaiming);
+        let found = inner.find_in_tier(1, b"k", &data_key, false).unwrap();
+        drop(reading);
+        assert!(found.is_some(), "the reader has missed the key in both tiers");
+    });
+    assert_eq!(inner.find_in_tier(1, b"k", &data_key, false).unwrap(), None);
+    assert_eq!(value(&engine, b"k").unwrap(), "new");
+}

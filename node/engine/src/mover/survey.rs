@@ -24,9 +24,7 @@ impl Inner {
             used_bytes,
             high_watermark: settings.high_watermark,
             low_watermark: settings.low_watermark,
-            accepts_moves: !self.space.under_reserve(tier)
-                && !self.is_blocked_by_damage(tier)
-                && !self.tiers[tier].is_leaving(),
+            accepts_moves: self.accepts_moves(tier),
         }
     }
 

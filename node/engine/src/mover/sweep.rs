@@ -123,13 +123,13 @@ impl Inner {
         }
     }
 
-    fn remove_tombstones(&self, lease: &RangeLease, tier: usize, tombstones: &[Candidate]) -> Result<u64> {
+    pub(super) fn remove_tombstones(&self, lease: &RangeLease, tier: usize, tombstones: &[Candidate]) -> Result<u64> {
         if tier == 0 {
-            // The only tier: users write it, so the stripes are what decides.
+            // Users write this tier, so the stripes are what decides.
             let mut removed = 0;
             return self.drop_by_version(lease, tombstones, &mut removed).map(|()| removed);
         }
-        let _effect = lease.effect("deleting tombstones from the last tier")?;
+        let _effect = lease.effect("deleting tombstones that hide nothing")?;
         let (mut batch, mut removed) = (WriteBatch::default(), 0);
         for tombstone in tombstones {
             // A value may have been moved over it since it was read.
@@ -138,7 +138,7 @@ impl Inner {
                 removed += 1;
             }
         }
-        self.database.write(&batch, &self.database.low_priority, "delete tombstones from the last tier")?;
+        self.database.write(&batch, &self.database.wal, "delete tombstones that hide nothing")?;
         Ok(removed)
     }
 }

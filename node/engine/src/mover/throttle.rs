@@ -70,7 +70,7 @@ pub(crate) struct Pace<'a> {
 
 impl Bucket {
     /// How long to wait before `bytes` more at `rate` bytes a second.
-    fn charge(&self, now: Duration, bytes: u64, rate: u64) -> Duration {
+    pub(crate) fn charge(&self, now: Duration, bytes: u64, rate: u64) -> Duration {
         let rate = rate.max(1) as f64;
         let mut debt = self.debt.lock();
         let paid = now.saturating_sub(debt.at).as_secs_f64() * rate;

@@ -1,4 +1,4 @@
-//! The mover's loop: classify when it is time, carry out what was chosen.
+//! The evaluation loop: classifies ranges by their age and heat at the policy's interval, and carries out what was chosen.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -9,22 +9,22 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::deletes::Deletes;
-use super::demote::Demotion;
+use super::demote::{Demotion, Lookups};
+use super::evict::Evictor;
 use super::promote::Promotion;
 use super::{Cancel, Interrupts, MoveReason, Moved, Pace};
 use crate::classify::{self, Classification, ClassifierInput, MoveChoice, StuckRange, classify};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result};
+use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
 use crate::range::KeyRange;
 
 /// How often the mover looks whether there is something to do.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// How often a tier over its high watermark is relieved, whatever the policy's interval: a full tier cannot wait an hour.
-const RELIEVE_EVERY: Duration = Duration::from_secs(1);
 /// How often heat is written to its file.
 const STORE_EVERY: Duration = Duration::from_secs(60);
-/// How long a classification looks for where keys are: a tier that fills up meanwhile is not relieved.
+/// How long a classification looks for where keys are.
 const LOOK_UP_FOR: Duration = Duration::from_secs(5);
 /// How long the mover waits for a range that somebody else holds before it leaves it for the next time.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -44,6 +44,9 @@ pub(crate) struct MoverControl {
     pub(super) due: Mutex<Vec<(usize, KeyRange)>>,
     /// Generations of ended moves whose journal entries could not be closed yet.
     pub(super) abandoned: Mutex<Vec<u64>>,
+    /// One for each tier but the slowest.
+    pub(super) evictors: Vec<Mutex<Evictor>>,
+    reclaim_soon: AtomicBool,
     cancel: Arc<Cancel>,
 }
 
@@ -51,6 +54,19 @@ pub(crate) struct MoverControl {
 pub(crate) struct Running<'a>(&'a AtomicU64);
 
 impl MoverControl {
+    pub(crate) fn new(tiers: usize) -> Self {
+        Self { evictors: (0..tiers - 1).map(|tier| Mutex::new(Evictor::new(tier))).collect(), ..Self::default() }
+    }
+
+    /// Asks the reclaimer not to wait for a pause in the writes.
+    pub(crate) fn reclaim_soon(&self) {
+        self.reclaim_soon.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_reclaim_soon(&self) -> bool {
+        self.reclaim_soon.swap(false, Ordering::Relaxed)
+    }
+
     pub(crate) fn run(&self) -> Running<'_> {
         self.running.fetch_add(1, Ordering::SeqCst);
         Running(&self.running)
@@ -71,17 +87,14 @@ impl Drop for Running<'_> {
 pub(crate) fn run_mover(inner: &Inner) {
     let clock = &*inner.environment.clock;
     let started = clock.monotonic();
-    let (mut classified, mut relieved, mut stored) = (started, started, started);
+    let (mut classified, mut stored) = (started, started);
     while !inner.is_closing() {
         let interval = inner.policy.load().evaluation_interval;
         clock.sleep(LOOK_EVERY.min(interval));
         let now = clock.monotonic();
         if now.saturating_sub(classified) >= interval {
             classified = now;
-            log_round(inner, inner.reclassify());
-        } else if now.saturating_sub(relieved) >= RELIEVE_EVERY && inner.under_pressure() {
-            relieved = now;
-            log_round(inner, inner.round(Round::Pressure));
+            log_round(inner, inner.round(Round::BesideEvictors));
         }
         if now.saturating_sub(stored) >= STORE_EVERY {
             stored = now;
@@ -106,8 +119,8 @@ fn log_round(inner: &Inner, round: Result<Moved>) {
 enum Round {
     /// Everything the classifier chose.
     Full,
-    /// Only what frees space.
-    Pressure,
+    /// All but the relief of full tiers, which is the evictors' job.
+    BesideEvictors,
 }
 
 fn frees_space(choice: &MoveChoice) -> bool {
@@ -118,13 +131,7 @@ fn frees_space(choice: &MoveChoice) -> bool {
 impl Inner {
     /// Classifies now and carries out what was chosen.
     pub(crate) fn reclassify(&self) -> Result<Moved> {
-        self.note_classified();
         self.round(Round::Full)
-    }
-
-    /// Whether a tier is over its high watermark and has somewhere to go.
-    fn under_pressure(&self) -> bool {
-        !self.tiers_under_pressure().is_empty()
     }
 
     fn tiers_under_pressure(&self) -> Vec<usize> {
@@ -136,6 +143,7 @@ impl Inner {
     }
 
     fn round(&self, round: Round) -> Result<Moved> {
+        self.note_classified();
         let _one = self.mover.classifying.lock();
         let policy = self.policy.load_full();
         if policy.paused {
@@ -143,15 +151,14 @@ impl Inner {
             self.mover.stuck.lock().clear();
             return Ok(Moved::default());
         }
-        // Relief cannot wait for the devices, and only needs to know which keys stay.
-        let look_up_for = if round == Round::Pressure { Duration::ZERO } else { LOOK_UP_FOR };
-        let (ranges, admitted) = self.survey(look_up_for)?;
+        self.tune_placement();
+        let (ranges, admitted) = self.survey(LOOK_UP_FOR)?;
         let tiers = self.tier_states();
         let choice = classify(&ClassifierInput { tiers: &tiers, policy: &policy, ranges: &ranges, keys: &admitted });
         let Classification { mut moves, evenness: _, frozen, refused: _, stuck } = choice;
         self.mover.frozen.store(frozen, Ordering::Relaxed);
         *self.mover.stuck.lock() = stuck;
-        moves.retain(|choice| round == Round::Full || frees_space(choice));
+        moves.retain(|choice| round == Round::Full || !frees_space(choice));
         let moved = self.carry_out_all(&moves);
         // However little left a tier that is still too full: what it hides counts as used, and the next round would move
         // as much again.
@@ -204,6 +211,7 @@ impl Inner {
             }
             MoveChoice::DemoteRange { range, from, to, keep, bytes, reason } => {
                 let keep: HashSet<&[u8]> = keep.iter().map(Vec::as_slice).collect();
+                let by_age = !frees_space(choice);
                 let lease = self.lease_into(*to, range)?;
                 let moved = self.demote(
                     &lease,
@@ -214,7 +222,11 @@ impl Inner {
                             classify::MoveReason::Hot | classify::MoveReason::Cold => MoveReason::Demote,
                             classify::MoveReason::Pressure | classify::MoveReason::MakeRoom => MoveReason::Watermark,
                         },
-                        keep: &|key| keep.contains(key),
+                        keep: &|key, kind| {
+                            let is_read = by_age && kind != RecordKind::Tombstone && self.placement.retains(*from, key);
+                            is_read || keep.contains(key)
+                        },
+                        lookups: Lookups::Made,
                         pace,
                         cancel,
                         progress: &|_| {},
@@ -229,9 +241,14 @@ impl Inner {
         }
     }
 
+    /// A lease for background work, which leaves a range that stays held for later.
+    pub(super) fn lease_for_move(&self, range: &KeyRange) -> Result<RangeLease> {
+        self.leases.acquire(&self.database, range, Holder::Mover, PATIENCE)
+    }
+
     /// A lease for a move into a tier, unless that was emptied since the move was chosen.
-    fn lease_into(&self, to: usize, range: &KeyRange) -> Result<RangeLease> {
-        let lease = self.leases.acquire(&self.database, range, Holder::Mover, PATIENCE)?;
+    pub(super) fn lease_into(&self, to: usize, range: &KeyRange) -> Result<RangeLease> {
+        let lease = self.lease_for_move(range)?;
         if self.tiers[to].is_leaving() {
             return Err(EngineError::LeaseLost { before: "moving into a tier that was emptied" });
         }

@@ -79,9 +79,8 @@ impl Inner {
         let mut wanted = Vec::new();
         for (position, key) in user_keys.iter().copied().enumerate() {
             check_key(key)?;
-            if let Some(row) = self.row_cache.get(key) {
-                self.heat.record_cached_read(key, row.value().len());
-                answers[position] = Some(Record::of_row(row));
+            if let Some(record) = self.get_cached(key) {
+                answers[position] = Some(record);
                 continue;
             }
             let before = self.row_cache.before_read(&self.stripes, key);
@@ -155,12 +154,6 @@ impl Inner {
     }
 
     fn answer(&self, want: &Wanted, found: Found) -> Option<Record> {
-        let Found { tier, kind, version, value } = found;
-        if kind == RecordKind::Tombstone {
-            return None;
-        }
-        self.heat.record_tier_read(want.key(), value.len(), tier);
-        self.row_cache.insert(&self.stripes, want.before, want.key(), version, &value);
-        Some(Record { value: value.into(), version })
+        (found.kind != RecordKind::Tombstone).then(|| self.served(want.key(), want.before, found))
     }
 }

@@ -5,11 +5,13 @@
 use bytes::Bytes;
 
 use super::row::Row;
+use super::row_cache::BeforeRead;
 use super::value::Value;
 use crate::engine::Inner;
 use crate::error::{EngineError, Result, printable_key};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
+use crate::placement::TierRead;
 use crate::write::batch::check_key;
 
 /// A record as a reader gets it.
@@ -40,10 +42,8 @@ impl Inner {
     /// Reads one key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Record>> {
         check_key(key)?;
-        if let Some(row) = self.row_cache.get(key) {
-            self.heat.record_cached_read(key, row.value().len());
-            self.prefetch.read_cached(key, || self.environment.clock.monotonic());
-            return Ok(Some(Record::of_row(row)));
+        if let Some(record) = self.get_cached(key) {
+            return Ok(Some(record));
         }
         let before = self.row_cache.before_read(&self.stripes, key);
         let timer = self.stats.read_timer(&self.environment);
@@ -52,13 +52,28 @@ impl Inner {
         let Some(found) = record.filter(|f| f.kind != RecordKind::Tombstone) else {
             return Ok(None);
         };
-        let Found { version, value, tier, kind: _ } = found;
-        self.heat.record_tier_read(key, value.len(), tier);
-        if tier > 0 {
+        if found.tier > 0 {
             self.prefetch.read_below(key, self.environment.clock.monotonic());
         }
+        Ok(Some(self.served(key, before, found)))
+    }
+
+    /// Reads one key if the row cache has it.
+    pub(crate) fn get_cached(&self, key: &[u8]) -> Option<Record> {
+        let row = self.row_cache.get(key)?;
+        self.heat.record_cached_read(key, row.value().len());
+        self.placement.read_cached(key);
+        self.prefetch.read_cached(key, || self.environment.clock.monotonic());
+        Some(Record::of_row(row))
+    }
+
+    /// Reports a value that a tier served to heat, placement and the row cache.
+    pub(super) fn served(&self, key: &[u8], before: BeforeRead, found: Found) -> Record {
+        let Found { version, value, tier, kind: _ } = found;
+        self.heat.record_tier_read(key, value.len(), tier);
+        self.placement.read(key, TierRead { tier, version, value: &value, before: before.sequence() });
         self.row_cache.insert(&self.stripes, before, key, version, &value);
-        Ok(Some(Record { value: value.into(), version }))
+        Record { value: value.into(), version }
     }
 
     /// Reads one key past the row cache; what a writer under its stripes sees.
@@ -118,6 +133,19 @@ impl Inner {
                 .map(|r| Some((r.kind, r.version)))
                 .map_err(|error| self.corrupt(tier, user_key, error.to_string())),
         }
+    }
+
+    /// As [`header_in_tier`](Self::header_in_tier) for data keys in ascending order, past the block cache.
+    pub(crate) fn headers_in_tier(&self, tier: usize, data_keys: &[&[u8]]) -> Result<Vec<Option<(RecordKind, u64)>>> {
+        let (family, options) = (self.database.tier(tier), &self.database.passing_read);
+        let found = self.database.raw().batched_multi_get_cf_opt(family, data_keys.iter().copied(), true, options);
+        let header = |(data_key, found): (&&[u8], std::result::Result<Option<rocksdb::DBPinnableSlice<'_>>, _>)| {
+            let user_key = keys::decode(data_key).unwrap_or(data_key);
+            let Some(bytes) = found.map_err(|error| self.read_error(tier, user_key, error))? else { return Ok(None) };
+            let record = record::decode(&bytes).map_err(|error| self.corrupt(tier, user_key, error.to_string()))?;
+            Ok(Some((record.kind, record.version)))
+        };
+        data_keys.iter().zip(found).map(header).collect()
     }
 
     /// Says which tier and key an unreadable block belongs to.

@@ -29,6 +29,12 @@ pub(crate) struct BeforeRead {
     generation: u64,
 }
 
+impl BeforeRead {
+    pub(crate) const fn sequence(self) -> Sequence {
+        self.sequence
+    }
+}
+
 /// Ranges with a generation of their own; a key in none has generation 0. Bounded by the ranges a store holds.
 type Generations = Vec<(KeyRange, u64)>;
 

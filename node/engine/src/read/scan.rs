@@ -234,6 +234,7 @@ impl Iterator for Scan<'_> {
                     self.left -= 1;
                     let key = Bytes::copy_from_slice(keys::decode(&data_key).unwrap_or(&data_key));
                     self.inner.heat.record_scanned(&key, payload.len(), tier);
+                    self.inner.placement.scanned(&key, tier);
                     let value = Bytes::from(payload);
                     return Some(Ok((key, Record { value: value.into(), version })));
                 }

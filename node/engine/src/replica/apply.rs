@@ -11,6 +11,7 @@ use crate::error::{EngineError, Result, RocksContext};
 use crate::format::{keys, meta};
 use crate::options::Durability;
 use crate::stats::Timer;
+use crate::write::backpressure::put_bytes;
 use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value};
 use crate::write::stripes::{StripeIndex, Stripes};
 use crate::write::versions::check_version;
@@ -56,6 +57,7 @@ impl Inner {
         self.database.check()?;
         self.admit_undamaged()?;
         let timer = self.stats.write_timer(&self.environment);
+        self.wait_to_apply(entries.iter().map(|entry| put_bytes(&entry.mutations)).sum())?;
         let touched: BTreeSet<&[u8]> = entries
             .iter()
             .flat_map(|e| e.mutations.iter().map(Mutation::key).chain(e.conditions.iter().map(Condition::key)))

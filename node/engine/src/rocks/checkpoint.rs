@@ -11,6 +11,7 @@ use rocksdb::{
 };
 
 use super::database::{Database, META, TierHandle};
+use super::shape::Shape;
 use super::tuning;
 use crate::environment::{CrashPoint, Environment};
 use crate::error::{IoContext, Result, RocksContext};
@@ -101,8 +102,8 @@ impl Database {
         let families = ["default", META].map(|name| ColumnFamilyDescriptor::new(name, tuning::meta()));
         let mut db = DB::open_cf_descriptors(&options, database, families).attempting("create the copy's database")?;
         for (index, (handle, exported)) in tiers.into_iter().enumerate() {
-            let TierHandle { column_family, data, profile } = handle;
-            let column = tuning::tier(&profile, index == 0, &data, self.cache())?;
+            let TierHandle { column_family, data, profile, size_bytes } = handle;
+            let column = tuning::tier(&profile, &Shape::of(&profile, index == 0, size_bytes), &data, self.cache())?;
             let mut import = ImportColumnFamilyOptions::default();
             import.set_move_files(true);
             if exported.files.get_files().is_empty() {

@@ -14,6 +14,7 @@ use rustix::process::{Resource, getrlimit};
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::listener::{BackgroundEvents, Listener};
+use super::shape::Shape;
 use super::synced::{Lost, Synced};
 use super::{retuning, tuning};
 use crate::error::{EngineError, Result, RocksContext};
@@ -31,6 +32,7 @@ pub(crate) struct TierHandle {
     pub(crate) column_family: String,
     pub(crate) data: PathBuf,
     pub(crate) profile: Profile,
+    pub(crate) size_bytes: u64,
 }
 
 /// Everything the database is opened with.
@@ -60,6 +62,11 @@ pub(crate) struct Database {
     open: OpenDatabase,
     names: Vec<String>,
     tier_options: Vec<ArcSwap<Options>>,
+    /// The tiers' sizes at opening, which their files are fitted to.
+    sizes: Vec<u64>,
+    /// The file sizes of the fastest tier.
+    fastest: ArcSwap<Shape>,
+    max_wal_bytes: u64,
     options: Options,
     cache: Cache,
     cache_bytes: u64,
@@ -71,9 +78,9 @@ pub(crate) struct Database {
     pub(crate) sync: WriteOptions,
     /// Moves up: a loss is harmless, the source stays.
     pub(crate) no_wal: WriteOptions,
-    /// Moves down, in the log but behind user writes.
-    pub(crate) low_priority: WriteOptions,
     pub(crate) point_read: ReadOptions,
+    /// Point reads of the mover: their blocks stay out of the cache.
+    pub(crate) passing_read: ReadOptions,
 }
 
 impl Database {
@@ -95,7 +102,8 @@ impl Database {
         ];
         let mut tier_options = Vec::new();
         for (index, tier) in tiers.iter().chain(&leaving).enumerate() {
-            let column = tuning::tier(&tier.profile, index == 0, &tier.data, &cache)?;
+            let shape = Shape::of(&tier.profile, index == 0, tier.size_bytes);
+            let column = tuning::tier(&tier.profile, &shape, &tier.data, &cache)?;
             families.push(ColumnFamilyDescriptor::new(&tier.column_family, column.clone()));
             if index < tiers.len() {
                 tier_options.push(ArcSwap::from_pointee(column));
@@ -120,13 +128,18 @@ impl Database {
         sync.set_sync(true);
         let mut no_wal = WriteOptions::default();
         no_wal.disable_wal(true);
-        let mut low_priority = WriteOptions::default();
-        low_priority.set_low_pri(true);
+        let mut passing_read = ReadOptions::default();
+        passing_read.fill_cache(false);
+        let sizes: Vec<u64> = tiers.iter().map(|tier| tier.size_bytes).collect();
+        let fastest = ArcSwap::from_pointee(Shape::of(&tiers[0].profile, true, sizes[0]));
         let names: Vec<String> = tiers.into_iter().map(|t| t.column_family).collect();
         let database = Self {
             open: OpenDatabase::of(db, &names)?,
             names,
             tier_options,
+            sizes,
+            fastest,
+            max_wal_bytes: options.max_wal_bytes,
             options: rocks,
             cache,
             cache_bytes,
@@ -135,8 +148,8 @@ impl Database {
             wal: WriteOptions::default(),
             sync,
             no_wal,
-            low_priority,
             point_read: ReadOptions::default(),
+            passing_read,
         };
         Ok(Opened { database, occupied, lost })
     }
@@ -176,12 +189,21 @@ impl Database {
 
     /// Has a tier, whose files are in `data`, make its next write buffers and files by another profile.
     pub(crate) fn retune(&self, index: usize, profile: &Profile, data: &Path) -> Result<()> {
-        let of_files = tuning::tier(profile, index == 0, data, &self.cache)?;
-        let named = retuning::options(profile);
+        let shape = Shape::of(profile, index == 0, self.sizes[index]);
+        let of_files = tuning::tier(profile, &shape, data, &self.cache)?;
+        let named = retuning::options(profile, &shape);
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
         self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
         self.tier_options[index].store(Arc::new(of_files));
+        if index == 0 {
+            self.fastest.store(Arc::new(shape));
+        }
         Ok(())
+    }
+
+    /// The bytes that the fastest tier's device may soon hold beside the tier's files: the WAL and the output of compactions.
+    pub(crate) fn transient_bytes(&self) -> u64 {
+        self.max_wal_bytes + self.fastest.load().compaction_bytes(self.property(0, "rocksdb.num-files-at-level0"))
     }
 
     pub(crate) const fn options(&self) -> &Options {

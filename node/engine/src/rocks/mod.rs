@@ -8,8 +8,10 @@ mod checkpoint;
 mod damage;
 mod database;
 mod families;
+mod files;
 mod listener;
 mod retuning;
+mod shape;
 mod synced;
 mod table_file;
 mod table_stream;
@@ -17,5 +19,6 @@ mod tuning;
 
 pub(crate) use damage::is_unreadable;
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
+pub(crate) use files::FileFacts;
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

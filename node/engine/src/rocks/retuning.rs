@@ -3,6 +3,7 @@
 //! Contract: a tier that is given these is set up as one that [`super::tuning`] opened with the profile, whatever it had before; so
 //! what that leaves to RocksDB's defaults is named here. A test compares what RocksDB writes down of both.
 
+use super::shape::Shape;
 use super::tuning::{self, RESTART_INTERVAL, SPINNING_BLOCK, Zstandard};
 use crate::limits::READAHEAD_BYTES;
 use crate::tier::{Compression, Profile};
@@ -16,16 +17,17 @@ const LARGEST_ARENA_BLOCK: u64 = 1 << 20;
 const FILES_PER_COMPACTION: u64 = 25;
 
 /// All of a profile but its share of the cache and its open files, which are the whole database's.
-pub(super) fn options(profile: &Profile) -> [(&'static str, String); 9] {
-    let Zstandard { level, dictionary_bytes, trained_bytes } = Zstandard::of(profile).unwrap_or(DEFAULT_COMPRESSION);
+pub(super) fn options(profile: &Profile, shape: &Shape) -> [(&'static str, String); 9] {
+    let Zstandard { level, dictionary_bytes, trained_bytes } =
+        Zstandard::of(profile, shape).unwrap_or(DEFAULT_COMPRESSION);
     let zstandard = format!("{{level={level};max_dict_bytes={dictionary_bytes};zstd_max_train_bytes={trained_bytes}}}");
     let arena_block = (profile.write_buffer_bytes / 8).min(LARGEST_ARENA_BLOCK).next_multiple_of(4096);
     [
         ("write_buffer_size", profile.write_buffer_bytes.to_string()),
         ("arena_block_size", arena_block.to_string()),
-        ("target_file_size_base", tuning::file_bytes(profile).to_string()),
-        ("max_compaction_bytes", (FILES_PER_COMPACTION * tuning::file_bytes(profile)).to_string()),
-        ("max_bytes_for_level_base", tuning::base_level_bytes(profile).to_string()),
+        ("target_file_size_base", shape.file_bytes.to_string()),
+        ("max_compaction_bytes", (FILES_PER_COMPACTION * shape.file_bytes).to_string()),
+        ("max_bytes_for_level_base", shape.base_level_bytes.to_string()),
         ("compression", name(profile.compression).to_owned()),
         ("compression_per_level", tuning::levels(profile).map(name).collect::<Vec<_>>().join(":")),
         ("compression_opts", zstandard),

@@ -5,6 +5,7 @@ use std::path::Path;
 use rocksdb::statistics::StatsLevel;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBPath, DBRecoveryMode, DataBlockIndexType, Options};
 
+use super::shape::Shape;
 use crate::error::{Result, RocksContext};
 use crate::limits::READAHEAD_BYTES;
 use crate::options::EngineOptions;
@@ -54,8 +55,17 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32) -> 
     // A quiet column family pins the log: without a bound it was seen at twelve times this one.
     rocks.set_max_total_wal_size(options.max_wal_bytes);
     rocks.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    // Half for flushes of the fastest tier, the rest so that one slow compaction never owns the only thread.
-    rocks.set_max_background_jobs(8);
+    // A flush thread for each tier and for `meta`, so that the fastest tier never waits for a slow device. A compaction thread
+    // for each tier and two more; each holds its readahead and output buffers in memory.
+    let threads = i32::try_from(options.tiers.len()).unwrap_or(i32::MAX);
+    #[allow(deprecated)] // `max_background_jobs` gives flushes a quarter, however many column families there are
+    {
+        rocks.set_max_background_flushes(threads + 1);
+        rocks.set_max_background_compactions(threads + 2);
+    }
+    rocks.set_compaction_readahead_size(((options.memory_bytes / 256) as usize).clamp(256 << 10, READAHEAD_BYTES));
+    // Preallocated blocks would count against a tier's size, several MiB for each open file.
+    rocks.set_allow_fallocate(false);
     rocks.set_max_subcompactions(1);
     rocks.set_max_open_files(i32::try_from(open_files).unwrap_or(i32::MAX));
     // Never mmap: SyncWAL needs it off, and the block cache is the only cache we account for.
@@ -92,7 +102,7 @@ fn never_stall(rocks: &mut Options) {
 }
 
 /// Options of one tier's column family.
-pub(crate) fn tier(profile: &Profile, fastest: bool, data: &Path, cache: &Cache) -> Result<Options> {
+pub(crate) fn tier(profile: &Profile, shape: &Shape, data: &Path, cache: &Cache) -> Result<Options> {
     let mut rocks = Options::default();
     let path = DBPath::new(data, u64::MAX).attempting("name the folder of a tier")?;
     rocks.set_cf_paths(&[path]);
@@ -101,7 +111,7 @@ pub(crate) fn tier(profile: &Profile, fastest: bool, data: &Path, cache: &Cache)
     // Not for their bytes: the log's bound and the mover's flushes close buffers that are nearly empty, and writes are slowed
     // down when all but one wait to be flushed. With four, puts beside a move stalled for tenths of a second.
     rocks.set_max_write_buffer_number(6);
-    if fastest {
+    if shape.fastest {
         rocks.set_memtable_whole_key_filtering(true);
         rocks.set_memtable_prefix_bloom_ratio(0.05);
         // Mass demotions leave deletes behind: a file full of them is compacted soon, or seeks crawl over it.
@@ -111,22 +121,11 @@ pub(crate) fn tier(profile: &Profile, fastest: bool, data: &Path, cache: &Cache)
     // itself must never slow user writes for a slow tier. The fastest one gets its triggers when the store is open.
     never_stall(&mut rocks);
     rocks.set_level_compaction_dynamic_level_bytes(true);
-    let file = file_bytes(profile);
-    rocks.set_target_file_size_base(file);
-    rocks.set_max_bytes_for_level_base(base_level_bytes(profile));
-    compression(&mut rocks, profile);
+    rocks.set_target_file_size_base(shape.file_bytes);
+    rocks.set_max_bytes_for_level_base(shape.base_level_bytes);
+    compression(&mut rocks, profile, shape);
     rocks.set_block_based_table_factory(&table(profile, cache));
     Ok(rocks)
-}
-
-/// The size of a full table file.
-pub(super) fn file_bytes(profile: &Profile) -> u64 {
-    (profile.write_buffer_bytes / 2).clamp(2 << 20, 64 << 20)
-}
-
-/// The size of the first level below level 0.
-pub(super) const fn base_level_bytes(profile: &Profile) -> u64 {
-    profile.write_buffer_bytes.saturating_mul(4)
 }
 
 /// Records between two whole keys in a block; RocksDB's default is 16. A block with more than 253 restart points has no hash
@@ -175,7 +174,7 @@ pub(super) struct Zstandard {
 
 impl Zstandard {
     /// `None` where no level uses it.
-    pub(super) fn of(profile: &Profile) -> Option<Self> {
+    pub(super) fn of(profile: &Profile, shape: &Shape) -> Option<Self> {
         let level = profile.compression_per_level.iter().chain([&profile.compression]).find_map(|c| match c {
             Compression::Zstd(level) => Some(*level),
             Compression::None | Compression::Lz4 => None,
@@ -183,7 +182,7 @@ impl Zstandard {
         let dictionary_bytes = i32::try_from(profile.dictionary_bytes).unwrap_or(i32::MAX);
         // RocksDB's advice: train on a hundred times the dictionary. It takes eight times as long as to compress as many
         // bytes, so small files do with less: those of 2 MiB were written at 6 MiB/s.
-        let part_of_file = i32::try_from(file_bytes(profile) / TRAINED_PART).unwrap_or(i32::MAX);
+        let part_of_file = i32::try_from(shape.file_bytes / TRAINED_PART).unwrap_or(i32::MAX);
         Some(Self { level, dictionary_bytes, trained_bytes: dictionary_bytes.saturating_mul(100).min(part_of_file) })
     }
 }
@@ -194,9 +193,9 @@ pub(super) fn levels(profile: &Profile) -> impl Iterator<Item = Compression> {
     (0..7).filter_map(|level| named.get(level).or_else(|| named.last()).copied())
 }
 
-fn compression(rocks: &mut Options, profile: &Profile) {
+fn compression(rocks: &mut Options, profile: &Profile, shape: &Shape) {
     rocks.set_compression_type(kind(profile.compression));
-    if let Some(Zstandard { level, dictionary_bytes, trained_bytes }) = Zstandard::of(profile) {
+    if let Some(Zstandard { level, dictionary_bytes, trained_bytes }) = Zstandard::of(profile, shape) {
         rocks.set_compression_options(-14, level, 0, dictionary_bytes);
         rocks.set_zstd_max_train_bytes(trained_bytes);
     }

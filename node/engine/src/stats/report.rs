@@ -143,7 +143,7 @@ pub struct EngineStats {
     pub prefetch_used_bytes: u64,
     /// Whether prefetching is on: it switches itself off under 60 % use.
     pub prefetch_enabled: bool,
-    /// Memory of the heat tracker.
+    /// Memory of the heat tracker and of the read counts that decide placement.
     pub heat_bytes: u64,
     /// The policy in force.
     pub policy_generation: u64,

@@ -1,5 +1,6 @@
 //! Writing: stripes, versions, batches, conditions, the buffered queue.
 
+pub(crate) mod backpressure;
 pub(crate) mod batch;
 pub(crate) mod buffered;
 pub(crate) mod bulk;

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
+use super::backpressure::put_bytes;
 use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value};
 use super::buffered::Queued;
 use super::stripes::{StripeIndex, Stripes};
@@ -41,6 +42,7 @@ impl Inner {
         check_value(value.unwrap_or_default())?;
         self.admit_write()?;
         let timer = self.stats.write_timer(&self.environment);
+        self.wait_for_room(value.map_or(0, |value| (key.len() + value.len()) as u64))?;
         let writer = Guard::StripeSequence.on().then(|| self.stripes.write_one(Stripes::of(key)));
         self.fences.check(key)?;
         if Guard::CacheRemove.on() {
@@ -86,6 +88,7 @@ impl Inner {
         }
         self.admit_write()?;
         let timer = self.stats.write_timer(&self.environment);
+        self.wait_for_room(put_bytes(batch.mutations()))?;
         let mut stripes: Vec<StripeIndex> = batch
             .mutations()
             .iter()

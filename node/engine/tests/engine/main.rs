@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 mod accounts;
+mod backpressure;
 mod buffered;
 mod checkpoints;
 mod exports;
@@ -16,10 +17,12 @@ mod model;
 mod moves;
 mod multi_gets;
 mod opening;
+mod placement;
 mod profiles;
 mod races;
 mod range_sizes;
 mod ranges;
+mod reclaim;
 mod relief;
 mod reserves;
 mod smoke;

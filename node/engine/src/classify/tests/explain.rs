@@ -26,7 +26,7 @@ fn a_hot_key_in_a_slow_tier_will_move_up_and_says_by_which_rule() {
         answer.rule,
         "hot: more than 1000 reads in 24 h and read within 60 min; this key has about 1520 reads per day, last read 3 min ago"
     );
-    assert_eq!(answer.decision, "will move up to hot at the next evaluation");
+    assert_eq!(answer.decision, "will move up to hot with its next reads");
 }
 
 #[test]
@@ -53,7 +53,10 @@ fn a_key_nobody_reads_is_explained_by_its_range() {
         answer.rule
     );
     assert!(answer.rule.contains("not read often enough"), "{}", answer.rule);
-    assert_eq!(answer.decision, "will move down to cold once it has been in hot for 10 min");
+    assert_eq!(
+        answer.decision,
+        "will move down to cold once it has been in hot for 60 min without a read of its range; age is evaluated every 60 min"
+    );
 }
 
 #[test]

@@ -107,7 +107,9 @@ fn step<'a>(run: &mut Run, engine: &'a Engine, snapshots: &mut Vec<(Snapshot<'a>
             }
         }
         81 => {
-            run.note("reclassify".to_owned());
+            run.note("place, reclaim and reclassify".to_owned());
+            engine.place().unwrap();
+            engine.reclaim().unwrap();
             engine.reclassify().unwrap();
         }
         82 => set(run, engine),

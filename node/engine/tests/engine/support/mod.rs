@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod pause;
+pub mod sized;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,0 +1,73 @@
+//! The public operations of placement: backpressure for servers, and placement across replicas.
+
+use std::time::Duration;
+
+use super::Engine;
+use crate::error::Result;
+use crate::mover::{HintCursor, Moved, Reclaimer, Step};
+use crate::range::KeyRange;
+
+impl Engine {
+    /// Charges a write of so many bytes of keys and values to the write throttle, without blocking. Returns how long the caller
+    /// is to wait before it goes on; after that it waits while [`is_write_stalled`](Self::is_write_stalled).
+    ///
+    /// For writes that reach the store through [`apply`](Self::apply), before they enter the replicated log.
+    /// [`put`](Self::put) and [`write`](Self::write) wait by themselves. A write that only deletes need not ask.
+    ///
+    /// # Errors
+    /// [`Full`](crate::EngineError::Full) when the fastest tier has reached its size and nothing can leave it.
+    pub fn admit(&self, bytes: u64) -> Result<Duration> {
+        self.inner.write_delay(bytes)
+    }
+
+    /// Whether the fastest tier is at its limit and writers are to wait until eviction has made room.
+    #[must_use]
+    pub fn is_write_stalled(&self) -> bool {
+        self.inner.backpressure.is_stalled()
+    }
+
+    /// The hot keys in the next page of a range's faster tiers, as a message for [`follow_placement`](Self::follow_placement) on
+    /// another replica. A page is about 8 MiB of records and the message about 512 KiB at most. It is empty if the page has no
+    /// hot key. After the last page the cursor begins again.
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    pub fn placement_hints(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
+        self.inner.placement_hints(range, cursor)
+    }
+
+    /// Promotes the keys that [`placement_hints`](Self::placement_hints) named on another replica. Reads each missing record
+    /// from its slower tier, so a call may take seconds.
+    ///
+    /// # Errors
+    /// When the message is damaged, a tier cannot be read, or storage fails.
+    pub fn follow_placement(&self, hints: &[u8]) -> Result<()> {
+        self.inner.follow_placement(hints)
+    }
+
+    /// Does now what the background threads do continually: promotes the records that reads have queued, evicts from tiers over
+    /// their high watermark, and sets the promotion thresholds. For a store without
+    /// [`background_moves`](crate::EngineOptions::background_moves).
+    ///
+    /// # Errors
+    /// When a move fails; what was moved stays moved.
+    pub fn place(&self) -> Result<Moved> {
+        let inner = &*self.inner;
+        let mut moved = inner.promote_queued()?;
+        for tier in 0..inner.tiers.len() - 1 {
+            while let Step::Evicted(step) = inner.evict_once(tier)? {
+                moved += step;
+            }
+        }
+        inner.tune_placement();
+        Ok(moved)
+    }
+
+    /// Gives back the space of deleted and overwritten records in every tier now. A background thread does so after writes.
+    ///
+    /// # Errors
+    /// When a tier cannot be read or written.
+    pub fn reclaim(&self) -> Result<()> {
+        Reclaimer::new(&self.inner).run()
+    }
+}

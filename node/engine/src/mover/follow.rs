@@ -1,0 +1,91 @@
+//! Followers place records as their leader does, so that a new leader does not start cold.
+//!
+//! Reads go to the leader. It walks its faster tiers page by page, again and again, and names the keys that are hot there. A
+//! follower takes over their counts and promotes those that it lacks. A lost page or a restart is made good by the next walk.
+
+use bytes::Bytes;
+
+use crate::engine::Inner;
+use crate::error::Result;
+use crate::format::keys;
+use crate::placement::{Admitted, Hints};
+use crate::range::KeyRange;
+
+/// A page passes at most so many bytes of records, and names at most so many bytes of keys.
+const PAGE_BYTES: usize = 8 << 20;
+const MESSAGE_BYTES: usize = 512 << 10;
+/// A key that was read once may have been scanned.
+const HOT_FROM: u8 = 2;
+/// Keys that a follower promotes between two checks for room.
+const BATCH: usize = 256;
+
+/// The position of a leader's walk over a range. A new cursor begins at the first key of the fastest tier.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HintCursor {
+    tier: usize,
+    key: Vec<u8>,
+}
+
+impl Inner {
+    /// The hot keys of the next page of a range, encoded.
+    pub(crate) fn placement_hints(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
+        let faster_tiers = self.tiers.len() - 1;
+        // An empty tier costs no call of its own.
+        for _ in 0..faster_tiers {
+            let tier = cursor.tier % faster_tiers;
+            // The range may have shrunk since the last page.
+            let rest = if range.contains(&cursor.key) { range.from_key(&cursor.key) } else { range.clone() };
+            // After an error the walk goes on with the next tier.
+            *cursor = HintCursor { tier: (tier + 1) % faster_tiers, key: Vec::new() };
+            let (hot, next) = self.hot_page(tier, &rest)?;
+            let is_last_page = next.is_none();
+            if let Some(key) = next {
+                *cursor = HintCursor { tier, key };
+            }
+            if !hot.is_empty() || !is_last_page {
+                return Ok(Hints { tier, keys: hot.iter().map(|(key, count)| (&key[..], *count)).collect() }.encode());
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// The hot keys at the start of a range with their counts, and the key with which the next page begins.
+    fn hot_page(&self, tier: usize, range: &KeyRange) -> Result<(Vec<(Bytes, u8)>, Option<Vec<u8>>)> {
+        let mut iterator = self.passing(tier, range);
+        let (mut hot, mut passed, mut named) = (Vec::new(), 0, 0);
+        while let Some((data_key, value)) = iterator.item() {
+            let key = keys::decode(data_key).unwrap_or(data_key);
+            if passed >= PAGE_BYTES || named >= MESSAGE_BYTES {
+                return Ok((hot, Some(key.to_vec())));
+            }
+            passed += data_key.len() + value.len();
+            let count = self.placement.count(tier, key);
+            if count >= HOT_FROM {
+                named += key.len() + 3;
+                hot.push((Bytes::copy_from_slice(key), count));
+            }
+            iterator.next();
+        }
+        iterator.status().map_err(|error| self.read_error(tier, range.start(), error))?;
+        Ok((hot, None))
+    }
+
+    /// Promotes the keys that a leader named.
+    pub(crate) fn follow_placement(&self, hints: &[u8]) -> Result<()> {
+        let Hints { tier, keys } = Hints::decode(hints)?;
+        // The leader may have more tiers.
+        if tier + 1 >= self.tiers.len() {
+            return Ok(());
+        }
+        for batch in keys.chunks(BATCH) {
+            let admit = |(key, count): &(&[u8], u8)| {
+                self.placement.follow(tier, key, *count);
+                Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }
+            };
+            let moved = self.promote_admitted(batch.iter().map(admit).collect())?;
+            self.placement.followed(tier, moved.bytes);
+        }
+        Ok(())
+    }
+}

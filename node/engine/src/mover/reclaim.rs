@@ -1,0 +1,280 @@
+//! Reclaiming the space of deleted and overwritten records, without further writes.
+//!
+//! A write goes to the fastest tier and leaves the older version where it is. The reclaimer walks each tier after writes. Where
+//! its records supersede a tenth of a slower tier's range, it deletes those older versions and compacts the range; less would
+//! not be worth rewriting the other nine tenths. It also compacts the ranges of the tier itself that hold mostly dead versions.
+//!
+//! An older version goes only while a newer one is in a faster tier, under the range's lease, after the readers that may have
+//! passed the faster tier too early have left (I3). The WAL keeps the newer version ahead of the delete.
+
+use std::time::Duration;
+
+use rocksdb::WriteBatch;
+
+use super::chunk::Candidate;
+use super::{Cancel, Interrupts};
+use crate::engine::Inner;
+use crate::error::{EngineError, Result, chain};
+use crate::format::keys;
+use crate::format::record::{self, RecordKind};
+use crate::guard::Guard;
+use crate::range::KeyRange;
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A pass begins when writes have paused for this long, or have gone on for this long.
+const AFTER_PAUSE: Duration = Duration::from_secs(5);
+const AFTER_WRITES: Duration = Duration::from_secs(300);
+/// The reclaimer rests for this many times as long as it read, up to a limit for each pass.
+const REST: u32 = 10;
+const LONGEST_REST: Duration = Duration::from_secs(3600);
+/// A range is rewritten when this part of it is dead ...
+const DEAD_SHARE: f64 = 0.1;
+/// ... or, judged by less exact estimates within one tier, this part and at least so many bytes.
+const OWN_DEAD_SHARE: f64 = 0.3;
+const OWN_DEAD_BYTES: f64 = (256 << 10) as f64;
+/// The records that are judged together, and how many of them are looked up below to judge them.
+const GROUP_RECORDS: usize = 4096;
+const GROUP_BYTES: u64 = 16 << 20;
+const SAMPLE: usize = 32;
+/// Ranges wait for their compaction until they hold so many bytes.
+const COMPACT_BYTES: u64 = 256 << 20;
+
+/// Consecutive records of a tier, without their values.
+struct Group {
+    /// Values and tombstones. A promoted copy supersedes nothing.
+    records: Vec<Candidate>,
+    /// The bytes of all keys and values in `covered`.
+    bytes: u64,
+    covered: KeyRange,
+    rest: Option<KeyRange>,
+}
+
+/// Runs until the store closes.
+pub(crate) fn run_reclaimer(store: &Inner) {
+    let clock = &*store.environment.clock;
+    let changes = || store.stats.writes.sum() + store.stats.deletes.sum();
+    // What was written before the store opened is not known to be reclaimed.
+    let (mut seen, mut reclaimed) = (changes(), None);
+    let (mut changed_at, mut passed_at) = (clock.monotonic(), clock.monotonic());
+    let mut rest = AFTER_PAUSE;
+    while !store.is_closing() {
+        clock.sleep(LOOK_EVERY);
+        let now = clock.monotonic();
+        if changes() != seen {
+            (seen, changed_at) = (changes(), now);
+        }
+        let since_pass = now.saturating_sub(passed_at);
+        let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE || since_pass >= AFTER_WRITES;
+        if reclaimed == Some(seen) || since_pass < rest || !(is_due || store.mover.take_reclaim_soon()) {
+            continue;
+        }
+        let mut pass = Reclaimer::new(store);
+        match pass.run() {
+            Ok(()) if pass.skipped => {}
+            Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => reclaimed = Some(seen),
+            Err(error) => {
+                tracing::warn!(error = %chain(&error), "the space of deleted records is reclaimed after the next write");
+                reclaimed = Some(seen);
+            }
+        }
+        passed_at = clock.monotonic();
+        rest = (pass.read_for * REST).clamp(AFTER_PAUSE, LONGEST_REST);
+    }
+}
+
+/// One pass over all tiers.
+pub(crate) struct Reclaimer<'a> {
+    store: &'a Inner,
+    /// For each tier, the range that waits for its compaction.
+    due: Vec<Option<KeyRange>>,
+    /// The time spent on looking for dead records.
+    read_for: Duration,
+    /// Whether a range was left out because another operation held it.
+    skipped: bool,
+}
+
+impl<'a> Reclaimer<'a> {
+    pub(crate) fn new(store: &'a Inner) -> Self {
+        Self { store, due: vec![None; store.tiers.len()], read_for: Duration::ZERO, skipped: false }
+    }
+
+    pub(crate) fn run(&mut self) -> Result<()> {
+        let tiers = self.store.tiers.len();
+        for tier in 0..tiers {
+            // The slowest tier is the largest, and RocksDB's own deletes are all that supersedes its records.
+            if tier + 1 < tiers || tiers == 1 {
+                self.walk(tier)?;
+            }
+            self.compact_deletes(tier)?;
+        }
+        Ok(())
+    }
+
+    fn walk(&mut self, tier: usize) -> Result<()> {
+        let store = self.store;
+        let clock = &*store.environment.clock;
+        let ratio = store.database.compression_ratio(tier);
+        let densities = store.densities();
+        let mut rest = Some(KeyRange::all());
+        while let Some(range) = rest {
+            store.check_open()?;
+            let started = clock.monotonic();
+            let group = self.group(tier, &range)?;
+            let stored = self.stored_bytes(tier, &group.covered)? as f64;
+            let dead = stored - group.bytes as f64 / ratio;
+            let superseding = self.superseding(tier, &group.records, &densities)?;
+            self.read_for += clock.monotonic().saturating_sub(started);
+
+            let mut compacted =
+                if dead >= (stored * OWN_DEAD_SHARE).max(OWN_DEAD_BYTES) { vec![tier] } else { Vec::new() };
+            if let Some(span) = superseding {
+                match self.delete_superseded(tier, &span, &group.records) {
+                    Ok(tiers) => compacted.extend(tiers),
+                    Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => self.skipped = true,
+                    Err(error) => return Err(error),
+                }
+            }
+            self.compact_in_time(&compacted, &group.covered)?;
+            rest = group.rest;
+        }
+        self.compact_in_time(&[], &KeyRange::all())
+    }
+
+    fn stored_bytes(&self, tier: usize, range: &KeyRange) -> Result<u64> {
+        let (start, end) = keys::bounds(range);
+        self.store.database.approximate_bytes(tier, &start, &end)
+    }
+
+    fn group(&self, tier: usize, range: &KeyRange) -> Result<Group> {
+        let mut iterator = self.store.passing(tier, range);
+        let mut group = Group { records: Vec::new(), bytes: 0, covered: range.clone(), rest: None };
+        while let Some((data_key, value)) = iterator.item() {
+            let key = keys::decode(data_key).unwrap_or(data_key);
+            if group.records.len() == GROUP_RECORDS || group.bytes >= GROUP_BYTES {
+                (group.covered, group.rest) = (range.until_key(key), Some(range.from_key(key)));
+                break;
+            }
+            group.bytes += (data_key.len() + value.len()) as u64;
+            let found = record::decode(value).map_err(|error| self.store.corrupt(tier, key, error.to_string()))?;
+            if found.kind != RecordKind::CleanCopy {
+                let (kind, version) = (found.kind, found.version);
+                group.records.push(Candidate { data_key: data_key.to_vec(), kind, version, payload: Vec::new() });
+            }
+            iterator.next();
+        }
+        iterator.status().map_err(|error| self.store.read_error(tier, range.start(), error))?;
+        Ok(group)
+    }
+
+    /// The range of the records, if a sample shows that they supersede enough of it in some slower tier.
+    fn superseding(&self, tier: usize, records: &[Candidate], densities: &[f64]) -> Result<Option<KeyRange>> {
+        let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(None) };
+        let span = KeyRange::single(first.user_key()).hull(&KeyRange::single(last.user_key()));
+        for (lower, density) in densities.iter().enumerate().skip(tier + 1) {
+            let stored = self.stored_bytes(lower, &span)?;
+            let enough = stored as f64 * density * DEAD_SHARE;
+            // Most groups are judged here, without a read of the slow device.
+            if stored == 0 || (records.len() as f64) < enough {
+                continue;
+            }
+            let step = records.len().div_ceil(SAMPLE);
+            let mut superseded = 0;
+            for record in records.iter().step_by(step) {
+                superseded += usize::from(self.supersedes(record, lower)?) * step;
+            }
+            if superseded > 0 && superseded as f64 >= enough {
+                return Ok(Some(span));
+            }
+        }
+        Ok(None)
+    }
+
+    fn supersedes(&self, record: &Candidate, lower: usize) -> Result<bool> {
+        let below = self.store.header_in_tier(lower, &record.data_key)?;
+        // The same version is the source of a value, or the copy that an interrupted move left.
+        Ok(below.is_some_and(|(_, version)| version < record.version || record.kind == RecordKind::Tombstone))
+    }
+
+    /// Deletes the older versions of the records, and then the tombstones among them. Returns the tiers that lost records.
+    fn delete_superseded(&self, tier: usize, span: &KeyRange, records: &[Candidate]) -> Result<Vec<usize>> {
+        let store = self.store;
+        let cancel = Cancel::default();
+        let lease = store.lease_for_move(span)?;
+        let interrupts = Interrupts { cancel: &cancel, lease: Some(&lease) };
+        store.close_abandoned()?;
+        // The records were read before the lease: since then they may have moved down.
+        let records = store.unchanged(tier, records)?;
+        if Guard::ReadersMoveOn.on() {
+            store.readers.wait_for_current(&*store.environment.clock);
+        }
+        let mut changed = Vec::new();
+        for lower in tier + 1..store.tiers.len() {
+            let mut batch = WriteBatch::default();
+            for record in &records {
+                store.check_interrupts(&interrupts)?;
+                if self.supersedes(record, lower)? {
+                    batch.delete_cf(store.database.tier(lower), &record.data_key);
+                }
+            }
+            if !batch.is_empty() {
+                store.throttle(lower, 0, None, &interrupts)?;
+                let _effect = lease.effect("deleting superseded records")?;
+                store.database.write(&batch, &store.database.wal, "delete superseded records")?;
+                changed.push(lower);
+            }
+        }
+        let tombstones: Vec<Candidate> =
+            records.into_iter().filter(|record| record.kind == RecordKind::Tombstone).cloned().collect();
+        if !tombstones.is_empty() {
+            store.remove_tombstones(&lease, tier, &tombstones)?;
+            changed.push(tier);
+        }
+        Ok(changed)
+    }
+
+    /// Notes that a range is due in some tiers. Neighbouring ranges are compacted together, when the next one is not due.
+    fn compact_in_time(&mut self, tiers: &[usize], range: &KeyRange) -> Result<()> {
+        for tier in 0..self.due.len() {
+            let mut due = self.due[tier].take();
+            if tiers.contains(&tier) {
+                let grown = due.map_or_else(|| range.clone(), |due| due.hull(range));
+                if self.stored_bytes(tier, &grown)? < COMPACT_BYTES {
+                    self.due[tier] = Some(grown);
+                    continue;
+                }
+                due = Some(grown);
+            }
+            if let Some(due) = due {
+                self.compact(tier, &due)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compacts the files whose deletes hide a tenth of their range: tombstones that an eviction carried down.
+    fn compact_deletes(&self, tier: usize) -> Result<()> {
+        let database = &self.store.database;
+        if database.property(tier, "rocksdb.num-deletes-active-mem-table") > 0 && tier > 0 {
+            database.judge(database.raw().flush_cf(database.tier(tier)), "flush the deletes of a tier")?;
+        }
+        let files = database.files(tier)?;
+        let (bytes, records) = files.iter().fold((0, 0), |(bytes, records), file| {
+            (bytes + file.bytes, records + file.entries.saturating_sub(file.deletes))
+        });
+        for file in files.iter().filter(|file| file.deletes > 0 && file.first <= file.last) {
+            let span = KeyRange::single(&file.first).hull(&KeyRange::single(&file.last));
+            let stored = self.stored_bytes(tier, &span)? as f64;
+            let hidden = file.deletes as f64 * bytes as f64 / records.max(1) as f64;
+            if hidden >= (stored * DEAD_SHARE).max(OWN_DEAD_BYTES) {
+                self.compact(tier, &span)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compact(&self, tier: usize, range: &KeyRange) -> Result<()> {
+        self.store.check_open()?;
+        // A compaction needs space before it frees any.
+        if self.store.space.under_reserve(tier) { Ok(()) } else { self.store.compact(tier, range) }
+    }
+}

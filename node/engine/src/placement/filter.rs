@@ -1,0 +1,221 @@
+//! The admission filter of one tier: its sketch, the sketch's clock, and the promotion threshold.
+//!
+//! The sketch ages by the bytes that *slower* tiers serve. While the tier holds the right records, misses are rare and the
+//! counts cover a long time, which separates warm from cold records. When the hot set moves, misses age the old counts quickly.
+
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::admission::{self, Evidence, NEVER};
+use super::histogram::Histogram;
+use super::rule::Rule;
+use super::sketch::{MAX_COUNT, Sketch};
+
+/// The counts halve when slower tiers have served this many times the tier's capacity ...
+const CAPACITIES_PER_HALVING: u64 = 2;
+/// ... or this many reads for each word of the sketch, which bounds collisions.
+const MISSES_PER_WORD: u64 = 2;
+/// The evidence covers about this many of the latest misses.
+const RECENT_MISSES: u64 = 8192;
+/// After this many halvings every count is zero.
+const HALVINGS_TO_ZERO: u32 = 4;
+
+/// The state of a tier that its threshold depends on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Surroundings {
+    pub(crate) rule: Rule,
+    pub(crate) capacity_bytes: u64,
+    /// The share of the tier that the next eviction takes; `None` while the tier has room.
+    pub(crate) evicted_share: Option<f64>,
+    /// Whether the tier has room for everything in the slower tiers.
+    pub(crate) everything_fits: bool,
+    /// Records in slower tiers, and in the whole store.
+    pub(crate) records_below: u64,
+    pub(crate) records: u64,
+    /// Reads since the store opened.
+    pub(crate) reads: u64,
+}
+
+/// A record of a tier's sample: its key's hash and its size.
+pub(crate) type Resident = (u64, u64);
+
+/// What the counts cover. Halved with them.
+#[derive(Debug, Default)]
+struct Window {
+    misses: f64,
+    reads: f64,
+    /// The time that the counts covered right after the last halving, and when that was.
+    span: Duration,
+    halved_at: Duration,
+    /// Since the last halving.
+    new_misses: u64,
+    new_bytes: u64,
+    recent: Histogram,
+    reads_before: u64,
+}
+
+pub(super) struct Filter {
+    pub(super) sketch: Sketch,
+    threshold: AtomicU8,
+    promotes_cached: AtomicBool,
+    /// The count at which a record stays when its range is demoted by age.
+    retained_from: AtomicU8,
+    /// Since the last tuning.
+    misses: [AtomicU64; MAX_COUNT as usize + 1],
+    missed_bytes: AtomicU64,
+    window: Mutex<Window>,
+    residents: Mutex<Vec<Resident>>,
+}
+
+impl Filter {
+    pub(super) fn new(sketch_bytes: u64, now: Duration) -> Self {
+        Self {
+            sketch: Sketch::new(sketch_bytes),
+            threshold: AtomicU8::new(NEVER),
+            promotes_cached: AtomicBool::new(false),
+            retained_from: AtomicU8::new(NEVER),
+            misses: Default::default(),
+            missed_bytes: AtomicU64::new(0),
+            window: Mutex::new(Window { halved_at: now, ..Window::default() }),
+            residents: Mutex::default(),
+        }
+    }
+
+    /// Counts a read that a slower tier served. Returns whether the record belongs in this tier.
+    pub(super) fn miss(&self, hash: u64, bytes: u64) -> bool {
+        let before = self.sketch.increment(hash);
+        self.misses[usize::from(before)].fetch_add(1, Ordering::Relaxed);
+        self.age_by(bytes);
+        (before + 1).min(MAX_COUNT) >= self.threshold.load(Ordering::Relaxed)
+    }
+
+    /// Counts a read that the row cache served. Returns true once, when the count saturates.
+    pub(super) fn cached(&self, hash: u64) -> bool {
+        self.sketch.increment(hash) == MAX_COUNT - 1 && self.promotes_cached.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn age_by(&self, bytes: u64) {
+        self.missed_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn retains(&self, hash: u64) -> bool {
+        self.sketch.count(hash) >= self.retained_from.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_residents(&self, sample: Vec<Resident>) {
+        *self.residents.lock() = sample;
+    }
+
+    /// The bytes of the sampled residents, by their current counts.
+    pub(super) fn residents(&self) -> Histogram {
+        let mut histogram = Histogram::default();
+        self.residents.lock().iter().for_each(|(hash, bytes)| histogram.add(self.sketch.count(*hash), *bytes));
+        histogram
+    }
+
+    /// Ages the counts if that is due, and sets the thresholds from the reads since the last call.
+    pub(super) fn tune(&self, around: &Surroundings, now: Duration) {
+        let mut window = self.window.lock();
+        self.absorb(&mut window, around.reads);
+        self.age(&mut window, around, now);
+
+        let covered = (window.span + now.saturating_sub(window.halved_at)).max(around.rule.halve_after);
+        let floor = around.rule.least_reads_per_second * covered.as_secs_f64();
+        let uniform = if around.everything_fits { 0.0 } else { window.misses / around.records_below.max(1) as f64 };
+        let evidence = Evidence {
+            misses: window.recent,
+            background: uniform + self.sketch.noise(),
+            victims: around.evicted_share.map_or(0.0, |share| self.residents().mean_of_coldest(share)),
+            hysteresis: around.rule.hysteresis,
+            floor,
+        };
+        let threshold = if around.rule.promotes { admission::threshold(&evidence) } else { NEVER };
+        let stands_out = admission::saturation_is_rare(window.reads / around.records.max(1) as f64);
+        self.threshold.store(threshold, Ordering::Relaxed);
+        self.promotes_cached.store(threshold < NEVER && (stands_out || around.everything_fits), Ordering::Relaxed);
+        let retained_from = (floor / around.rule.hysteresis).floor() + 1.0;
+        self.retained_from.store(retained_from.clamp(2.0, f64::from(NEVER)) as u8, Ordering::Relaxed);
+    }
+
+    fn absorb(&self, window: &mut Window, reads: u64) {
+        let new = Histogram(self.misses.each_ref().map(|misses| misses.swap(0, Ordering::Relaxed)));
+        if window.recent.total() + new.total() > RECENT_MISSES {
+            window.recent.0 = window.recent.0.map(|misses| misses / 2);
+        }
+        (0..).zip(new.0).for_each(|(count, misses)| window.recent.add(count, misses));
+        window.misses += new.total() as f64;
+        window.new_misses += new.total();
+        window.new_bytes += self.missed_bytes.swap(0, Ordering::Relaxed);
+        window.reads += reads.saturating_sub(window.reads_before) as f64;
+        window.reads_before = reads;
+    }
+
+    fn age(&self, window: &mut Window, around: &Surroundings, now: Duration) {
+        let elapsed = now.saturating_sub(window.halved_at);
+        let by_time = (elapsed.as_secs_f64() / around.rule.halve_after.as_secs_f64()) as u32;
+        let by_misses = window.new_bytes >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
+            || window.new_misses >= self.sketch.words() * MISSES_PER_WORD;
+        let halvings = by_time.max(u32::from(by_misses)).min(HALVINGS_TO_ZERO);
+        if halvings == 0 {
+            return;
+        }
+        (0..halvings).for_each(|_| self.sketch.halve());
+        let divisor = 1 << halvings;
+        *window = Window {
+            misses: window.misses / f64::from(divisor),
+            reads: window.reads / f64::from(divisor),
+            span: ((window.span + elapsed) / divisor).min(around.rule.halve_after),
+            halved_at: now,
+            reads_before: window.reads_before,
+            ..Window::default()
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use xxhash_rust::xxh3::xxh3_64;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const AROUND: Surroundings = Surroundings {
+        rule: Rule { promotes: true, least_reads_per_second: 0.0, halve_after: HOUR, hysteresis: 2.0 },
+        capacity_bytes: 1 << 20,
+        evicted_share: None,
+        everything_fits: false,
+        records_below: 100_000,
+        records: 100_000,
+        reads: 0,
+    };
+
+    fn filter_with_a_hot_key() -> (Filter, u64) {
+        let (filter, hot) = (Filter::new(1 << 16, Duration::ZERO), xxh3_64(b"hot"));
+        filter.tune(&AROUND, Duration::ZERO);
+        let admitted: Vec<bool> = (0..8).map(|_| filter.miss(hot, 1)).collect();
+        assert_eq!(admitted[..5], [false, false, false, true, true]);
+        (filter, hot)
+    }
+
+    #[test]
+    fn counts_age_by_the_bytes_that_slower_tiers_serve() {
+        let (filter, hot) = filter_with_a_hot_key();
+        filter.age_by(AROUND.capacity_bytes);
+        filter.tune(&AROUND, Duration::ZERO);
+        assert_eq!(filter.sketch.count(hot), 8);
+        filter.age_by(AROUND.capacity_bytes);
+        filter.tune(&AROUND, Duration::ZERO);
+        assert_eq!(filter.sketch.count(hot), 4);
+    }
+
+    #[test]
+    fn a_key_that_is_no_longer_read_is_no_longer_retained() {
+        let (filter, hot) = filter_with_a_hot_key();
+        filter.tune(&AROUND, HOUR);
+        assert!(filter.retains(hot));
+        filter.tune(&AROUND, 3 * HOUR);
+        assert!(!filter.retains(hot));
+    }
+}

@@ -1,0 +1,149 @@
+//! Placement: which records belong in which tier, decided for each key from its reads (docs/tiering.md).
+//!
+//! [`Placement`] is a sink of read events. It knows no storage and no clock: the read path reports to it, and the mover asks it.
+//! Every tier but the slowest has an admission [`filter`], which counts the reads that no faster tier serves. The tiers
+//! therefore form a hierarchy of caches, and a middle tier gets the records that are next in heat.
+//!
+//! - [`sketch`]: the counts, in 4 bits a key, without the keys.
+//! - [`admission`]: the count at which a record is promoted. [`histogram`]: the count under which one is evicted.
+//! - [`rule`]: the bounds that the policy sets. [`occupancy`]: when a tier evicts, and when writers wait for it.
+//! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
+
+mod admission;
+mod filter;
+mod hints;
+mod histogram;
+mod occupancy;
+mod queue;
+mod rule;
+mod sketch;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use filter::Filter;
+pub(crate) use filter::{Resident, Surroundings};
+pub(crate) use hints::Hints;
+pub(crate) use histogram::Histogram;
+pub(crate) use occupancy::{Occupancy, WritePace};
+pub(crate) use queue::{Admitted, PromotionQueue, TierRead};
+pub(crate) use rule::Rule;
+pub(crate) use sketch::MAX_COUNT;
+
+/// The sketches take at most this part of the memory ...
+const MEMORY_SHARE: u64 = 12;
+/// ... and each at most this part of its tier's size, which is one word for 256 bytes of records.
+const TIER_SHARE: u64 = 32;
+/// The promotion queue takes this part of the memory.
+const QUEUE_SHARE: u64 = 64;
+const QUEUE_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=32 << 20;
+/// A follower sees promotions but no misses. A leader misses about this often for each record that it promotes.
+const MISSES_PER_PROMOTION: u64 = 4;
+/// Keeps a key's counters independent of its stripe and of its slot in the row cache.
+const HASH_SEED: u64 = 0x706c_6163_656d_656e;
+
+/// The read counts of a store and the records that wait for promotion.
+pub(crate) struct Placement {
+    /// One for each tier but the slowest.
+    filters: Vec<Filter>,
+    pub(crate) queue: PromotionQueue,
+}
+
+pub(crate) fn hash(key: &[u8]) -> u64 {
+    xxh3_64_with_seed(key, HASH_SEED)
+}
+
+impl Placement {
+    /// For tiers of these sizes, fastest first.
+    pub(crate) fn new(tier_bytes: &[u64], memory_bytes: u64, now: Duration) -> Self {
+        let faster = &tier_bytes[..tier_bytes.len().saturating_sub(1)];
+        // What a small tier does not need is left to the larger ones below it.
+        let mut left = memory_bytes / MEMORY_SHARE;
+        let filter = |(tier, size): (usize, &u64)| {
+            let bytes = (size / TIER_SHARE).min(left / (faster.len() - tier) as u64);
+            left -= bytes;
+            Filter::new(bytes, now)
+        };
+        let queue_bytes = (memory_bytes / QUEUE_SHARE).clamp(*QUEUE_BYTES.start(), *QUEUE_BYTES.end());
+        Self {
+            filters: faster.iter().enumerate().map(filter).collect(),
+            queue: PromotionQueue::new(queue_bytes as usize),
+        }
+    }
+
+    /// The row cache served a read.
+    pub(crate) fn read_cached(&self, key: &[u8]) {
+        if self.filters.first().is_some_and(|filter| filter.cached(hash(key))) {
+            self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read: None });
+        }
+    }
+
+    /// A tier served a read. The record is queued for the fastest tier that admits it.
+    pub(crate) fn read(&self, key: &[u8], read: TierRead<&Bytes>) {
+        let hash = hash(key);
+        if let Some(own) = self.filters.get(read.tier) {
+            own.sketch.increment(hash);
+        }
+        let bytes = (key.len() + read.value.len()) as u64;
+        let mut to = None;
+        for (tier, filter) in self.filters.iter().enumerate().take(read.tier).rev() {
+            if filter.miss(hash, bytes) {
+                to = Some(tier);
+            }
+        }
+        if let Some(to) = to {
+            let TierRead { tier, version, value, before } = read;
+            let read = Some(TierRead { tier, version, value: value.clone(), before });
+            self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to, read });
+        }
+    }
+
+    /// A scan passed a record. That keeps the record in its tier but promotes nothing: a scan reads every tier anyway.
+    pub(crate) fn scanned(&self, key: &[u8], tier: usize) {
+        if let Some(own) = self.filters.get(tier) {
+            own.sketch.increment(hash(key));
+        }
+    }
+
+    /// Takes over a leader's count of a key.
+    pub(crate) fn follow(&self, tier: usize, key: &[u8], count: u8) {
+        self.filters[tier].sketch.raise_to(hash(key), count);
+    }
+
+    /// Records of so many bytes were promoted on a leader's word: they age the counts as the leader's misses did.
+    pub(crate) fn followed(&self, tier: usize, bytes: u64) {
+        self.filters[tier].age_by(bytes * MISSES_PER_PROMOTION);
+    }
+
+    /// The recent reads of a key that no tier faster than `tier` served.
+    pub(crate) fn count(&self, tier: usize, key: &[u8]) -> u8 {
+        self.filters.get(tier).map_or(0, |filter| filter.sketch.count(hash(key)))
+    }
+
+    /// Whether a key is read often enough to stay in `tier` when its range is demoted by age.
+    pub(crate) fn retains(&self, tier: usize, key: &[u8]) -> bool {
+        self.filters.get(tier).is_some_and(|filter| filter.retains(hash(key)))
+    }
+
+    /// Replaces the sample of a tier's records.
+    pub(crate) fn set_residents(&self, tier: usize, sample: Vec<Resident>) {
+        self.filters[tier].set_residents(sample);
+    }
+
+    /// The bytes of a tier by their counts, as sampled.
+    pub(crate) fn residents(&self, tier: usize) -> Histogram {
+        self.filters[tier].residents()
+    }
+
+    /// Ages a tier's counts if that is due, and sets its thresholds.
+    pub(crate) fn tune(&self, tier: usize, around: &Surroundings, now: Duration) {
+        self.filters[tier].tune(around, now);
+    }
+
+    /// The memory of the sketches.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.filters.iter().map(|filter| filter.sketch.words() * 8).sum()
+    }
+}

@@ -1,0 +1,60 @@
+//! What RocksDB knows of a tier's table files without reading them.
+
+use super::database::Database;
+use crate::error::{Result, RocksContext};
+use crate::format::keys;
+
+/// A live table file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FileFacts {
+    pub(crate) level: i32,
+    /// Its first and last user key.
+    pub(crate) first: Vec<u8>,
+    pub(crate) last: Vec<u8>,
+    pub(crate) bytes: u64,
+    /// Records and deletes, and the deletes among them.
+    pub(crate) entries: u64,
+    pub(crate) deletes: u64,
+}
+
+impl Database {
+    /// The files of a tier, in the order of their first keys.
+    pub(crate) fn files(&self, tier: usize) -> Result<Vec<FileFacts>> {
+        let user_key = |key: Option<Vec<u8>>| key.as_deref().and_then(keys::decode).unwrap_or_default().to_vec();
+        let live = self.raw().live_files().attempting("list the table files")?;
+        let mut files: Vec<FileFacts> = live
+            .into_iter()
+            .filter(|file| file.column_family_name == self.tier_name(tier))
+            .map(|file| FileFacts {
+                level: file.level,
+                first: user_key(file.start_key),
+                last: user_key(file.end_key),
+                bytes: file.size as u64,
+                entries: file.num_entries,
+                deletes: file.num_deletions,
+            })
+            .collect();
+        files.sort_unstable_by(|one, other| one.first.cmp(&other.first));
+        Ok(files)
+    }
+
+    /// The bytes of a tier's write buffers and current files. Replaced files that an iterator still reads do not count: no
+    /// move could free them.
+    pub(crate) fn live_bytes(&self, tier: usize) -> u64 {
+        self.property(tier, "rocksdb.live-sst-files-size") + self.property(tier, "rocksdb.cur-size-all-mem-tables")
+    }
+
+    /// The bytes of keys and values for each byte of a tier's files; at least 1.
+    pub(crate) fn compression_ratio(&self, tier: usize) -> f64 {
+        match self.property(tier, "rocksdb.live-sst-files-size") {
+            0 => 1.0,
+            stored => (self.raw_file_bytes(tier) as f64 / stored as f64).max(1.0),
+        }
+    }
+
+    /// Whether a snapshot is open that was taken at or before this sequence number.
+    pub(crate) fn has_snapshot_from(&self, sequence: u64) -> bool {
+        self.property(0, "rocksdb.num-snapshots") > 0
+            && self.property(0, "rocksdb.oldest-snapshot-sequence") <= sequence
+    }
+}

@@ -1,0 +1,37 @@
+//! The sizes of a tier's files and levels.
+
+use crate::tier::Profile;
+
+/// A compaction between two levels rewrites one file and the ten that it overlaps.
+const FILES_PER_COMPACTION: u64 = 11;
+
+/// The sizes that a tier is compacted by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Shape {
+    pub(super) fastest: bool,
+    /// A full table file.
+    pub(super) file_bytes: u64,
+    /// The first level below level 0.
+    pub(super) base_level_bytes: u64,
+    write_buffer_bytes: u64,
+}
+
+impl Shape {
+    /// The fastest tier has small files, so that a compaction needs little of its size. A slower tier has files of the size
+    /// that evictions bring, so that a large one does not hold thousands open.
+    pub(super) fn of(profile: &Profile, fastest: bool, size_bytes: u64) -> Self {
+        let by_buffer = (profile.write_buffer_bytes / 2).clamp(2 << 20, 64 << 20);
+        let file_bytes = if fastest {
+            by_buffer.min((size_bytes / 128).max(512 << 10))
+        } else {
+            by_buffer.max((size_bytes / 256).min(8 << 20))
+        };
+        let base_level_bytes = profile.write_buffer_bytes.max(file_bytes).saturating_mul(4);
+        Self { fastest, file_bytes, base_level_bytes, write_buffer_bytes: profile.write_buffer_bytes }
+    }
+
+    /// The bytes that compactions write before they delete their input, with so many files in level 0.
+    pub(super) fn compaction_bytes(&self, level0_files: u64) -> u64 {
+        level0_files * self.write_buffer_bytes + self.base_level_bytes + FILES_PER_COMPACTION * self.file_bytes
+    }
+}

@@ -1,0 +1,219 @@
+//! Backpressure: writers wait when the fastest tier fills faster than it evicts, and are refused when it cannot evict.
+//!
+//! [`Backpressure`] holds the current verdict. Writers refresh it after every so many bytes, and the evictor after each look.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::batch::Mutation;
+use crate::engine::Inner;
+use crate::error::{EngineError, Result};
+use crate::mover::Bucket;
+use crate::placement::WritePace;
+
+/// The verdict is refreshed when this part of the fastest tier was written, and at least every so many bytes.
+const REFRESH_SHARE: u64 = 256;
+const REFRESH_BYTES: u64 = 4 << 20;
+/// A shorter delay is left as debt for a later write: a sleep is not that precise.
+const SHORTEST_DELAY: Duration = Duration::from_millis(1);
+/// The longest delay of one write. The next eviction may end at any moment, and the stall is what keeps the limit.
+const LONGEST_DELAY: Duration = Duration::from_millis(100);
+/// How often a stalled writer checks for room.
+const POLL: Duration = Duration::from_millis(2);
+/// A stalled writer is refused after this long: eviction fails, or a range operation keeps it out.
+const LONGEST_STALL: Duration = Duration::from_secs(60);
+/// A replica cannot refuse what is committed. It goes on after this long, and exceeds the limit by one batch.
+const LONGEST_APPLY_STALL: Duration = Duration::from_secs(2);
+/// The duration of an eviction before one was measured, and the least that is assumed.
+const SHORTEST_EVICTION: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Pace(WritePace),
+    /// The fastest tier has reached its size, and nothing can leave it.
+    Full {
+        paused: bool,
+    },
+}
+
+/// The state of the write throttle.
+pub(crate) struct Backpressure {
+    /// Without background moves nothing would end a stall: the caller then keeps the tiers' sizes.
+    enforced: bool,
+    /// Whether the verdict is anything but unlimited. Most writes read no more than this.
+    limited: AtomicBool,
+    verdict: Mutex<Verdict>,
+    bytes_since_refresh: AtomicU64,
+    refresh_bytes: AtomicU64,
+    bucket: Bucket,
+    /// A moving average.
+    eviction: Mutex<Duration>,
+    pinned: AtomicBool,
+    writers_waited: AtomicBool,
+    refused: AtomicU64,
+}
+
+impl Backpressure {
+    pub(crate) fn new(enforced: bool) -> Self {
+        Self {
+            enforced,
+            limited: AtomicBool::new(false),
+            verdict: Mutex::new(Verdict::Pace(WritePace::Unlimited)),
+            bytes_since_refresh: AtomicU64::new(0),
+            refresh_bytes: AtomicU64::new(0),
+            bucket: Bucket::default(),
+            eviction: Mutex::new(SHORTEST_EVICTION),
+            pinned: AtomicBool::new(false),
+            writers_waited: AtomicBool::new(false),
+            refused: AtomicU64::new(0),
+        }
+    }
+
+    fn verdict(&self) -> Verdict {
+        if self.limited.load(Ordering::Relaxed) { *self.verdict.lock() } else { Verdict::Pace(WritePace::Unlimited) }
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.verdict() == Verdict::Pace(WritePace::Stalled)
+    }
+
+    /// An eviction from the fastest tier took this long.
+    pub(crate) fn evicted_in(&self, duration: Duration) {
+        let mut eviction = self.eviction.lock();
+        *eviction = ((*eviction * 3 + duration) / 4).max(SHORTEST_EVICTION);
+    }
+
+    /// Whether a snapshot keeps evicted records in the fastest tier.
+    pub(crate) fn set_pinned(&self, pinned: bool) {
+        self.pinned.store(pinned, Ordering::Relaxed);
+    }
+
+    /// Whether a writer was delayed since the last call.
+    pub(crate) fn take_writers_waited(&self) -> bool {
+        self.writers_waited.swap(false, Ordering::Relaxed) || self.is_stalled()
+    }
+
+    /// Writes that were refused because the store was full.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+}
+
+impl Inner {
+    /// Judges the fastest tier as it is now.
+    pub(crate) fn refresh_backpressure(&self) {
+        let state = &self.backpressure;
+        if !state.enforced {
+            return;
+        }
+        // Locked throughout, so that an older measurement never replaces a newer one.
+        let mut verdict = state.verdict.lock();
+        let occupancy = self.occupancy(0);
+        let pace = occupancy.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
+        let paused = self.policy.load().paused;
+        *verdict = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
+            Verdict::Pace(pace)
+        } else if occupancy.used >= self.tiers[0].settings().size_bytes {
+            // Some of it may be deleted or overwritten records.
+            self.mover.reclaim_soon();
+            Verdict::Full { paused }
+        } else {
+            // Waiting would make no room.
+            Verdict::Pace(WritePace::Unlimited)
+        };
+        state.limited.store(*verdict != Verdict::Pace(WritePace::Unlimited), Ordering::Relaxed);
+        state.refresh_bytes.store((occupancy.capacity / REFRESH_SHARE).min(REFRESH_BYTES), Ordering::Relaxed);
+    }
+
+    /// Counts bytes that enter the fastest tier.
+    pub(crate) fn note_written(&self, bytes: u64) {
+        let state = &self.backpressure;
+        if state.enforced
+            && state.bytes_since_refresh.fetch_add(bytes, Ordering::Relaxed) + bytes
+                > state.refresh_bytes.load(Ordering::Relaxed)
+            && state.bytes_since_refresh.swap(0, Ordering::Relaxed) > 0
+        {
+            self.refresh_backpressure();
+        }
+    }
+
+    /// Charges a write to the throttle. Returns how long the writer is to wait.
+    pub(crate) fn write_delay(&self, bytes: u64) -> Result<Duration> {
+        let state = &self.backpressure;
+        let delay = match state.verdict() {
+            Verdict::Pace(WritePace::Unlimited) => return Ok(Duration::ZERO),
+            Verdict::Pace(WritePace::Stalled) => POLL,
+            Verdict::Pace(WritePace::Paced(rate)) => {
+                state.bucket.charge(self.environment.clock.monotonic(), bytes, rate)
+            }
+            Verdict::Full { paused } => return Err(self.refuse_full(full_because(paused, self.tiers.len()))),
+        };
+        if delay < SHORTEST_DELAY {
+            return Ok(Duration::ZERO);
+        }
+        state.writers_waited.store(true, Ordering::Relaxed);
+        Ok(delay.min(LONGEST_DELAY))
+    }
+
+    /// Waits until a user may write so many bytes of keys and values. A write that only deletes has none and never waits.
+    pub(crate) fn wait_for_room(&self, bytes: u64) -> Result<()> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        self.note_written(bytes);
+        let delay = self.write_delay(bytes)?;
+        if delay.is_zero() {
+            return Ok(());
+        }
+        self.environment.clock.sleep(delay);
+        if self.wait_while_stalled(LONGEST_STALL, || self.admit_write())? {
+            return Ok(());
+        }
+        Err(self.refuse_full("demotion has made no room for a minute; check the log and the policy's bytesPerSecond"))
+    }
+
+    /// Delays replicated entries while the fastest tier is at its limit. The replica lags, and its leader slows down.
+    pub(crate) fn wait_to_apply(&self, bytes: u64) -> Result<()> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        self.note_written(bytes);
+        self.wait_while_stalled(LONGEST_APPLY_STALL, || self.database.check()).map(drop)
+    }
+
+    /// Returns whether the stall ended in time.
+    fn wait_while_stalled(&self, timeout: Duration, check: impl Fn() -> Result<()>) -> Result<bool> {
+        let mut waited = Duration::ZERO;
+        // No thread ends a stall once the store closes.
+        while self.backpressure.is_stalled() && !self.is_closing() {
+            check()?;
+            if waited >= timeout {
+                return Ok(false);
+            }
+            self.environment.clock.sleep(POLL);
+            waited += POLL;
+        }
+        Ok(true)
+    }
+
+    fn refuse_full(&self, reason: &'static str) -> EngineError {
+        self.backpressure.refused.fetch_add(1, Ordering::Relaxed);
+        let tier = &self.tiers[0];
+        EngineError::Full { tier: tier.name().to_owned(), size_bytes: tier.settings().size_bytes, reason }
+    }
+}
+
+/// The bytes of the keys and values that mutations put.
+pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
+    mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
+}
+
+const fn full_because(paused: bool, tiers: usize) -> &'static str {
+    match (paused, tiers) {
+        (_, 1) => "there is no slower tier; delete data, raise the size, or add a tier or nodes",
+        (true, _) => "tiering is paused; resume it, delete data or raise the size",
+        (false, _) => "all slower tiers are full too; delete data, raise a tier's size or add nodes",
+    }
+}

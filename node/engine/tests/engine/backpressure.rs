@@ -1,0 +1,68 @@
+//! A tier's size is a limit: writers wait for eviction, and are refused only when nothing can leave.
+
+use thermocline_engine::classify::Policy;
+use thermocline_engine::*;
+
+use crate::support::sized::{self, MIB, fill, hashed, used, value_of};
+use crate::support::{audit, eventually};
+
+/// Puts until one is refused. Returns how many were taken, and the refusal.
+fn fill_until_refused(engine: &Engine) -> (u64, EngineError) {
+    let refused = |number| Some((number, engine.put(&hashed(number), &value_of(number), Durability::Wal).err()?));
+    (0..200_000).find_map(refused).expect("200 MB were taken")
+}
+
+#[test]
+fn loading_many_times_the_fast_tier_is_never_refused_and_stays_within_the_sizes() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16, 32, 1024]);
+    for start in (0..120_000).step_by(500) {
+        fill(&engine, hashed, start..start + 500);
+        let used = used(&engine);
+        assert!(used[0] <= 16 * MIB * 11 / 10, "{used:?} after {start} records");
+    }
+    eventually("the middle tier is within its size", || used(&engine)[1] <= 32 * MIB);
+    assert!(used(&engine)[1] > 8 * MIB, "the middle tier is not used: {:?}", used(&engine));
+    assert!(
+        (0..120_000).step_by(97).all(|number| engine.get(&hashed(number)).unwrap().unwrap().value == value_of(number))
+    );
+    audit(&engine);
+}
+
+#[test]
+fn a_snapshot_that_holds_the_evicted_records_does_not_stop_writers() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16, 1024]);
+    fill(&engine, hashed, 0..20_000);
+    let snapshot = engine.snapshot().unwrap();
+    fill(&engine, hashed, 20_000..40_000);
+    assert_eq!(snapshot.scan(&KeyRange::all(), ScanOptions::default()).count(), 20_000);
+}
+
+#[test]
+fn a_full_store_refuses_puts_by_name_and_takes_them_again_after_deletes() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16, 32]);
+    let (taken, refusal) = fill_until_refused(&engine);
+    assert!(matches!(refusal, EngineError::Full { .. }), "{refusal:?}");
+    assert!(refusal.to_string().contains("all slower tiers are full too"), "{refusal}");
+    assert!((40_000..52_000).contains(&taken), "{taken} records of 1 KB fill 48 MiB");
+    assert_eq!(engine.stats().refused, 1);
+
+    (0..taken / 2).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    eventually("the deletes have freed space", || used(&engine).iter().sum::<u64>() < 34 * MIB);
+    eventually("a put is taken", || engine.put(b"again", b"v", Durability::Wal).is_ok());
+    assert!((taken / 2..taken).all(|number| engine.get(&hashed(number)).unwrap().is_some()));
+}
+
+#[test]
+fn a_full_tier_under_a_paused_policy_says_so_and_takes_writes_when_tiering_resumes() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16, 1024]);
+    engine.set_policy(&Policy { paused: true, ..Policy::default() }).unwrap();
+    let (taken, refusal) = fill_until_refused(&engine);
+    assert!(refusal.to_string().contains("tiering is paused"), "{refusal}");
+    assert!(matches!(engine.admit(1), Err(EngineError::Full { .. })));
+    engine.set_policy(&Policy::default()).unwrap();
+    fill(&engine, hashed, taken..taken + 5000);
+}

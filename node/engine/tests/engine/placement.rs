@@ -1,0 +1,187 @@
+//! Records reach the tier that their reads earn, with the default policy and far more data than memory. These tests count reads
+//! per tier and assert no time.
+
+use std::ops::Range;
+
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use tempfile::TempDir;
+use thermocline_engine::classify::Policy;
+use thermocline_engine::*;
+
+use crate::support::sized::{self, MIB, fill, hashed, ordered, used, value_of};
+use crate::support::{audit, eventually, move_all, placed, seed};
+
+const RECORDS: u64 = 120_000;
+const FAST_MIB: u64 = 16;
+/// Half of the fast tier.
+const HOT: u64 = 8_000;
+/// Reads between two rounds of placement.
+const ROUND: u64 = 500;
+
+/// A store whose records are all in the slowest tier.
+struct Store {
+    engine: Engine,
+    key: fn(u64) -> Vec<u8>,
+    random: ChaCha8Rng,
+    _directory: TempDir,
+}
+
+impl Store {
+    fn new(test: &str, sizes: &[u64], key: fn(u64) -> Vec<u8>) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = sized::open_still(directory.path(), sizes);
+        let mut numbers: Vec<u64> = (0..RECORDS).collect();
+        numbers.sort_by_cached_key(|number| key(*number));
+        let mut load = engine.bulk_load(BulkMode::Sorted).unwrap();
+        numbers.into_iter().for_each(|number| load.put(key(number), value_of(number)).unwrap());
+        load.finish().unwrap();
+        move_all(&engine, "cold");
+        engine.place().unwrap();
+        Self { engine, key, random: seed(test).1, _directory: directory }
+    }
+
+    /// Reads, 95 % of the time in `hot`. Returns each tier's share of the reads that reached a tier.
+    fn read(&mut self, hot: Range<u64>, reads: u64) -> Vec<f64> {
+        let served = |engine: &Engine| -> Vec<u64> { engine.stats().tiers.iter().map(|tier| tier.reads).collect() };
+        let before = served(&self.engine);
+        for read in 1..=reads {
+            let among = if self.random.random_bool(0.95) { hot.clone() } else { 0..RECORDS };
+            let number = self.random.random_range(among);
+            let record = self.engine.get(&(self.key)(number)).unwrap().unwrap();
+            if read % ROUND == 0 {
+                assert_eq!(record.value, value_of(number));
+                self.engine.place().unwrap();
+            }
+        }
+        let served: Vec<u64> = served(&self.engine).iter().zip(before).map(|(after, before)| after - before).collect();
+        served.iter().map(|reads| *reads as f64 / served.iter().sum::<u64>() as f64).collect()
+    }
+
+    /// The shares after a warm-up of so many reads for each hot record.
+    fn settle(&mut self, hot: Range<u64>, reads_each: u64) -> Vec<f64> {
+        self.read(hot.clone(), (hot.end - hot.start) * reads_each);
+        self.read(hot, 10_000)
+    }
+
+    fn promoted(&self) -> u64 {
+        let moves = self.engine.stats().moves;
+        moves.iter().filter(|moved| moved.reason == MoveReason::Promote).map(|moved| moved.records).sum()
+    }
+}
+
+#[test]
+fn a_scattered_hot_set_of_half_the_fast_tier_is_promoted_and_replaced_when_it_shifts() {
+    let mut store = Store::new("scattered", &[FAST_MIB, 1024], hashed);
+    let shares = store.settle(0..HOT, 10);
+    assert!(shares[0] > 0.9, "{shares:?}");
+    let shares = store.settle(HOT..2 * HOT, 30);
+    assert!(shares[0] > 0.9, "after the shift: {shares:?}");
+    assert!(used(&store.engine)[0] <= FAST_MIB * MIB);
+    audit(&store.engine);
+}
+
+#[test]
+fn a_contiguous_hot_set_is_promoted_and_survives_a_scan_and_a_flood_of_writes() {
+    let mut store = Store::new("contiguous", &[FAST_MIB, 1024], ordered);
+    let hot = 50_000..50_000 + HOT;
+    assert!(store.settle(hot.clone(), 12)[0] > 0.9);
+    let promoted = store.promoted();
+    let snapshot = store.engine.snapshot().unwrap();
+    assert_eq!(snapshot.scan(&KeyRange::all(), ScanOptions::default()).count() as u64, RECORDS);
+    drop(snapshot);
+    for start in (RECORDS..RECORDS + 40_000).step_by(1000) {
+        fill(&store.engine, hashed, start..start + 1000);
+        store.engine.place().unwrap();
+    }
+    assert_eq!(store.promoted(), promoted);
+    let shares = store.read(hot, 2000);
+    assert!(shares[0] > 0.88, "{shares:?}");
+}
+
+#[test]
+fn uniform_reads_promote_next_to_nothing() {
+    let mut store = Store::new("uniform", &[FAST_MIB, 1024], hashed);
+    store.read(0..RECORDS, 60_000);
+    assert!(store.promoted() < 600, "{} of 60,000 reads", store.promoted());
+}
+
+#[test]
+fn the_middle_tier_gets_the_hot_records_that_the_fast_one_has_no_room_for() {
+    let mut store = Store::new("middle", &[4, 24, 1024], hashed);
+    let shares = store.settle(0..HOT, 14);
+    assert!(shares[0] > 0.1 && shares[1] > 0.4 && shares[2] < 0.1, "{shares:?}");
+    let promoted = store.promoted();
+    store.read(0..HOT, 20_000);
+    assert!(
+        store.promoted() - promoted < 2000,
+        "equally hot records displace each other: {}",
+        store.promoted() - promoted
+    );
+    audit(&store.engine);
+}
+
+#[test]
+fn a_follower_that_serves_no_reads_has_the_hot_set_of_its_leader() {
+    let sizes = [FAST_MIB, 1024];
+    let (mut leader, mut follower) = (Store::new("leader", &sizes, hashed), Store::new("follower", &sizes, hashed));
+    let mut cursor = HintCursor::default();
+    for (hot, reads_each) in [(0..HOT, 10), (HOT..2 * HOT, 30)] {
+        leader.settle(hot.clone(), reads_each);
+        for _ in 0..8 {
+            let hints = leader.engine.placement_hints(&KeyRange::all(), &mut cursor).unwrap();
+            follower.engine.follow_placement(&hints).unwrap();
+            follower.engine.place().unwrap();
+        }
+        let shares = follower.read(hot, 1000);
+        assert!(shares[0] > 0.85, "{shares:?}");
+    }
+}
+
+#[test]
+fn a_rate_that_the_policy_sets_is_a_lower_bound_and_a_paused_policy_promotes_nothing() {
+    let mut store = Store::new("bounds", &[FAST_MIB, 1024], hashed);
+    let mut demanding = Policy::for_tiers(&["hot", "cold"]);
+    demanding.temperatures[0].reads = 1e9;
+    for policy in [demanding, Policy { paused: true, ..Policy::default() }] {
+        store.engine.set_policy(&policy).unwrap();
+        store.read(0..2000, 15_000);
+        assert_eq!(store.promoted(), 0);
+    }
+}
+
+#[test]
+fn a_key_that_the_row_cache_serves_is_promoted_without_waiting_for_an_evaluation() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[FAST_MIB, 1024]);
+    fill(&engine, hashed, 0..100);
+    move_all(&engine, "cold");
+    (0..20).for_each(|_| _ = engine.get(&hashed(7)).unwrap());
+    eventually("the key is in hot", || placed(&engine, &hashed(7))[0] == ("hot".to_owned(), RecordKind::CleanCopy));
+    assert!(engine.explain(&hashed(7)).unwrap().decision.starts_with("stays in hot"));
+    assert_eq!(placed(&engine, &hashed(8)).len(), 1);
+}
+
+#[test]
+fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_or_deleted() {
+    for sizes in [&[FAST_MIB, 1024][..], &[FAST_MIB, 64, 1024]] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut options = EngineOptions { background_moves: false, ..sized::options(directory.path(), sizes) };
+        options.row_cache_bytes = Some(0);
+        // Only the tier above the slowest promotes.
+        options.policy = Policy::for_tiers(crate::support::names(sizes.len()));
+        options.policy.temperatures.drain(..sizes.len() - 2);
+        let engine = Engine::open(options, Environment::system(7)).unwrap();
+        fill(&engine, hashed, 0..3);
+        move_all(&engine, "cold");
+        engine.place().unwrap();
+        (0..18).for_each(|read| _ = engine.get(&hashed(read % 3)).unwrap());
+        engine.put(&hashed(0), b"new", Durability::Wal).unwrap();
+        engine.delete(&hashed(1), Durability::Wal).unwrap();
+        move_all(&engine, "cold");
+        assert_eq!(engine.place().unwrap().records, 1, "the third key is still current");
+        assert_eq!(engine.get(&hashed(0)).unwrap().unwrap().value, *b"new");
+        assert_eq!(engine.get(&hashed(1)).unwrap(), None);
+        audit(&engine);
+    }
+}

@@ -1,0 +1,61 @@
+//! Deleted and overwritten records give their space back in every tier, without further writes.
+
+use thermocline_engine::*;
+
+use crate::support::sized::{self, MIB, fill, hashed, used, value_of};
+use crate::support::{audit, eventually, move_all, placed, put, value};
+
+const RECORDS: u64 = 16_000;
+const SIZES: [u64; 3] = [256, 256, 1024];
+
+#[test]
+fn deleted_records_leave_every_tier_by_themselves() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &SIZES);
+    for (part, tier) in (0..).zip(["cold", "warm", "hot"]) {
+        fill(&engine, hashed, part * RECORDS..(part + 1) * RECORDS);
+        if tier != "hot" {
+            move_all(&engine, tier);
+        }
+    }
+    assert!(used(&engine).iter().all(|bytes| *bytes > 14 * MIB), "{:?}", used(&engine));
+    (0..3 * RECORDS).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    eventually("all tiers are nearly empty", || used(&engine).iter().all(|bytes| *bytes < 2 * MIB));
+    assert_eq!(engine.snapshot().unwrap().scan(&KeyRange::all(), ScanOptions::default()).count(), 0);
+}
+
+#[test]
+fn overwritten_records_lose_their_older_versions_and_their_neighbours_stay() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..RECORDS);
+    move_all(&engine, "cold");
+    let before = engine.snapshot().unwrap();
+    (0..RECORDS / 2).for_each(|number| _ = put(&engine, &hashed(number), b"new"));
+    engine.reclaim().unwrap();
+    assert_eq!(before.get(&hashed(0)).unwrap().unwrap().value, value_of(0));
+    drop(before);
+    engine.reclaim().unwrap();
+    eventually("half of cold is free", || used(&engine)[2] < 9 * MIB);
+    assert_eq!(placed(&engine, &hashed(0)), [("hot".to_owned(), RecordKind::Value)]);
+    engine.close().unwrap();
+
+    let engine = sized::open_still(directory.path(), &SIZES);
+    for number in 0..RECORDS {
+        let expected = if number < RECORDS / 2 { b"new".to_vec() } else { value_of(number) };
+        assert_eq!(value(&engine, &hashed(number)), Some(expected));
+    }
+    audit(&engine);
+}
+
+#[test]
+fn a_few_scattered_deletes_do_not_rewrite_a_slow_tier() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..RECORDS);
+    move_all(&engine, "cold");
+    (0..RECORDS / 100).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    engine.reclaim().unwrap();
+    assert_eq!(placed(&engine, &hashed(0)).len(), 2);
+    assert_eq!(value(&engine, &hashed(0)), None);
+}
