@@ -1,7 +1,7 @@
 # Thermocline: everything a person or a pipeline runs. `make help` lists it.
 #
-# All targets use the dev profile (dependencies and the engine are optimised in it), so RocksDB and the other
-# dependencies are compiled once for `run`, `test` and `verify`. Only benches and `image` use the release profile.
+# `test` and `verify` share the dev profile (dependencies and the engine are optimised in it). `run`, the benches and `image`
+# use the release profile. RocksDB is compiled once for each profile.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -15,7 +15,7 @@ CARGO := cargo
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
 .PHONY: help bootstrap run test verify format lint docs deny generated shell fix test-long random mutation coverage \
-	leaks balance bench bench-etcd bench-promises bench-consensus checker e2e e2e-full cluster-up cluster-down image alerts
+	leaks balance bench bench-tiers bench-etcd bench-promises bench-consensus checker e2e e2e-full cluster-up cluster-down image alerts
 
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 17
@@ -23,12 +23,12 @@ help: ## List the targets
 bootstrap: ## Install the packages that build and tests miss (Debian, Ubuntu), or say which
 	@scripts/bootstrap --tests
 
-run: ## Build, start a local fleet, import real data, watch it tier (under 3 minutes after the build)
+run: ## Build optimised, start a local cluster, import real data, watch it tier (about 3 minutes after the build)
 	@scripts/bootstrap --data
-	@scripts/build
-	@$(TARGET)/debug/thermoctl demo $(ARGS)
+	@$(RELEASE) --bin thermoctl --bin thermocline-node
+	@$(TARGET)/release/thermoctl demo $(ARGS)
 
-test: bootstrap ## All tests, doctests included, with the same build as `run`
+test: bootstrap ## All tests, doctests included
 	@scripts/test
 
 verify: bootstrap format lint docs deny generated shell checker alerts ## The gate: changes nothing, fails on any finding
@@ -115,6 +115,10 @@ image: ## Our programs as a container image in target/image.tar, without Docker;
 bench: bootstrap ## The figures of the README, in the release profile (ARGS="--rounds 3 all")
 	@$(RELEASE)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches $(or $(ARGS),all)
+
+bench-tiers: bootstrap ## Tiering against plain RocksDB on emulated devices, in the release profile (ARGS=--quick)
+	@$(RELEASE)
+	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches tiers $(ARGS)
 
 bench-etcd: ## Writes to three nodes against three members of etcd, in the release profile (ARGS="--seconds 5")
 	@scripts/bootstrap --etcd

@@ -1,6 +1,7 @@
 //! Thermocline's nodes as a local fleet of processes.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -14,14 +15,26 @@ const FIRST_ADDRESS: &str = "127.0.7.1";
 pub struct Fleet {
     thermoctl: PathBuf,
     home: PathBuf,
+    environment: Vec<(&'static str, OsString)>,
 }
 
 impl Fleet {
     /// Starts the manifests' nodes and waits until they are ready. `thermoctl`: by default the one beside this program.
     pub fn start(thermoctl: Option<&Path>, manifests: &Path, folder: &Path) -> anyhow::Result<Self> {
+        Self::start_with(thermoctl, manifests, folder, Vec::new())
+    }
+
+    /// Like [`start`](Self::start), with environment variables that the nodes inherit.
+    pub fn start_with(
+        thermoctl: Option<&Path>,
+        manifests: &Path,
+        folder: &Path,
+        environment: Vec<(&'static str, OsString)>,
+    ) -> anyhow::Result<Self> {
         let beside = std::env::current_exe().context("find this program")?.with_file_name("thermoctl");
         let thermoctl = thermoctl.map_or(beside, Path::to_owned);
-        let fleet = Self { thermoctl, home: folder.canonicalize().context("find the folder")?.join("thermocline") };
+        let home = folder.canonicalize().context("find the folder")?.join("thermocline");
+        let fleet = Self { thermoctl, home, environment };
         let manifests = manifests.canonicalize().with_context(|| format!("find {}", manifests.display()))?;
         let manifests = manifests.to_str().context("the folder of manifests has no text for a name")?.to_owned();
         fleet.run(&["local", "up", "-f", &manifests, "--address", FIRST_ADDRESS])?;
@@ -66,6 +79,7 @@ impl Fleet {
 
     fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.thermoctl);
+        command.envs(self.environment.iter().cloned());
         let output = command.args(arguments).arg("--home").arg(&self.home).output();
         let output = output.with_context(|| format!("start {}", self.thermoctl.display()))?;
         if !output.status.success() {

@@ -1,4 +1,4 @@
-//! The tier benchmark: every figure of the README comes from `make bench`, which runs this.
+//! The benchmarks behind `make bench` and the `make bench-*` targets.
 //!
 //! Thermocline and raw RocksDB run in turn in one process on one file system, so a machine whose speed drifts drifts for
 //! both; medians and the ratio pair by pair are printed, with the machine named. `etcd`, `promises` and `consensus` measure whole
@@ -22,6 +22,7 @@ mod report;
 mod seeks;
 mod stall;
 mod stores;
+mod tiers;
 
 use std::path::PathBuf;
 
@@ -33,9 +34,9 @@ struct Arguments {
     /// Where the stores are made; on the device to be measured.
     #[arg(long, global = true, default_value = "target/bench-data")]
     folder: PathBuf,
-    /// How often each pair is measured; medians are printed.
-    #[arg(long, global = true, default_value_t = 5)]
-    rounds: usize,
+    /// How often each pair is measured; medians are printed [default: 5; for `tiers`, 1].
+    #[arg(long, global = true)]
+    rounds: Option<usize>,
     /// The seed of keys, values and draws.
     #[arg(long, global = true, default_value_t = 42)]
     seed: u64,
@@ -67,6 +68,11 @@ enum What {
     Promises(promises::Settings),
     /// What replicas cost: consensus for a write, and replicas that nobody writes to.
     Consensus(consensus::Settings),
+    /// Tiering on emulated devices, against RocksDB on the fast device, on the slow one, and on both with `db_paths`.
+    Tiers(tiers::Settings),
+    /// One job of `tiers`, in a process that runs on the emulated devices.
+    #[command(hide = true)]
+    TiersJob { job: String },
     /// Everything that runs in this process: not etcd, not the promises.
     All,
 }
@@ -74,9 +80,13 @@ enum What {
 fn main() -> anyhow::Result<()> {
     let Arguments { folder, rounds, seed, json, what } = Arguments::parse();
     std::fs::create_dir_all(&folder)?;
-    let bench = load::Bench { folder, rounds: rounds.max(1), seed };
-    if matches!(what, What::ColdDevicePairs) {
-        return cold_device::print_pairs(&bench);
+    let default_rounds = if matches!(what, What::Tiers(_)) { 1 } else { 5 };
+    let bench = load::Bench { folder, rounds: rounds.unwrap_or(default_rounds).max(1), seed };
+    match &what {
+        What::ColdDevicePairs => return cold_device::print_pairs(&bench),
+        What::Tiers(settings) => return tiers::run(&bench, settings, json),
+        What::TiersJob { job } => return tiers::child::run(job, &bench.folder),
+        _ => {}
     }
     let mut report = report::Report::new(machine::Machine::read(&bench.folder), seed);
     if let What::Figures { only } = &what {

@@ -1,0 +1,191 @@
+// Emulates up to three storage devices below a process (LD_PRELOAD). docs/benchmarks.md describes the cost model.
+//
+//   EMULATED_DEVICES        one "IOPS MB/s MARKER" line per device; a file is on the first device whose marker is in its path
+//   EMULATED_DEVICES_STATE  a file that holds `struct shared`; src/tiers/devices.rs creates, reads and writes it
+//
+// Every process has its own device queues. The switch and the counters are shared by all processes that map the file.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { MAX_DEVICES = 3, MAX_DESCRIPTORS = 1 << 16 };
+static const int64_t SECOND = 1000000000;
+// An idle device may catch up by this many nanoseconds. Sleeping for microseconds would measure the scheduler.
+static const int64_t IDLE_CREDIT = 2000000;
+
+struct counters {
+    _Atomic uint64_t reads, read_bytes, written_bytes;
+};
+
+struct shared {
+    _Atomic uint64_t delays_enabled;
+    struct counters counters[MAX_DEVICES];
+};
+
+struct device {
+    char marker[256];
+    double nanos_per_seek, nanos_per_byte;
+    _Atomic int64_t busy_until;
+    struct counters *counters;
+};
+
+struct descriptor {
+    struct device *_Atomic device;
+    _Atomic int64_t next_offset;
+};
+
+static struct shared *shared;
+static struct device devices[MAX_DEVICES];
+static int device_count;
+static struct descriptor descriptors[MAX_DESCRIPTORS];
+
+// Declares `next`, the function that the wrapper hides.
+#define NEXT(name)                                                                                                     \
+    static __typeof__(name) *_Atomic cached;                                                                           \
+    __typeof__(name) *next = cached;                                                                                   \
+    if (!next) cached = next = dlsym(RTLD_NEXT, #name)
+
+static void fail(const char *attempt) {
+    fprintf(stderr, "emulated devices: cannot %s\n", attempt);
+    _exit(EXIT_FAILURE);
+}
+
+__attribute__((constructor)) static void configure(void) {
+    const char *lines = getenv("EMULATED_DEVICES"), *state = getenv("EMULATED_DEVICES_STATE");
+    if (!lines || !state) fail("start without EMULATED_DEVICES and EMULATED_DEVICES_STATE");
+    int fd = open(state, O_RDWR | O_CLOEXEC);
+    if (fd < 0) fail("open the state file");
+    shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (shared == MAP_FAILED) fail("map the state file");
+    close(fd);
+    while (*lines) {
+        if (device_count == MAX_DEVICES) fail("emulate more than three devices");
+        struct device *device = &devices[device_count];
+        double iops, megabytes;
+        int length = 0;
+        if (sscanf(lines, "%lf %lf %255s %n", &iops, &megabytes, device->marker, &length) != 3 || iops <= 0 ||
+            megabytes <= 0)
+            fail("parse EMULATED_DEVICES");
+        device->nanos_per_seek = SECOND / iops;
+        device->nanos_per_byte = SECOND / (megabytes * 1e6);
+        device->counters = &shared->counters[device_count++];
+        lines += length;
+    }
+}
+
+static struct descriptor *descriptor_of(int fd) { return fd >= 0 && fd < MAX_DESCRIPTORS ? &descriptors[fd] : NULL; }
+
+static int track(int fd, const char *path) {
+    if (fd < 0) return fd;
+    struct device *found = NULL;
+    for (int i = 0; i < device_count && !found; i++)
+        if (strstr(path, devices[i].marker)) found = &devices[i];
+    struct descriptor *descriptor = descriptor_of(fd);
+    if (descriptor) {
+        descriptor->next_offset = -1;
+        descriptor->device = found;
+    } else if (found) {
+        fail("track so many open files");
+    }
+    return fd;
+}
+
+static void forget(int fd) {
+    struct descriptor *descriptor = descriptor_of(fd);
+    if (descriptor) descriptor->device = NULL;
+}
+
+// Queues a request behind the earlier ones and sleeps until the device has served it.
+static void serve(struct device *device, double nanos) {
+    if (!shared->delays_enabled) return;
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    int64_t now = time.tv_sec * SECOND + time.tv_nsec, earliest = now - IDLE_CREDIT;
+    int64_t before = device->busy_until, done;
+    do {
+        done = (before > earliest ? before : earliest) + (int64_t)nanos;
+    } while (!atomic_compare_exchange_weak(&device->busy_until, &before, done));
+    if (done <= now) return;
+    time = (struct timespec){.tv_sec = done / SECOND, .tv_nsec = done % SECOND};
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL) == EINTR) {
+    }
+}
+
+static void charge_read(int fd, size_t bytes, int64_t offset) {
+    struct descriptor *descriptor = descriptor_of(fd);
+    struct device *device = descriptor ? descriptor->device : NULL;
+    if (!device) return;
+    bool seeks = atomic_exchange(&descriptor->next_offset, offset + (int64_t)bytes) != offset;
+    device->counters->reads += seeks;
+    device->counters->read_bytes += bytes;
+    double transfer = bytes * device->nanos_per_byte;
+    serve(device, seeks && transfer < device->nanos_per_seek ? device->nanos_per_seek : transfer);
+}
+
+static void charge_write(int fd, size_t bytes) {
+    struct descriptor *descriptor = descriptor_of(fd);
+    struct device *device = descriptor ? descriptor->device : NULL;
+    if (!device) return;
+    device->counters->written_bytes += bytes;
+    serve(device, bytes * device->nanos_per_byte);
+}
+
+#define WRAP_OPEN(name)                                                                                                \
+    int name(const char *path, int flags, ...) {                                                                       \
+        NEXT(name);                                                                                                    \
+        va_list arguments;                                                                                             \
+        va_start(arguments, flags);                                                                                    \
+        mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(arguments, mode_t) : 0;           \
+        va_end(arguments);                                                                                             \
+        return track(next(path, flags, mode), path);                                                                   \
+    }
+WRAP_OPEN(open)
+WRAP_OPEN(open64)
+
+#define WRAP_PREAD(name, offset_type)                                                                                  \
+    ssize_t name(int fd, void *buffer, size_t bytes, offset_type offset) {                                             \
+        NEXT(name);                                                                                                    \
+        charge_read(fd, bytes, offset);                                                                                \
+        return next(fd, buffer, bytes, offset);                                                                        \
+    }
+WRAP_PREAD(pread, off_t)
+WRAP_PREAD(pread64, off64_t)
+
+#define WRAP_PWRITE(name, offset_type)                                                                                 \
+    ssize_t name(int fd, const void *buffer, size_t bytes, offset_type offset) {                                       \
+        NEXT(name);                                                                                                    \
+        charge_write(fd, bytes);                                                                                       \
+        return next(fd, buffer, bytes, offset);                                                                        \
+    }
+WRAP_PWRITE(pwrite, off_t)
+WRAP_PWRITE(pwrite64, off64_t)
+
+ssize_t write(int fd, const void *buffer, size_t bytes) {
+    NEXT(write);
+    charge_write(fd, bytes);
+    return next(fd, buffer, bytes);
+}
+
+int close(int fd) {
+    NEXT(close);
+    forget(fd);
+    return next(fd);
+}
+
+// RocksDB passes some descriptors to fdopen, and glibc closes those without calling `close`.
+int fclose(FILE *stream) {
+    NEXT(fclose);
+    forget(fileno(stream));
+    return next(stream);
+}
