@@ -30,7 +30,7 @@ pub struct LogOptions {
     pub write_buffer_bytes: usize,
     /// RocksDB's block cache, for followers that read behind the tail.
     pub block_cache_bytes: usize,
-    /// After so many appended bytes the space of purged entries is reclaimed.
+    /// After so many appended or purged bytes the space of purged entries is reclaimed.
     pub reclaim_bytes: usize,
     /// Bytes that appends leave free on the device. Votes, truncations and purges may use them. Can be changed later:
     /// [`LogStore::set_reserve`](super::LogStore::set_reserve).
@@ -52,6 +52,28 @@ impl Default for LogOptions {
             reclaim_bytes: 64 * MIB,
             reserve_bytes: 64 * MIB as u64,
             fault: None,
+        }
+    }
+}
+
+impl LogOptions {
+    /// Settings for a store that may use `memory_bytes` of memory, and whose entries may take `disk_bytes`. Nothing is larger
+    /// than by default.
+    #[must_use]
+    pub fn within(memory_bytes: u64, disk_bytes: u64) -> Self {
+        let most = Self::default();
+        let [memory, disk] = [memory_bytes, disk_bytes].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        Self {
+            // Queued entries are pinned in the tail, so the two share their memory. An append that finds the queue full blocks
+            // its thread: the queue has room for all requests that a node admits.
+            queue_bytes: (memory / 2).clamp(16 * MIB, most.queue_bytes),
+            tail_bytes: (memory / 4).clamp(MIB, most.tail_bytes),
+            batch_bytes: (memory / 16).clamp(MIB, most.batch_bytes),
+            // Up to four are in memory, and in the write-ahead log.
+            write_buffer_bytes: (memory / 7).min(disk / 8).clamp(MIB, most.write_buffer_bytes),
+            block_cache_bytes: (memory / 16).clamp(MIB, most.block_cache_bytes),
+            reclaim_bytes: (disk / 4).clamp(2 * MIB, most.reclaim_bytes),
+            ..most
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Gives the space of purged and removed entries back, on a thread of its own.
 //!
-//! A purge writes a range tombstone, which hides entries at once and frees nothing. After every `reclaim_bytes` appended, and
-//! after a removal, the ranges purged since then go through three steps, each of which may be cut short by a crash:
+//! A purge writes a range tombstone, which hides entries at once and frees nothing. After every `reclaim_bytes` appended or
+//! purged, and after a removal, the ranges purged since then go through three steps, each of which may be cut short by a crash:
 //!
 //! 1. Table files that lie wholly inside the range are dropped, unread. This may drop a tombstone together with its file while
 //!    older entries under it live on in a file that reaches beyond the range. Nobody can read those: they lie below the purged
@@ -16,20 +16,28 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, TrySendError};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
 
 use super::completion::Completion;
 use super::format::entry_key;
+use super::group::Span;
 use super::request::{KeyRange, Operation, Request};
 use super::store::Shared;
+
+/// The assumed size of an entry of a group that has appended none since the store was opened.
+const UNKNOWN_ENTRY_BYTES: u64 = 4096;
 
 /// Collects, on the writer thread, what can be reclaimed, and hands it over when it is time.
 #[derive(Debug)]
 pub(super) struct Garbage {
     // (group, incarnation) -> the key up to which its entries are dead.
     dead: HashMap<(u64, u64), Vec<u8>>,
+    // (group, incarnation) -> entries and bytes appended since the store was opened, to estimate the size of a purge.
+    sizes: HashMap<(u64, u64), (u64, u64)>,
     appended: usize,
+    purged_bytes: u64,
     threshold: usize,
     due: bool,
     reclaimer: Sender<Vec<KeyRange>>,
@@ -38,17 +46,37 @@ pub(super) struct Garbage {
 impl Garbage {
     /// Hands over to `reclaimer` after every `threshold` appended bytes.
     pub(super) fn new(threshold: usize, reclaimer: Sender<Vec<KeyRange>>) -> Self {
-        Self { dead: HashMap::new(), appended: 0, threshold, due: false, reclaimer }
+        Self {
+            dead: HashMap::new(),
+            sizes: HashMap::new(),
+            appended: 0,
+            purged_bytes: 0,
+            threshold,
+            due: false,
+            reclaimer,
+        }
     }
 
-    /// Entries below `first` are dead.
-    pub(super) fn purged(&mut self, group: u64, incarnation: u64, first: u64) {
-        self.dead.insert((group, incarnation), entry_key(group, incarnation, first).to_vec());
+    /// A group's log grew by these entries.
+    pub(super) fn grew(&mut self, group: u64, incarnation: u64, payloads: &[Bytes]) {
+        let (entries, bytes) = self.sizes.entry((group, incarnation)).or_default();
+        *entries += payloads.len() as u64;
+        *bytes += payloads.iter().map(|payload| payload.len() as u64).sum::<u64>();
+    }
+
+    /// The entries of `span` and all below it are dead. A large purge is handed over even if nothing more is appended.
+    pub(super) fn purged(&mut self, group: u64, incarnation: u64, span: Span) {
+        self.dead.insert((group, incarnation), entry_key(group, incarnation, span.end).to_vec());
+        let known = self.sizes.get(&(group, incarnation)).and_then(|(entries, bytes)| bytes.checked_div(*entries));
+        let bytes = known.unwrap_or(UNKNOWN_ENTRY_BYTES).saturating_mul(span.end.saturating_sub(span.from));
+        self.purged_bytes = self.purged_bytes.saturating_add(bytes);
+        self.due |= self.purged_bytes >= self.threshold as u64;
     }
 
     /// All entries are dead; as that may be a lot, they are handed over next.
     pub(super) fn removed(&mut self, group: u64, incarnation: u64) {
         self.dead.insert((group, incarnation), entry_key(group, incarnation + 1, 0).to_vec());
+        self.sizes.remove(&(group, incarnation));
         self.due = true;
     }
 
@@ -74,6 +102,7 @@ impl Garbage {
             Ok(()) => {
                 self.dead.clear();
                 self.appended = 0;
+                self.purged_bytes = 0;
                 self.due = false;
             }
             // Busy: tried again after the next batch, with what has come by then. The reclaimer's own are batches too.
@@ -150,6 +179,19 @@ mod tests {
         assert_eq!(key_before(&entry_key(1, 2, 5)), entry_key(1, 2, 4));
         assert_eq!(key_before(&entry_key(1, 2, 256)), entry_key(1, 2, 255));
         assert_eq!(key_before(&entry_key(1, 2, 0)), entry_key(1, 1, u64::MAX));
+    }
+
+    #[test]
+    fn a_large_purge_is_handed_over_without_further_appends_and_a_small_one_waits() {
+        let (reclaimer, work) = crossbeam_channel::bounded(1);
+        let mut garbage = Garbage::new(10_000, reclaimer);
+        garbage.grew(1, 1, &vec![Bytes::from(vec![0; 1000]); 20]);
+        garbage.purged(1, 1, Span { from: 1, end: 3 });
+        garbage.hand_over();
+        assert!(work.is_empty());
+        garbage.purged(1, 1, Span { from: 3, end: 15 });
+        garbage.hand_over();
+        assert_eq!(work.try_recv().unwrap()[0].end, entry_key(1, 1, 15));
     }
 
     /// One table file below level 0 with the entries 1 to 10 and nothing else.

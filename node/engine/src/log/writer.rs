@@ -133,8 +133,11 @@ impl Writer {
     /// Takes note that an operation is durable.
     fn settle(&mut self, group: &Group, operation: &Operation) {
         match operation {
-            Operation::Append { .. } => group.state.lock().tail.synced(),
-            Operation::Purge(Some(span)) => self.garbage.purged(group.id, group.incarnation, span.end),
+            Operation::Append { payloads, .. } => {
+                group.state.lock().tail.synced();
+                self.garbage.grew(group.id, group.incarnation, payloads);
+            }
+            Operation::Purge(Some(span)) => self.garbage.purged(group.id, group.incarnation, *span),
             Operation::Remove => self.garbage.removed(group.id, group.incarnation),
             Operation::Nothing
             | Operation::Purge(None)

@@ -16,6 +16,13 @@ const LASTS: u64 = 120;
 /// before does not count.
 const FILLS: Duration = Duration::from_secs(600);
 
+/// However little space logs have: a release syncs the store, so it frees at least so much, ...
+const LEAST_STEP: u64 = 256 << 10;
+/// ... a follower may be some entries behind, ...
+const LEAST_KEPT: u64 = 8 << 20;
+/// ... and writes go on during a copy.
+const LEAST_KEPT_FOR_A_COPY: u64 = 128 << 20;
+
 /// Bounds of a shard's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogBounds {
@@ -42,6 +49,36 @@ impl Default for LogBounds {
             kept_bytes: 512 << 20,
             patience: Duration::from_secs(3),
             stuck: Duration::from_secs(30),
+        }
+    }
+}
+
+/// The disk space that the logs of one node share, as one of them finds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SharedRoom {
+    /// What all logs may take together.
+    pub(super) bytes: u64,
+    /// How many logs there are.
+    pub(super) logs: u64,
+    /// What the other logs take now.
+    pub(super) taken: u64,
+}
+
+impl LogBounds {
+    /// The bounds of one log in shared space: what the others leave, and at least an equal share. A shard that is being copied may
+    /// use twice the whole space, because the copy is of no use unless the log lasts until it has arrived.
+    pub(super) fn within(&self, room: SharedRoom, is_copied: bool) -> Self {
+        let share = room.bytes / room.logs.max(1);
+        let kept_bytes = if is_copied {
+            room.bytes.saturating_mul(2).max(LEAST_KEPT_FOR_A_COPY)
+        } else {
+            room.bytes.saturating_sub(room.taken).max(share).max(LEAST_KEPT)
+        };
+        Self {
+            step_bytes: self.step_bytes.min((share / 4).max(LEAST_STEP)),
+            lag_bytes: self.lag_bytes.min(kept_bytes / 2),
+            kept_bytes: self.kept_bytes.min(kept_bytes),
+            ..*self
         }
     }
 }

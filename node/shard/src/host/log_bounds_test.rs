@@ -223,3 +223,17 @@ fn a_copy_that_never_ends_slows_writes_down_for_a_bounded_time() {
     assert!(!is_of_use);
     assert!(slowed <= FILLS, "{slowed:?}");
 }
+
+#[test]
+fn logs_that_share_little_space_get_what_the_others_leave_and_a_copy_gets_more() {
+    let within = |bytes: u64, logs, taken: u64, is_copied| {
+        let bounds =
+            LogBounds::default().within(SharedRoom { bytes: bytes << 20, logs, taken: taken << 20 }, is_copied);
+        [bounds.step_bytes, bounds.lag_bytes, bounds.kept_bytes].map(|bytes| bytes >> 20)
+    };
+    assert_eq!(within(64, 4, 4, false), [4, 30, 60]);
+    assert_eq!(within(64, 4, 100, false), [4, 8, 16], "an equal share, whatever the others take");
+    assert_eq!(within(64, 4, 100, true), [4, 64, 128]);
+    let unlimited = SharedRoom { bytes: u64::MAX, logs: 1000, taken: 1 << 40 };
+    assert_eq!(LogBounds::default().within(unlimited, false), LogBounds::default());
+}

@@ -2,13 +2,14 @@
 //! what their shard's log says.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::log_bounds::{Follower, LogBounds, LogFacts, decide, rate_for};
+use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, rate_for};
 use super::{Host, Resident};
 use crate::command::{Command, Release};
 use crate::machine::ShardStore;
@@ -60,6 +61,7 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
         let Some(host) = host.upgrade() else { return };
         let all = host.all();
         watches.retain(|replica, _| all.iter().any(|resident| resident.replica().id() == *replica));
+        let (logs, taken) = (all.len() as u64, all.iter().map(|resident| resident.replica().log_bytes()).sum::<u64>());
         for resident in all {
             let replica = resident.replica().id();
             let released = resident.view().released;
@@ -76,7 +78,14 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
                 applied: group.applied,
                 bytes: resident.replica().log_bytes(),
             };
-            let bounds = &host.place.log_bounds;
+            let room = SharedRoom {
+                bytes: host.log_room.load(Ordering::Relaxed),
+                logs,
+                taken: taken.saturating_sub(log.bytes),
+            };
+            let is_copied = resident.view().jobs.running().is_some()
+                || group.members.keys().any(|member| resident.replica().copies_to(*member).is_some());
+            let bounds = &host.place.log_bounds.within(room, is_copied);
             let followers = watch.look(&resident, &group, log, bounds);
             let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
             resident.slow_down(decision.rate);

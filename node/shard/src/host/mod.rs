@@ -25,6 +25,7 @@ mod sweeping;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -133,6 +134,8 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     residents: RwLock<Residents<S, C::Replica>>,
     /// One at a time creates, starts or removes.
     changing: tokio::sync::Mutex<()>,
+    /// Bytes that the logs of all replicas may take together.
+    log_room: AtomicU64,
     upkeep: Upkeep,
 }
 
@@ -164,7 +167,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let residents = Residents { by_id: BTreeMap::new(), by_start: BTreeMap::new(), failed: BTreeMap::new() };
         let changing = tokio::sync::Mutex::new(());
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
-        let host = Arc::new(Self { place, consensus, news, residents, changing, upkeep });
+        let log_room = AtomicU64::new(u64::MAX);
+        let host = Arc::new(Self { place, consensus, news, residents, changing, log_room, upkeep });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
         host.place.store.sync()?;
@@ -190,6 +194,11 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// The node.
     pub const fn node(&self) -> NodeId {
         self.place.node
+    }
+
+    /// Has the logs of all replicas share so many bytes, by tightening [`HostPlace::log_bounds`] for the shards led here.
+    pub fn limit_logs(&self, bytes: u64) {
+        self.log_room.store(bytes, Ordering::Relaxed);
     }
 
     /// What goes on as long as the node runs.

@@ -6,6 +6,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use thermocline_engine::log::StateKey;
@@ -140,6 +141,21 @@ impl RaftLogReader<TypeConfig> for ReplicaLog {
             entries.extend(some);
         }
         Ok(entries)
+    }
+
+    // Entries are applied from this stream. openraft's own reads the whole range into memory first, and the range of a replica
+    // that is behind can be the whole log.
+    async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<Entry>> + Send {
+        let ((start, end), log) = (indices(&range), &*self);
+        let pages = stream::try_unfold(start, move |start| async move {
+            let page = if start < end { log.read(start, end).await? } else { Vec::new() };
+            let next = page.last().map(|last| last.log_id.index + 1);
+            io::Result::Ok(next.map(|next| (stream::iter(page.into_iter().map(Ok)), next)))
+        });
+        pages.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -185,7 +185,7 @@ fn time_on_the_way(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_SECOND)
 }
 
-fn bytes_of(request: &AppendEntriesRequest<TypeConfig>) -> usize {
+pub(super) fn bytes_of(request: &AppendEntriesRequest<TypeConfig>) -> usize {
     let bytes = request.entries.iter().map(|entry| match &entry.payload {
         Payload::Normal(command) => command.0.len(),
         Payload::Blank | Payload::Membership(_) => 0,

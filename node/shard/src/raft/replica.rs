@@ -1,5 +1,6 @@
 //! One replica of a shard: its log, state machine and part in the group.
 
+mod backlog;
 mod contract;
 mod errors;
 mod letting_go;
@@ -32,7 +33,7 @@ use super::leisure::{Leisure, Unhurried};
 use super::log::ReplicaLog;
 use super::log_size::LogSizes;
 use super::logs::Logs;
-use super::network::{Copying, Network, Transport};
+use super::network::{Copying, Network, Transport, bytes_of};
 use super::pace::{Pace, config};
 use super::replaced::Replaced;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
@@ -377,6 +378,9 @@ impl<S: ShardStore> RaftReplica<S> {
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start) {
             return self.without_entries(request).await;
+        }
+        if !request.entries.is_empty() {
+            self.wait_for_apply(bytes_of(&request)).await;
         }
         // Not later than the moment from which openraft waits anew before it stands for election.
         let came = Instant::now();
