@@ -3,6 +3,8 @@
 //! Types alone, no I/O and no checks: the node validates (its errors name the field and say what is allowed), a home
 //! such as the local fleet or the operator writes. YAML, camelCase, unknown fields refused.
 
+mod memory;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -10,6 +12,8 @@ use std::path::PathBuf;
 
 use serde::de::{Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
+
+pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 
 /// The exit status of a node that refuses what it is started with (flags, configuration, a folder that is not its own):
 /// starting it again changes nothing.

@@ -14,6 +14,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
+use crate::service::limits::MAX_MESSAGE_BYTES;
+use crate::value_sizes::ValueSizes;
+
+/// How long a read waits for memory for its answer before it is refused, and how often it checks.
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
+const ANSWER_POLL: Duration = Duration::from_millis(1);
 
 /// The bounds of a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +77,9 @@ struct Inner {
     bytes: ByteBound,
     /// Apart from requests: clients that are slow to take their answers must not keep others from writing.
     answers: ByteBound,
+    /// Reads that wait for memory for their first bytes take turns.
+    answer_turn: tokio::sync::Mutex<()>,
+    value_sizes: ValueSizes,
     refused: AtomicU64,
 }
 
@@ -88,13 +97,28 @@ pub struct AdmissionState {
 impl AdmissionPool {
     /// A pool with these limits.
     pub fn new(limits: Limits) -> Self {
+        Self::bounded_by(limits, ByteBound::new)
+    }
+
+    /// As [`new`](Self::new); where the limits have no room for a message of the largest size, one message at a time may exceed
+    /// them.
+    pub(crate) fn for_any_message(limits: Limits) -> Self {
+        Self::bounded_by(
+            limits,
+            if limits.bytes < MAX_MESSAGE_BYTES { ByteBound::with_overdraft } else { ByteBound::new },
+        )
+    }
+
+    fn bounded_by(limits: Limits, bound: fn(&'static str, usize) -> ByteBound) -> Self {
         Self {
             inner: Arc::new(Inner {
                 limits,
                 permits: Arc::new(Semaphore::new(limits.running)),
                 waiting: AtomicUsize::new(0),
-                bytes: ByteBound::new("requests in hand", limits.bytes),
-                answers: ByteBound::new("answers on their way", limits.bytes),
+                bytes: bound("requests in hand", limits.bytes),
+                answers: bound("answers on their way", limits.bytes),
+                answer_turn: tokio::sync::Mutex::default(),
+                value_sizes: ValueSizes::default(),
                 refused: AtomicU64::new(0),
             }),
         }
@@ -153,6 +177,52 @@ impl AdmissionPool {
         if held.grow(bytes) { Ok(()) } else { Err(self.refuse(refused)) }
     }
 
+    /// Reserves memory for an answer, in the order of arrival. Other answers leave soon, so it waits for them a while.
+    pub(crate) async fn reserve_answer(
+        &self,
+        bytes: usize,
+        deadline: Option<Instant>,
+    ) -> Result<HeldBytes, AdmissionError> {
+        let mut held = self.answer_bytes();
+        let until = answer_deadline(deadline);
+        let _turn = timeout_at(until, self.inner.answer_turn.lock()).await;
+        self.grow_soon(&mut held, bytes, Some(until)).await?;
+        Ok(held)
+    }
+
+    /// As [`grow`](Self::grow), but waits a while for room. Of those that wait, one can always take the overdraft.
+    pub(crate) async fn grow_soon(
+        &self,
+        held: &mut HeldBytes,
+        bytes: usize,
+        deadline: Option<Instant>,
+    ) -> Result<(), AdmissionError> {
+        let until = answer_deadline(deadline);
+        while Instant::now() < until {
+            if held.grow(bytes) {
+                return Ok(());
+            }
+            tokio::time::sleep(ANSWER_POLL).await;
+        }
+        self.grow(held, bytes)
+    }
+
+    /// Corrects a reservation to the size that the answer turned out to have.
+    pub(crate) fn settle(&self, held: &mut HeldBytes, reserved: usize, actual: usize) -> Result<(), AdmissionError> {
+        held.release(reserved.saturating_sub(actual));
+        self.grow(held, actual.saturating_sub(reserved))
+    }
+
+    /// The sizes of recent values.
+    pub(crate) fn value_sizes(&self) -> &ValueSizes {
+        &self.inner.value_sizes
+    }
+
+    /// An equal share of the byte limit for each call that may run.
+    pub(crate) fn bytes_per_call(&self) -> usize {
+        self.inner.limits.bytes / self.inner.limits.running.max(1)
+    }
+
     /// What the pool is doing.
     pub fn state(&self) -> AdmissionState {
         let inner = &self.inner;
@@ -175,6 +245,11 @@ impl AdmissionPool {
         self.inner.refused.fetch_add(1, Ordering::Relaxed);
         error
     }
+}
+
+fn answer_deadline(deadline: Option<Instant>) -> Instant {
+    let latest = Instant::now() + ANSWER_WAIT;
+    deadline.map_or(latest, |deadline| deadline.min(latest))
 }
 
 async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {

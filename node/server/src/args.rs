@@ -6,9 +6,21 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 
+use thermocline_node_config::MemoryBudget;
+
 use crate::admission::Limits;
 use crate::config::{ConfigError, LENGTHS_OF_TIME, Override};
 use crate::service::limits::MAX_MESSAGE_BYTES;
+
+/// The value of a flag that is `auto`.
+const AUTO: usize = 0;
+/// What `auto` means with plenty of memory.
+const MOST_REQUEST_MEBIBYTES: usize = 256;
+const MOST_SCANS: usize = 32;
+/// Scans that run at once with `auto`, however small the memory limit is.
+const LEAST_SCANS: usize = 4;
+/// Memory of one scan: its chunks, the connection's send buffer and its iterators.
+const SCAN_BYTES: u64 = 2 << 20;
 
 /// The Thermocline storage node.
 #[derive(Debug, Clone, Parser)]
@@ -50,12 +62,12 @@ pub struct Args {
     pub max_waiting: usize,
 
     /// Mebibytes that requests hold together from their first byte on, and as much again answers of BatchGet until they
-    /// have left; more is refused with RESOURCE_EXHAUSTED.
-    #[arg(long, env = "THERMOCLINE_MAX_REQUEST_MEBIBYTES", value_name = "N", default_value_t = 256, value_parser = at_least_batch)]
+    /// have left; more is refused with RESOURCE_EXHAUSTED. `auto`: a sixteenth of the memory limit, at most 256.
+    #[arg(long, env = "THERMOCLINE_MAX_REQUEST_MEBIBYTES", value_name = "N", default_value = "auto", value_parser = |text: &str| auto_or(text, at_least_batch))]
     pub max_request_mebibytes: usize,
 
-    /// Scans that run at once; each holds a snapshot and a thread.
-    #[arg(long, env = "THERMOCLINE_MAX_SCANS", value_name = "N", default_value_t = 32, value_parser = at_least_one)]
+    /// Scans that run at once; each holds a snapshot and a thread. `auto`: one for each 64Mi of the memory limit, 4 to 32.
+    #[arg(long, env = "THERMOCLINE_MAX_SCANS", value_name = "N", default_value = "auto", value_parser = |text: &str| auto_or(text, at_least_one))]
     pub max_scans: usize,
 
     /// Overrides any field of the file, e.g. `--set tiers[0].size=2Gi`; may be given more than once.
@@ -127,12 +139,27 @@ impl Args {
         Ok(overrides)
     }
 
-    /// The bounds of what requests may use.
+    /// The bounds of what requests may use, with plenty of memory.
     pub fn request_limits(&self) -> RequestLimits {
-        let bytes = self.max_request_mebibytes << 20;
+        self.limits_or(MOST_REQUEST_MEBIBYTES << 20, MOST_SCANS)
+    }
+
+    /// The bounds of what requests may use; those that no flag states follow the budget.
+    pub fn request_limits_within(&self, budget: &MemoryBudget) -> RequestLimits {
+        let fit = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+        self.limits_or(fit(budget.request_body_bytes()), fit(budget.scans / SCAN_BYTES).clamp(LEAST_SCANS, MOST_SCANS))
+    }
+
+    fn limits_or(&self, bytes: usize, scans: usize) -> RequestLimits {
+        let bytes = if self.max_request_mebibytes == AUTO { bytes } else { self.max_request_mebibytes << 20 };
+        let (running, waiting) = match self.max_scans {
+            // A scan that waits holds no memory: a small node accepts as many as a large one.
+            AUTO => (scans, 2 * MOST_SCANS - scans),
+            stated => (stated, stated),
+        };
         RequestLimits {
             requests: Limits { running: self.max_running, waiting: self.max_waiting, bytes },
-            scans: Limits { running: self.max_scans, waiting: self.max_scans, bytes },
+            scans: Limits { running, waiting, bytes },
         }
     }
 }
@@ -145,6 +172,10 @@ pub struct RequestLimits {
     pub requests: Limits,
     /// Scans.
     pub scans: Limits,
+}
+
+fn auto_or(text: &str, parse: fn(&str) -> Result<usize, String>) -> Result<usize, String> {
+    if text == "auto" { Ok(AUTO) } else { parse(text) }
 }
 
 fn at_least_one(text: &str) -> Result<usize, String> {
@@ -198,6 +229,18 @@ mod tests {
             assert_eq!(parsed.is_ok(), good, "{text}");
             assert!(parsed.err().is_none_or(|error| error.to_string().contains("500ms")), "{text}");
         }
+    }
+
+    #[test]
+    fn limits_follow_the_memory_budget_unless_a_flag_states_them() {
+        let limits = |mebibytes: u64, flags: &[&str]| {
+            let args = Args::parse_from(["thermocline-node", "--config", "x"].iter().chain(flags));
+            let limits = args.request_limits_within(&MemoryBudget::replicated(mebibytes << 20));
+            (limits.requests.bytes >> 20, limits.scans.running, limits.scans.waiting)
+        };
+        assert_eq!(limits(512, &[]), (32, 8, 56));
+        assert_eq!(limits(64 << 10, &[]), (256, 32, 32));
+        assert_eq!(limits(512, &["--max-request-mebibytes", "256", "--max-scans", "32"]), (256, 32, 32));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admission::AdmissionPool;
 use crate::cluster::Cluster;
 use crate::health::{HealthBoard, NodeHealth};
+use crate::memory;
 use crate::metrics::snapshot::{self, Facts};
 use crate::metrics::{NodeMetrics, ReplicaFigures};
 use crate::owned_range::OwnedRange;
@@ -89,7 +90,8 @@ impl Facade {
         let facade = Arc::clone(self);
         let text = tokio::task::spawn_blocking(move || {
             let facts = facade.facts();
-            snapshot::render(&facade.metrics, &facts)
+            let budget = memory::divide(facts.load.memory_limit_bytes, facade.cluster.is_some());
+            Ok::<_, prometheus::Error>(snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?)
         });
         Ok(text.await??)
     }

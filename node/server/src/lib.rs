@@ -16,6 +16,7 @@ pub mod facade;
 pub mod health;
 pub mod http;
 pub mod identity;
+mod memory;
 pub mod metrics;
 pub mod node;
 pub mod owned_range;
@@ -25,6 +26,7 @@ pub mod service;
 pub mod shutdown;
 pub mod system;
 pub mod telemetry;
+mod value_sizes;
 
 /// The version that the node says it is: that of the sources, unless `THERMOCLINE_VERSION` named another one while it was built.
 pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {

@@ -123,6 +123,7 @@ definitions! {
     CPU_USAGE = Gauge "thermocline_cpu_usage_ratio" [] "CPU time of the node as a share of what it may use.";
     MEMORY = Gauge "thermocline_memory_bytes" [] "Resident memory of the node.";
     MEMORY_LIMIT = Gauge "thermocline_memory_limit_bytes" [] "Memory the node may use.";
+    MEMORY_BUDGET = Gauge "thermocline_memory_budget_bytes" ["part"] "Share of the memory limit given to each part of the node.";
     IO_USAGE = Gauge "thermocline_io_usage_ratio" [] "Share of the time in which the busiest device was busy.";
 }
 

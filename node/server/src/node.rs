@@ -27,6 +27,7 @@ use crate::config::Settings;
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
 use crate::identity::{self, IdentityError, Owner};
+use crate::memory;
 use crate::metrics::NodeMetrics;
 use crate::ready_file::Addresses;
 use crate::service::admin::MoveBoard;
@@ -119,22 +120,25 @@ impl Node {
         let addresses = bound.addresses();
         let folders: Vec<&Path> = settings.tiers.iter().map(|tier| tier.path.as_path()).collect();
         let memory_limit = settings.memory_limit.map(crate::config::ByteSize::bytes);
-        let memory = LoadSampler::new(Roots::default(), &[], memory_limit).memory_limit_bytes();
+        let budget = memory::budget(&settings);
         let environment = Environment::system(seed("engine seed"));
         let moves = Arc::new(MoveBoard::of_start(environment.clock.wall()));
         let clock = Arc::clone(&environment.clock);
-        let engine = open(settings.clone(), memory, environment).await?;
+        let engine = open(settings.clone(), budget.engine, environment).await?;
         let cluster = match &settings.shards {
             None => None,
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
-                Some(Cluster::open(shards, &engine, &settings.root, seed("node number"), me, clock).await?)
+                Some(
+                    Cluster::open_within(budget, shards, &engine, &settings.root, seed("node number"), me, clock)
+                        .await?,
+                )
             }
         };
         // After the store was opened, for the folders exist from then on.
         let sampler = LoadSampler::new(Roots::default(), &folders, memory_limit);
         let (loads, load) =
-            watch::channel(crate::system::Load { memory_limit_bytes: memory, ..crate::system::Load::default() });
+            watch::channel(crate::system::Load { memory_limit_bytes: budget.limit, ..crate::system::Load::default() });
         let facade = Arc::new(Facade {
             node: settings.node.clone(),
             range: settings.range.clone(),
@@ -143,13 +147,13 @@ impl Node {
             upkeep: cluster.as_ref().map(|cluster| cluster.host.upkeep().clone()).unwrap_or_default(),
             cluster,
             metrics: NodeMetrics::new()?,
-            requests: AdmissionPool::new(limits.requests),
-            scans: AdmissionPool::new(limits.scans),
+            requests: AdmissionPool::for_any_message(limits.requests),
+            scans: AdmissionPool::for_any_message(limits.scans),
             tier_folders: settings.tiers.iter().map(|tier| tier.path.clone()).collect(),
             load,
             started: Instant::now(),
             tiers_generation: AtomicU64::new(0),
-            policy: Mutex::new(settings.engine_options(memory).policy),
+            policy: Mutex::new(settings.engine_options(budget.engine).policy),
             changes: watch::Sender::new(0),
         });
         let mut node = Self {
@@ -165,6 +169,9 @@ impl Node {
         let (storage, token) = (Arc::clone(&node.facade), node.running.clone());
         node.background
             .spawn(upkeep.clone().go_on("health", move || health::monitor(Arc::clone(&storage), token.clone())));
+        let token = node.running.clone();
+        node.background
+            .spawn(upkeep.clone().go_on("memory", move || memory::trim_near_limit(budget.limit, token.clone())));
         let (sampler, token) = (Arc::new(tokio::sync::Mutex::new(sampler)), node.running.clone());
         let sample = move || facade::sample_load(Arc::clone(&sampler), loads.clone(), token.clone());
         node.background.spawn(upkeep.go_on("load", sample));

@@ -8,13 +8,15 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use thermocline_engine::OpenError;
 use thiserror::Error;
 
-use crate::args::Args;
+use crate::args::{Args, RequestLimits};
 use crate::cluster::{BookError, ClusterError};
 use crate::config::{self, ConfigError, Settings};
 use crate::identity::IdentityError;
+use crate::memory;
 use crate::node::{Node, NodeError, Stopped};
 use crate::ready_file::{self, Ready, ReadyFileError};
 use crate::shutdown::{StopSignal, StopSignals};
+use crate::system::allocator;
 use crate::telemetry::{self, TelemetryError};
 
 /// What is still under way when the node has stopped may take so long.
@@ -104,13 +106,19 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     }
     telemetry::init(args.log_format, &args.log)?;
     raise_open_files();
+    let budget = memory::budget(&settings);
+    allocator::configure(budget.limit);
+    if let Some(shortfall) = thermocline_node_config::memory_shortfall(budget.limit) {
+        tracing::warn!("{shortfall}");
+    }
+    let limits = args.request_limits_within(&budget);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
-        .max_blocking_threads(args.max_running + args.max_scans + 64)
+        .max_blocking_threads(limits.requests.running + limits.scans.running + 64)
         .build()
         .map_err(ProcessError::Runtime)?;
-    let outcome = runtime.block_on(serve(settings, args));
+    let outcome = runtime.block_on(serve(settings, args, limits));
     // A call that outlived the grace period must not keep the process. But one that is in RocksDB while the process takes that
     // down ends it by an abort, so those that are nearly done may end.
     runtime.shutdown_timeout(LAST_CALLS);
@@ -126,10 +134,10 @@ fn raise_open_files() {
     }
 }
 
-async fn serve(settings: Settings, args: &Args) -> Result<(), ProcessError> {
+async fn serve(settings: Settings, args: &Args, limits: RequestLimits) -> Result<(), ProcessError> {
     let mut signals = StopSignals::listen().map_err(ProcessError::Signals)?;
     let name = settings.node.clone();
-    let starting = Node::start(settings, args.request_limits());
+    let starting = Node::start(settings, limits);
     let mut node = tokio::select! {
         node = starting => node?,
         signal = signals.next() => {

@@ -28,9 +28,22 @@ pub struct Copies {
     /// With the number of each.
     under_way: Mutex<BTreeMap<ReplicaId, (u64, Copied)>>,
     begun: AtomicU64,
+    /// Memory that all of them share for unconfirmed data.
+    memory: Option<u64>,
 }
 
 impl Copies {
+    /// Copies that share so much memory.
+    pub(super) fn within(memory: u64) -> Self {
+        Self { memory: Some(memory), ..Self::default() }
+    }
+
+    /// The unconfirmed bytes that each copy may hold now.
+    pub(super) fn window_bytes(&self) -> usize {
+        let each = self.memory.map(|memory| memory / self.under_way.lock().len().max(1) as u64);
+        each.and_then(|each| usize::try_from(each).ok()).unwrap_or(usize::MAX)
+    }
+
     /// How far the copy for a replica is; 0 of 0 where none is being sent.
     pub fn of(&self, replica: ReplicaId) -> Copied {
         self.under_way.lock().get(&replica).map(|(_, copied)| *copied).unwrap_or_default()

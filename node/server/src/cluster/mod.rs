@@ -2,7 +2,7 @@
 //!
 //! `book` (who is where), `lines` (connections), `greeting` (finding each other), `wire`, `appending`, `sending`, `window`, `limit`, `copies`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
-//! `sweeping` (replicas that were let go), `warming` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
+//! `sweeping` (replicas that were let go), `warming` and `hinting` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
 
 mod appending;
 mod arriving;
@@ -11,6 +11,7 @@ mod copies;
 mod directory;
 mod figures;
 mod greeting;
+mod hinting;
 mod limit;
 mod lines;
 mod publishing;
@@ -30,6 +31,7 @@ use std::time::Duration;
 
 use thermocline_engine::log::{LogError, LogOptions, LogStore, StorageFailure};
 use thermocline_engine::{Clock, Engine, KeyRange};
+use thermocline_node_config::MemoryBudget;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_shard::host::{Host, HostError, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
@@ -129,16 +131,32 @@ impl Cluster {
         me: NodeEntry,
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
+        let budget = MemoryBudget::replicated(crate::memory::enforced_limit());
+        Self::open_within(budget, settings, engine, root, number, me, clock).await
+    }
+
+    /// As [`open`](Self::open), with the Raft log and snapshots held to their shares of a memory budget.
+    pub(crate) async fn open_within(
+        budget: MemoryBudget,
+        settings: &ClusterSettings,
+        engine: &Engine,
+        root: &Path,
+        number: u64,
+        me: NodeEntry,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, ClusterError> {
+        let log_room = log_room(engine);
         let book = Arc::new(Book::open(root, &settings.id, number)?);
         book.introduce(NodeEntry { node: book.me().0, ..me });
         let lines = Lines::new(Arc::clone(&book), &settings.id, settings.source);
         let rates = Arc::new(SendRates::default());
         let limit = limit::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
-        let copies = Arc::<Copies>::default();
+        let copies = Arc::new(Copies::within(budget.snapshots));
         let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies));
         let logs = {
             let folder = root.join("raft-log");
-            let opened = tokio::task::spawn_blocking(move || LogStore::open(folder, LogOptions::default()));
+            let options = LogOptions::within(budget.raft_log, log_room);
+            let opened = tokio::task::spawn_blocking(move || LogStore::open(folder, options));
             Arc::new(opened.await.map_err(|_| LogError::Closed)??)
         };
         let wall = Arc::clone(&clock);
@@ -153,6 +171,7 @@ impl Cluster {
             steady: Arc::new(move || clock.monotonic()),
         };
         let host = Host::open(place, wire.clone()).await?;
+        host.limit_logs(log_room);
         host.drive(Arc::new(wire), rates);
         let directory = Directory::new(Arc::clone(&book), lines.clone());
         let router = Arc::new(Router::new(Arc::clone(&host), Arc::clone(&book), directory.clone()));
@@ -187,6 +206,8 @@ impl Cluster {
         tasks.spawn(upkeep.clone().go_on("sweeping", sweep));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("heat", move || warming::warm(Arc::clone(&cluster), token.clone())));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        tasks.spawn(upkeep.clone().go_on("hints", move || hinting::send_hints(Arc::clone(&cluster), token.clone())));
     }
 
     /// Why the logs of the replicas take nothing more: none of them can vote or write until the node is started again.
@@ -251,4 +272,9 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+}
+
+/// The disk space for the Raft logs' entries. They lie beside the fastest tier, so they get half of that tier's size.
+pub(crate) fn log_room(engine: &Engine) -> u64 {
+    engine.stats().tiers.first().map_or(u64::MAX, |fastest| fastest.settings.size_bytes / 2)
 }

@@ -238,7 +238,10 @@ impl Sending<'_> {
     ) -> Result<(), SendError> {
         let until = Instant::now() + CONFIRM;
         for sent in 0.. {
-            if sent == outgoing.window.parts().len() && !outgoing.window.is_full() && Instant::now() < until {
+            if sent == outgoing.window.parts().len()
+                && !outgoing.window.is_full(self.copies.window_bytes())
+                && Instant::now() < until
+            {
                 outgoing.export_part(Effort::of_budget(self.rates.of(self.to).bytes_per_second)).await?;
             }
             let Some(ExportPart { file, offset, content }) = outgoing.window.parts().get(sent).cloned() else { break };

@@ -32,6 +32,8 @@ pub struct ReplicasService {
     book: Arc<Book>,
     arriving: PathBuf,
     installed: arriving::Installed,
+    /// Held while placement hints are followed: they read from slow tiers, so one page at a time.
+    following: Arc<tokio::sync::Mutex<()>>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -40,7 +42,7 @@ impl ReplicasService {
     /// The service over a node's replicas.
     pub fn new(host: Arc<NodeHost>, engine: Engine, book: Arc<Book>) -> Self {
         let arriving = host.arriving();
-        Self { host, engine, book, arriving, installed: arriving::Installed::default() }
+        Self { host, engine, book, arriving, installed: arriving::Installed::default(), following: Arc::default() }
     }
 
     fn resident(&self, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
@@ -318,6 +320,23 @@ impl Replicas for ReplicasService {
         let taken = tokio::task::spawn_blocking(move || host.store().take_heat(&digest)).await;
         taken.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(wire::TellHeatResponse {}))
+    }
+
+    async fn follow_placement(
+        &self,
+        request: Request<wire::FollowPlacementRequest>,
+    ) -> Answer<wire::FollowPlacementResponse> {
+        let wire::FollowPlacementRequest { to, hints } = request.into_inner();
+        self.resident(to)?;
+        let (engine, turn) = (self.engine.clone(), Arc::clone(&self.following).lock_owned().await);
+        // The turn lasts as long as the work, also where the leader stops waiting.
+        let follow = move || {
+            let _turn = turn;
+            engine.follow_placement(&hints)
+        };
+        let followed = tokio::task::spawn_blocking(follow).await.map_err(stopped)?;
+        followed.map_err(|error| crate::service::status::of_engine(&error))?;
+        Ok(Response::new(wire::FollowPlacementResponse {}))
     }
 
     async fn greet(&self, request: Request<wire::GreetRequest>) -> Answer<wire::GreetResponse> {

@@ -47,8 +47,9 @@ impl Window {
         &self.parts
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.parts.iter().map(|part| part.content.len()).sum::<usize>() >= FULL
+    /// Whether it holds its share of memory, or all that is of use. An empty one is never full.
+    pub(super) fn is_full(&self, share: usize) -> bool {
+        self.parts.iter().map(|part| part.content.len()).sum::<usize>() >= share.clamp(1, FULL)
     }
 
     /// Bytes of all files.

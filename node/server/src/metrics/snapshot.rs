@@ -5,6 +5,7 @@ use std::time::Duration;
 use prometheus::TextEncoder;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 use thermocline_engine::{Backlog, EngineStats, LATENCY_LIMITS, LatencySummary, MoveReason, MoveTotal, TierReport};
+use thermocline_node_config::MemoryBudget;
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
 use crate::admission::AdmissionState;
@@ -46,6 +47,15 @@ pub fn render(metrics: &NodeMetrics, facts: &Facts) -> Result<String, prometheus
     families.extend(collect(facts));
     families.retain(|family| !family.get_metric().is_empty());
     TextEncoder::new().encode_to_string(&families)
+}
+
+/// The shares of the memory limit, in the same format.
+pub(crate) fn render_budget(budget: &MemoryBudget) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    for (part, bytes) in budget.parts() {
+        out.set(&table::MEMORY_BUDGET, &[part], bytes as f64);
+    }
+    TextEncoder::new().encode_to_string(&out.families)
 }
 
 #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only

@@ -104,6 +104,8 @@ impl Node {
 fn server() -> Server {
     Server::builder()
         .concurrency_limit_per_connection(CALLS_PER_CONNECTION)
+        // Further calls wait in the client: here their bodies would wait uncounted.
+        .max_concurrent_streams(u32::try_from(CALLS_PER_CONNECTION).ok())
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_ANSWER))
         .initial_stream_window_size(STREAM_WINDOW)

@@ -34,6 +34,13 @@ pub fn value(field: &str, value: &[u8]) -> Result<(), Rejection> {
     at_most(field, "bytes", value.len(), MAX_VALUE_BYTES)
 }
 
+/// A replicated batch that a node with so much memory survives. Leader and followers hold about eight copies of a batch at once, and
+/// one that kills them does so again when they replay their logs. One value of the largest size always passes.
+pub(crate) fn fits_memory(bytes: usize, memory: u64) -> Result<(), Rejection> {
+    let most = usize::try_from(memory / 16).unwrap_or(usize::MAX).max(2 * MAX_VALUE_BYTES);
+    at_most("mutations", "bytes in memory, too many for the memory limit of this node", bytes, most)
+}
+
 /// `actual` is not over `limit`.
 pub fn at_most(field: &str, what: &'static str, actual: usize, limit: usize) -> Result<(), Rejection> {
     if actual > limit {

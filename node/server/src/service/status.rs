@@ -28,9 +28,10 @@ fn engine_code(error: &EngineError) -> Code {
         | EngineError::Policy(_) => Code::InvalidArgument,
         // Nothing was begun, and each passes without this client. One does not always pass by itself: the fence of a wipe or
         // an install that failed half way stands until the range is wiped or installed wholly, or the store is opened again.
-        EngineError::OutOfSpace { .. } | EngineError::BufferFull { .. } | EngineError::RangeFenced { .. } => {
-            Code::ResourceExhausted
-        }
+        EngineError::OutOfSpace { .. }
+        | EngineError::Full { .. }
+        | EngineError::BufferFull { .. }
+        | EngineError::RangeFenced { .. } => Code::ResourceExhausted,
         EngineError::StorageFailed { .. } | EngineError::TierDamaged { .. } | EngineError::RangeHeld { .. } => {
             Code::FailedPrecondition
         }

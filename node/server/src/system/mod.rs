@@ -2,6 +2,7 @@
 //! group's CPU and memory. Parsers are pure and take text; [`LoadSampler`] reads the files and turns counters into
 //! shares. A fact that a machine does not offer is absent, never an error: none of them is needed to serve.
 
+pub(crate) mod allocator;
 mod cgroup;
 mod device;
 mod disk_statistics;

@@ -11,3 +11,4 @@ mod observability;
 mod overload;
 mod shards;
 mod support;
+mod tiering;

@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use thermocline_crds::condition::{self, ConditionType, Verdict};
+use thermocline_crds::quantity::ByteSize;
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{MigrationStatus, StorageCluster, StorageNode, StorageNodeSpec, StoragePool};
 use thermocline_crds::{Kind, Object};
+use thermocline_node_config::memory_shortfall;
 use thermocline_planner::RefusalKind;
 use thermocline_proto::v1;
 
@@ -263,10 +265,17 @@ impl View<'_> {
         self.group(
             &mut status.conditions,
             &nodes,
-            (self.desired.why_invalid(Kind::StoragePool, &name), None),
+            (self.desired.why_invalid(Kind::StoragePool, &name), memory_too_small(&nodes)),
             generation,
         );
     }
+}
+
+/// Names the minimum where the nodes of a pool are given less memory. They run all the same.
+fn memory_too_small(nodes: &[(&String, &DesiredNode)]) -> Option<String> {
+    let limits = nodes.iter().filter_map(|(_, node)| node.run.config.memory_limit.as_ref()?.parse::<ByteSize>().ok());
+    let shortfall = memory_shortfall(limits.map(ByteSize::bytes).min()?)?;
+    Some(format!("resources.limits.memory: {shortfall}"))
 }
 
 #[derive(Clone)]

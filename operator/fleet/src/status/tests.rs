@@ -110,6 +110,21 @@ fn a_fleet_that_serves_is_ready_with_the_generation_it_was_judged_at_and_said_on
 }
 
 #[test]
+fn a_pool_with_too_little_memory_is_ready_and_degraded_with_the_minimum() {
+    for (limit, degraded) in [("64Mi", "True"), ("256Mi", "False")] {
+        let mut scene = scene("0.1.0");
+        scene.desired.nodes.get_mut("main-0").unwrap().run.config.memory_limit = Some(limit.to_owned());
+        let told = scene.told(1);
+        let verdicts: Vec<_> =
+            conditions(&told, Kind::StoragePool).into_iter().map(|(_, verdict, _)| verdict).collect();
+        assert_eq!(verdicts, ["True", "True", "False", degraded]);
+        let pool = told.iter().find(|object| object.kind() == Kind::StoragePool).unwrap().to_json().unwrap();
+        let message = pool["status"]["conditions"][3]["message"].as_str().unwrap();
+        assert_eq!(message.contains("below the minimum of 256Mi"), degraded == "True", "{message}");
+    }
+}
+
+#[test]
 fn a_store_whose_shards_have_fewer_replicas_than_are_declared_is_not_ready() {
     let mut scene = scene("0.1.0");
     // A copy on a node that is away is none.

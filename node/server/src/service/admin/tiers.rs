@@ -36,6 +36,9 @@ pub(super) async fn set(
             profiles.into_iter().try_for_each(|(name, profile)| engine.set_tier_profile(&name, profile))
         })
         .await?;
+    if let Some(cluster) = &service.facade.cluster {
+        cluster.host.limit_logs(service.call(deadline, |engine| Ok(crate::cluster::log_room(engine))).await?);
+    }
     service.facade.tiers_generation.fetch_max(generation, Ordering::Relaxed);
     service.facade.changed();
     tracing::info!(generation, "new tier settings are in force");

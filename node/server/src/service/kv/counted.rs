@@ -70,7 +70,7 @@ where
 fn held_until_left(mut response: Response<Body>) -> Response<Body> {
     match response.extensions_mut().remove::<AnswerHeld>() {
         None => response,
-        Some(held) => response.map(|body| Body::new(Leaving { body, _held: held })),
+        Some(held) => response.map(|body| Body::new(Leaving { body, held })),
     }
 }
 
@@ -126,7 +126,19 @@ impl HttpBody for Arriving {
 /// The body of an answer that is held.
 struct Leaving {
     body: Body,
+    held: AnswerHeld,
+}
+
+/// A part of an answer. The transport may buffer it for longer than the body lives.
+struct Buffered {
+    data: Bytes,
     _held: AnswerHeld,
+}
+
+impl AsRef<[u8]> for Buffered {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 impl HttpBody for Leaving {
@@ -134,7 +146,9 @@ impl HttpBody for Leaving {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let Self { body, held } = &mut *self;
+        let counted = |data| Bytes::from_owner(Buffered { data, _held: Arc::clone(held) });
+        Pin::new(body).poll_frame(context).map_ok(|frame| frame.map_data(counted))
     }
 
     fn is_end_stream(&self) -> bool {

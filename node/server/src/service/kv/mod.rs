@@ -9,6 +9,7 @@ mod counted;
 mod read;
 mod scan;
 mod sharded;
+mod throttle;
 mod write;
 
 use std::sync::Arc;
@@ -19,13 +20,18 @@ use thermocline_proto::v1::kv_server::Kv;
 use tonic::{Request, Response, Status};
 
 use crate::admission::AdmissionPool;
+use crate::byte_bound::HeldBytes;
 use crate::metrics::{NodeMetrics, Rpc};
 use crate::owned_range::OwnedRange;
+use crate::service::{deadline, status};
 
 use counted::AnswerHeld;
 pub use counted::Counted;
 use sharded::Outcomes;
 pub use sharded::{ShardPlane, with_routes};
+
+/// The answer to a Get is counted from this size on; a smaller one is a part of what its call costs.
+const COUNTED_VALUE_BYTES: usize = 16 << 10;
 
 /// The data plane of one node. Cheap to clone.
 #[derive(Clone)]
@@ -65,6 +71,37 @@ impl KvService {
         Self { plane, metrics }
     }
 
+    /// A Get, and the memory that its answer holds if the value is large.
+    async fn counted_get(
+        &self,
+        request: Request<v1::GetRequest>,
+    ) -> Result<(v1::GetResponse, Option<HeldBytes>), Status> {
+        let requests = match &self.plane {
+            Plane::Alone(plane) => &plane.requests,
+            Plane::Shards(plane) => &plane.local.requests,
+        };
+        let refused = |error| status::of_admission(&error);
+        let expected = requests.value_sizes().expected();
+        let mut held = None;
+        if expected > 0 {
+            let reserved = requests.reserve_answer(expected, deadline::of(request.metadata())).await;
+            // A refusal lowers the prediction too: clients that do not take their large answers must not block small ones.
+            held = Some(reserved.inspect_err(|_| requests.value_sizes().read(0)).map_err(refused)?);
+        }
+        let answer = match &self.plane {
+            Plane::Alone(plane) => plane.get(request).await?,
+            Plane::Shards(plane) => plane.get(request).await?,
+        };
+        let bytes = answer.record.as_ref().map_or(0, |record| record.value.len());
+        requests.value_sizes().read(bytes);
+        if bytes < COUNTED_VALUE_BYTES {
+            return Ok((answer, None));
+        }
+        let mut held = held.unwrap_or_else(|| requests.answer_bytes());
+        requests.settle(&mut held, expected, bytes).map_err(refused)?;
+        Ok((answer, Some(held)))
+    }
+
     async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = Result<T, Status>>) -> Result<Response<T>, Status> {
         let timer = self.metrics.start(rpc);
         let outcome = call.await;
@@ -76,10 +113,12 @@ impl KvService {
 #[tonic::async_trait]
 impl Kv for KvService {
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
-        match &self.plane {
-            Plane::Alone(plane) => self.timed(Rpc::Get, plane.get(request)).await,
-            Plane::Shards(plane) => self.timed(Rpc::Get, plane.get(request)).await,
+        let (metadata, (answer, held), mut extensions) =
+            self.timed(Rpc::Get, self.counted_get(request)).await?.into_parts();
+        if let Some(held) = held {
+            extensions.insert::<AnswerHeld>(Arc::new(held));
         }
+        Ok(Response::from_parts(metadata, answer, extensions))
     }
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {

@@ -10,8 +10,10 @@ use super::DataPlane;
 use crate::byte_bound::HeldBytes;
 use crate::service::{Rejection, consistency, deadline, limits, status};
 
-/// Values that one call of the engine may bring, in bytes: what a BatchGet reads before it is counted.
+/// Values that one call of the engine may bring, in bytes, however much memory the node has.
 const GROUP_BYTES: usize = 32 << 20;
+/// Reserved for each key of a group while recent values were small.
+const SMALL_RECORD_BYTES: usize = 16 << 10;
 
 impl DataPlane {
     pub(super) async fn get(&self, request: Request<v1::GetRequest>) -> Result<v1::GetResponse, Status> {
@@ -66,7 +68,10 @@ impl DataPlane {
         let mut results = Vec::with_capacity(keys.len());
         let mut bytes = 0;
         while !keys.is_empty() {
-            let room = limits::MAX_BATCH_GET_BYTES.saturating_sub(bytes).min(GROUP_BYTES);
+            let room =
+                limits::MAX_BATCH_GET_BYTES.saturating_sub(bytes).min(GROUP_BYTES).min(self.requests.bytes_per_call());
+            let reserved = room.min(keys.len() * SMALL_RECORD_BYTES).max(self.requests.value_sizes().expected());
+            self.requests.grow_soon(held, reserved, deadline).await.map_err(|error| status::of_admission(&error))?;
             let asking = keys.iter().map(Bytes::len).sum();
             let engine = self.engine.clone();
             let (asked, records) = self
@@ -81,14 +86,19 @@ impl DataPlane {
             keys = asked;
             let before = bytes;
             for (key, record) in keys.drain(..records.len()).zip(records) {
-                bytes += record.as_ref().map_or(0, |found| key.len() + found.value.len());
+                let size = record.as_ref().map_or(0, |found| key.len() + found.value.len());
+                self.requests.value_sizes().read(size);
+                bytes += size;
                 results.push(answer(key, record));
             }
             if bytes > limits::MAX_BATCH_GET_BYTES {
                 let limit = limits::MAX_BATCH_GET_BYTES;
                 return Err(Rejection::AnswerTooLarge { limit }.into());
             }
-            self.requests.grow(held, bytes - before).map_err(|error| status::of_admission(&error))?;
+            // The last value of a group may reach beyond what was reserved.
+            held.release(reserved.saturating_sub(bytes - before));
+            let beyond = (bytes - before).saturating_sub(reserved);
+            self.requests.grow_soon(held, beyond, deadline).await.map_err(|error| status::of_admission(&error))?;
         }
         Ok(results)
     }

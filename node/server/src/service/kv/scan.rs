@@ -20,6 +20,7 @@ use tonic::{Request, Status};
 use super::DataPlane;
 use crate::metrics::RequestTimer;
 use crate::service::{Rejection, consistency, deadline, limits, status};
+use crate::value_sizes::ValueSizes;
 
 /// A chunk is sent when its records hold so many bytes ...
 const CHUNK_BYTES: usize = 256 << 10;
@@ -29,6 +30,8 @@ const CHUNK_RECORDS: usize = 1000;
 const CHUNKS_AHEAD: usize = 4;
 /// ... which hold so many bytes together, or one chunk with a larger value.
 const BYTES_AHEAD: usize = CHUNK_BYTES * CHUNKS_AHEAD;
+/// Large values that one scan holds at once: in its iterator, in a chunk, ahead of the reader and in the transport.
+const VALUES_HELD: usize = 4;
 /// A snapshot keeps deleted data on disk, so no reader may hold one for longer.
 const LONGEST: Duration = Duration::from_secs(120);
 
@@ -73,9 +76,17 @@ pub(super) async fn run(
     let walk = Walk { range, options, deadline, cancel: Arc::clone(&cancel), holds };
     let (to_reader, runtime) = (chunks.clone(), Handle::current());
     tokio::spawn(async move {
-        let engine = plane.engine.clone();
+        let (engine, requests) = (plane.engine.clone(), plane.requests.clone());
         // Not the call's deadline: the walk watches it itself and says so in order, after the chunks before it.
-        let run = plane.scans.run(BYTES_AHEAD, None, move || walk.run(&engine, to_reader, runtime));
+        let run = async {
+            let large = plane.scans.reserve_answer(VALUES_HELD * requests.value_sizes().expected(), None).await?;
+            let walk = move || {
+                let _large = large;
+                walk.run(&engine, requests.value_sizes(), to_reader, runtime)
+            };
+            // The number of scans that run bounds their chunks; one that waits holds nothing.
+            plane.scans.run(0, None, walk).await
+        };
         let result = tokio::select! {
             result = run => result.unwrap_or_else(|error| Err(status::of_admission(&error))),
             // A scan must not keep its place, in the queue or among those that run, when nobody waits for it any more.
@@ -161,7 +172,13 @@ struct Walk {
 }
 
 impl Walk {
-    fn run(self, engine: &Engine, chunks: mpsc::Sender<Sent>, runtime: Handle) -> Result<(), Status> {
+    fn run(
+        self,
+        engine: &Engine,
+        sizes: &ValueSizes,
+        chunks: mpsc::Sender<Sent>,
+        runtime: Handle,
+    ) -> Result<(), Status> {
         let began = Instant::now();
         let until = ends_at(began, self.deadline);
         let room = Arc::new(Semaphore::new(BYTES_AHEAD));
@@ -176,6 +193,7 @@ impl Walk {
         let mut chunk = Chunk::default();
         for entry in snapshot.scan(&self.range, options).cancelled_by(self.cancel) {
             let (key, record) = entry.map_err(failed)?;
+            sizes.saw(record.value.len());
             chunk.add(v1::Record { key, value: record.value.into(), version: record.version });
             if chunk.is_full() {
                 reader.send(chunk.take(std::mem::take(&mut staleness_ms)))?;

@@ -1,5 +1,7 @@
 //! Put, Delete and Write.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use thermocline_engine::{Batch, Condition, Durability, EngineError, WriteOutcome};
 use thermocline_proto::v1;
@@ -8,8 +10,12 @@ use thermocline_proto::v1::mutation::Kind;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use super::DataPlane;
+use super::{DataPlane, throttle};
 use crate::service::{Rejection, deadline, limits, status};
+
+/// Memory of a write that waits, beside its keys and values, and of each of its mutations.
+const WRITE_OVERHEAD_BYTES: usize = 1024;
+const MUTATION_OVERHEAD_BYTES: usize = 128;
 
 impl DataPlane {
     pub(super) async fn put(&self, request: Request<v1::PutRequest>) -> Result<v1::WriteResponse, Status> {
@@ -21,6 +27,8 @@ impl DataPlane {
         let durability = self.durability(request.durability)?;
         let engine = self.engine.clone();
         let held = request.key.len() + request.value.len();
+        self.requests.value_sizes().saw(request.value.len());
+        self.wait_out_stall(held, deadline).await?;
         let call = move || engine.put(&request.key, &request.value, durability);
         self.written(held, deadline, call).await
     }
@@ -42,12 +50,18 @@ impl DataPlane {
         let request = request.into_inner();
         limits::header(request.header.as_ref())?;
         let durability = self.durability(request.durability)?;
-        let Parts { mutations, conditions, held } = parse(request.conditions, request.mutations)?;
+        let parts = parse(request.conditions, request.mutations)?;
+        self.requests.value_sizes().saw(parts.largest_value());
+        let puts = parts.put_bytes() > 0;
+        let Parts { mutations, conditions, held } = parts;
         let keys = mutations
             .iter()
             .map(|(key, _)| key.as_ref())
             .chain(conditions.iter().map(|condition| condition.key().as_ref()));
         limits::owned_keys(keys, &self.range)?;
+        if puts {
+            self.wait_out_stall(held, deadline).await?;
+        }
         let engine = self.engine.clone();
         let call = move || engine.write(&batch(mutations)?, &conditions, durability);
         let outcome = self.run(held, deadline, call).await?;
@@ -61,6 +75,16 @@ impl DataPlane {
                 }),
             },
         })
+    }
+
+    /// The engine waits for the end of a write stall too, but on a thread that reads need.
+    async fn wait_out_stall(&self, held: usize, deadline: Option<Instant>) -> Result<(), Status> {
+        if !self.engine.is_write_stalled() {
+            return Ok(());
+        }
+        let mut holding = self.requests.request_bytes();
+        self.requests.grow(&mut holding, held + WRITE_OVERHEAD_BYTES).map_err(|error| status::of_admission(&error))?;
+        throttle::wait(&self.engine, Duration::ZERO, deadline).await
     }
 
     async fn written(
@@ -109,6 +133,22 @@ pub(super) struct Parts {
     pub(super) conditions: Vec<Condition>,
     /// Bytes of keys and values.
     pub(super) held: usize,
+}
+
+impl Parts {
+    /// Bytes of the keys and values that are put.
+    pub(super) fn put_bytes(&self) -> u64 {
+        self.mutations.iter().filter_map(|(key, value)| Some((key.len() + value.as_ref()?.len()) as u64)).sum()
+    }
+
+    pub(super) fn largest_value(&self) -> usize {
+        self.mutations.iter().filter_map(|(_, value)| value.as_ref()).map(Bytes::len).max().unwrap_or(0)
+    }
+
+    /// The memory that the write holds until a shard answers it.
+    pub(super) const fn memory(&self) -> usize {
+        self.held + WRITE_OVERHEAD_BYTES + (self.mutations.len() + self.conditions.len()) * MUTATION_OVERHEAD_BYTES
+    }
 }
 
 pub(super) fn parse(conditions: Vec<v1::Condition>, mutations: Vec<v1::Mutation>) -> Result<Parts, Rejection> {

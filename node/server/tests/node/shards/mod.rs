@@ -3,6 +3,7 @@
 
 mod cluster;
 mod reading;
+mod tiering;
 
 use std::time::Duration;
 

@@ -35,6 +35,8 @@ pub struct ShardPlane {
     pub(super) local: Arc<DataPlane>,
     /// Nodes that did not answer, and when.
     away: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The memory at which the system kills the process.
+    enforced_memory: u64,
 }
 
 /// A node that did not answer is asked last for so long.
@@ -86,7 +88,7 @@ impl Routed {
 impl ShardPlane {
     /// The data plane over a node's replicas.
     pub fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>) -> Self {
-        Self { cluster, local, away: Mutex::default() }
+        Self { cluster, local, away: Mutex::default(), enforced_memory: crate::memory::enforced_limit() }
     }
 
     /// Where a request for these keys belongs.

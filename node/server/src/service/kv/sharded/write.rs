@@ -1,5 +1,7 @@
 //! Put, Delete and Write to a shard.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use thermocline_engine::{Engine, Health, KeyRange, Mutation};
 use thermocline_proto::v1::kv_client::KvClient;
@@ -16,6 +18,7 @@ use super::read::hull;
 use super::{Place, Routed, ShardPlane};
 use crate::byte_bound::HeldBytes;
 use crate::cluster::Named;
+use crate::service::kv::throttle;
 use crate::service::kv::write::{Parts, parse};
 use crate::service::{deadline, limits, status};
 
@@ -26,6 +29,8 @@ pub(super) struct Begun {
     first: Bytes,
     /// What is remembered of the keys that it changes.
     written: Named,
+    /// How long the write waits before it is proposed; `None`: not at all.
+    pub(super) delay: Option<Duration>,
     _holding: HeldBytes,
 }
 
@@ -84,7 +89,7 @@ impl ShardPlane {
         routed: Routed,
         parts: Parts,
         deadline: Option<Instant>,
-        send: impl FnOnce(KvClient<tonic::transport::Channel>, v1::RequestHeader, std::time::Duration) -> Sent,
+        send: impl FnOnce(KvClient<tonic::transport::Channel>, v1::RequestHeader, Duration) -> Sent,
     ) -> Result<v1::WriteResponse, Status>
     where
         Sent: Future<Output = Result<Response<v1::WriteResponse>, Status>>,
@@ -93,10 +98,14 @@ impl ShardPlane {
         let named = named.chain(parts.conditions.iter().map(|condition| condition.key()));
         // A batch without keys changes nothing, wherever it is.
         let Some(keys) = hull(named) else { return Ok(v1::WriteResponse::default()) };
+        let memory = parts.memory();
         let leader = match self.place(&routed, &keys)? {
             Place::Elsewhere => None,
             Place::Here(resident, epoch) => {
                 let (write, begun) = self.begin_write(&resident, (&routed, epoch), &keys, parts)?;
+                if let Some(delay) = begun.delay {
+                    throttle::wait(&self.local.engine, delay, deadline).await?;
+                }
                 let answered = match deadline {
                     None => resident.write(write).await,
                     Some(deadline) => {
@@ -107,6 +116,7 @@ impl ShardPlane {
                 };
                 match answered {
                     Err(WriteError::NotLeader { leader, .. }) => {
+                        drop(begun);
                         let group = resident.replica().group();
                         leader.and_then(|leader| group.members.get(&leader)).map(|member| member.node)
                     }
@@ -114,7 +124,15 @@ impl ShardPlane {
                 }
             }
         };
+        let _holding = self.hold(memory)?;
         self.send_on(&routed, keys.start(), leader, deadline, send).await
+    }
+
+    /// Counts the memory of a write.
+    fn hold(&self, bytes: usize) -> Result<HeldBytes, Status> {
+        let mut holding = self.local.requests.request_bytes();
+        self.local.requests.grow(&mut holding, bytes).map_err(|error| status::of_admission(&error))?;
+        Ok(holding)
     }
 
     /// Makes room for a write to a replica here.
@@ -126,14 +144,18 @@ impl ShardPlane {
         parts: Parts,
     ) -> Result<(Write, Begun), Status> {
         self.has_room()?;
-        let Parts { mutations, conditions, held } = parts;
-        let mut holding = self.local.requests.request_bytes();
-        self.local.requests.grow(&mut holding, held).map_err(|error| status::of_admission(&error))?;
+        limits::fits_memory(parts.memory(), self.enforced_memory)?;
+        let holding = self.hold(parts.memory())?;
+        // A follower forwards the write to its leader. The cluster's own records are few, and a full cluster needs them to recover.
+        let is_throttled = resident.replica().leads() && resident.shard() != ShardId::META;
+        let delay = if is_throttled { throttle::charge(&self.local.engine, parts.put_bytes())? } else { None };
+        self.local.requests.value_sizes().saw(parts.largest_value());
+        let Parts { mutations, conditions, .. } = parts;
         let written = mutations.iter().map(|(key, _)| key.as_ref());
         let written = self.cluster.figures.name(written, &routed.header.zone);
         let mutations = mutations.into_iter().map(mutation).collect();
         let first = Bytes::copy_from_slice(keys.start());
-        let begun = Begun { shard: resident.shard(), first, written, _holding: holding };
+        let begun = Begun { shard: resident.shard(), first, written, delay, _holding: holding };
         Ok((Write { request: routed.request, epoch, conditions, mutations }, begun))
     }
 
@@ -143,7 +165,7 @@ impl ShardPlane {
         begun: Begun,
         answered: Result<Answer, WriteError>,
     ) -> Result<v1::WriteResponse, Status> {
-        let Begun { shard, first: key, written, _holding } = begun;
+        let Begun { shard, first: key, written, _holding, .. } = begun;
         match answered {
             Ok(answer) => {
                 self.cluster.figures.used(shard, true, written);

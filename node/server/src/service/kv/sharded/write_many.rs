@@ -27,6 +27,7 @@ use super::read::hull;
 use super::write::Begun;
 use super::{Place, Routed, ShardPlane};
 use crate::metrics::{RequestTimer, Rpc};
+use crate::service::kv::throttle;
 use crate::service::kv::write::parse;
 use crate::service::limits;
 
@@ -44,7 +45,37 @@ struct Call {
     begun: BTreeMap<usize, Begun>,
     told: mpsc::Receiver<Told>,
     elsewhere: FuturesUnordered<BoxFuture<'static, SentOn>>,
+    /// Writes that wait for the throttle; each resolves to those of them that are refused.
+    throttled: FuturesUnordered<BoxFuture<'static, Vec<(usize, Status)>>>,
     ready: Vec<v1::WriteOutcome>,
+}
+
+/// Writes for one replica here that wait for the throttle together.
+struct Throttled {
+    resident: Arc<Resident<Engine>>,
+    writes: Vec<(Write, Waiter)>,
+    delay: Duration,
+}
+
+impl Throttled {
+    /// Proposes the writes once there is room. Returns those that were refused instead, with their numbers.
+    async fn propose(self, engine: Engine) -> Vec<(usize, Status)> {
+        let Self { resident, mut writes, mut delay } = self;
+        let mut refused = Vec::new();
+        while !writes.is_empty() {
+            let first_deadline = writes.iter().filter_map(|(_, waiter)| waiter.until).min();
+            let Err(status) = throttle::wait(&engine, std::mem::take(&mut delay), first_deadline).await else {
+                resident.write_many(writes);
+                break;
+            };
+            // Those with time left wait on, unless the refusal was not for a deadline.
+            let now = Instant::now();
+            let is_over = |until: Option<Instant>| until.is_some_and(|until| until <= now);
+            let ended = writes.extract_if(.., |(_, waiter)| is_over(waiter.until) || !is_over(first_deadline));
+            refused.extend(ended.map(|(_, waiter)| (waiter.number, status.clone())));
+        }
+        refused
+    }
 }
 
 /// A write that was sent on: its number, what came of it, and where the next one is better sent.
@@ -65,9 +96,11 @@ impl ShardPlane {
             begun: BTreeMap::new(),
             told,
             elsewhere: FuturesUnordered::new(),
+            throttled: FuturesUnordered::new(),
             ready: Vec::new(),
         };
         let mut here: BTreeMap<ReplicaId, Together> = BTreeMap::new();
+        let mut throttled: BTreeMap<ReplicaId, Throttled> = BTreeMap::new();
         let arrived = Instant::now();
         for (number, v1::TimedWrite { write, within_ms }) in writes.into_iter().enumerate() {
             let write = write.unwrap_or_default();
@@ -75,10 +108,19 @@ impl ShardPlane {
             let until = (within_ms != 0).then(|| arrived + Duration::from_millis(within_ms.into()));
             match self.begin_here(write) {
                 Ok(Placed::Here(resident, write, begun)) => {
+                    let (replica, waiter) = (resident.replica().id(), Waiter { number, told: waiters.clone(), until });
+                    if let Some(delay) = begun.delay {
+                        let held = throttled.entry(replica).or_insert_with(|| Throttled {
+                            resident,
+                            writes: Vec::new(),
+                            delay,
+                        });
+                        held.delay = held.delay.max(delay);
+                        held.writes.push((write, waiter));
+                    } else {
+                        here.entry(replica).or_insert_with(|| (resident, Vec::new())).1.push((write, waiter));
+                    }
                     call.begun.insert(number, begun);
-                    let waiter = Waiter { number, told: waiters.clone(), until };
-                    let (_, together) = here.entry(resident.replica().id()).or_insert_with(|| (resident, Vec::new()));
-                    together.push((write, waiter));
                 }
                 Ok(Placed::Elsewhere(write)) => {
                     let sent_on = Arc::clone(&self).write_elsewhere(number, write, until);
@@ -88,6 +130,9 @@ impl ShardPlane {
             }
         }
         here.into_values().for_each(|(resident, writes)| resident.write_many(writes));
+        for held in throttled.into_values() {
+            call.throttled.push(Box::pin(held.propose(self.local.engine.clone())));
+        }
         Ok(Box::pin(stream::unfold(call, |mut call| async move {
             let outcomes = call.next().await?;
             Some((Ok(v1::WriteManyResponse { outcomes }), call))
@@ -159,9 +204,17 @@ fn kind(write: &v1::WriteRequest) -> Rpc {
 impl Call {
     /// The next outcomes; `None` once there are no more.
     async fn next(&mut self) -> Option<Vec<v1::WriteOutcome>> {
-        if self.ready.is_empty() {
+        while self.ready.is_empty() {
             let mut told = Vec::new();
             tokio::select! {
+                // Refusals first: with the last refused write goes the last sender, and that would pass for an unknown outcome.
+                biased;
+                Some(refused) = self.throttled.next(), if !self.throttled.is_empty() => {
+                    for (number, status) in refused {
+                        self.begun.remove(&number);
+                        self.end(number, Err(status), None);
+                    }
+                }
                 some = self.told.recv_many(&mut told, limits::MAX_WRITES), if !self.begun.is_empty() => {
                     for (number, answered) in told {
                         self.end_here(number, answered);

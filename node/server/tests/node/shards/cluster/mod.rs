@@ -51,6 +51,11 @@ fn free_port() -> u16 {
 impl TestCluster {
     /// Nodes of one cluster; it has not begun.
     pub async fn start(names: &[&str]) -> Self {
+        Self::start_with(names, &[]).await
+    }
+
+    /// As [`Self::start`], with these arguments until a node is restarted.
+    async fn start_with(names: &[&str], arguments: &[&str]) -> Self {
         let ports: Vec<u16> = names.iter().map(|_| free_port()).collect();
         let seeds: Vec<String> = ports.iter().map(|port| format!("'{PEERS}:{port}'")).collect();
         let mut nodes = Vec::new();
@@ -61,7 +66,7 @@ impl TestCluster {
             let text = text.replace("http: '127.0.0.1:0'}", &peer);
             let text = format!("{text}shards: {{clusterId: test-1, seeds: [{}]}}\n", seeds.join(", "));
             std::fs::write(folder.config(), text).unwrap();
-            let process = Some(NodeProcess::start(&folder, &[]));
+            let process = Some(NodeProcess::start(&folder, arguments));
             nodes.push(TestNode { folder, process, id: 0 });
         }
         let mut cluster = Self { nodes, sequence: AtomicU64::new(1), job: AtomicU64::new(1) };
@@ -73,7 +78,12 @@ impl TestCluster {
 
     /// Begun, with two data replicas on the first two nodes and a witness on the third.
     pub async fn grown(names: &[&str]) -> Self {
-        let cluster = Self::start(names).await;
+        Self::grown_with(names, &[]).await
+    }
+
+    /// As [`Self::grown`], with these arguments until a node is restarted.
+    pub async fn grown_with(names: &[&str], arguments: &[&str]) -> Self {
+        let cluster = Self::start_with(names, arguments).await;
         let begin = v1::InitializeRequest { cluster_id: "test-1".to_owned() };
         for _ in 0..2 {
             // Asked again it does nothing.
@@ -91,6 +101,12 @@ impl TestCluster {
 
     fn process(&self, node: usize) -> &NodeProcess {
         self.nodes[node].process.as_ref().unwrap()
+    }
+
+    /// The bytes in the files of a node's Raft logs.
+    pub fn log_bytes(&self, node: usize) -> u64 {
+        let files = std::fs::read_dir(self.nodes[node].folder.path().join("root/raft-log/db")).unwrap().flatten();
+        files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
     }
 
     pub async fn kv(&self, node: usize) -> KvClient<Channel> {

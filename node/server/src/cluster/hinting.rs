@@ -1,0 +1,120 @@
+//! Leaders send their followers placement hints: the hot keys of their faster tiers, one page after the other. Followers serve no
+//! reads, so without hints a new leader would start with its hot records in a slow tier.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use thermocline_engine::{Engine, HintCursor};
+use thermocline_proto::replica::v1 as wire;
+use thermocline_shard::host::Resident;
+use thermocline_shard::{NodeId, ReplicaId, Role};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Cluster;
+use crate::telemetry::chain;
+
+/// Between two pages of a node, whatever their shards.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The longest that a shard without hot keys is passed over.
+const LONGEST_BACKOFF: Duration = Duration::from_secs(16);
+/// A follower that does not answer so soon gets the keys with the next walk.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A shard with fewer reads a second has no hot keys to speak of.
+const LEAST_READ_RATE: f64 = 1.0 / 30.0;
+
+/// The walk over one shard.
+#[derive(Debug)]
+struct Walk {
+    cursor: HintCursor,
+    /// When its next page is due. The shard that has been due for longest goes first.
+    due: Instant,
+    backoff: Duration,
+}
+
+/// How long a shard waits after a page.
+fn backoff(before: Duration, was_useful: bool) -> Duration {
+    if was_useful { Duration::ZERO } else { (before * 2).clamp(PAUSE, LONGEST_BACKOFF) }
+}
+
+/// Sends pages until the token is cancelled.
+pub async fn send_hints(cluster: Arc<Cluster>, stop: CancellationToken) {
+    let mut walks = BTreeMap::new();
+    let forever = async {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            send_next_page(&cluster, &mut walks).await;
+        }
+    };
+    stop.run_until_cancelled(forever).await;
+}
+
+async fn send_next_page(cluster: &Cluster, walks: &mut BTreeMap<ReplicaId, Walk>) {
+    let is_read = |resident: &Resident<Engine>| cluster.figures.rates(resident.shard()).0 >= LEAST_READ_RATE;
+    let led = cluster.host.all().into_iter().filter(|resident| resident.replica().leads() && is_read(resident));
+    let led: BTreeMap<_, _> = led.map(|resident| (resident.replica().id(), resident)).collect();
+    let now = Instant::now();
+    walks.retain(|replica, _| led.contains_key(replica));
+    for replica in led.keys() {
+        walks.entry(*replica).or_insert_with(|| Walk {
+            cursor: HintCursor::default(),
+            due: now,
+            backoff: Duration::ZERO,
+        });
+    }
+    let next = walks.iter_mut().filter(|(_, walk)| walk.due <= now).min_by_key(|(_, walk)| walk.due);
+    let Some((resident, walk)) = next.and_then(|(replica, walk)| Some((led.get(replica)?, walk))) else { return };
+    let was_useful = send_page(cluster, resident, &mut walk.cursor).await;
+    walk.backoff = backoff(walk.backoff, was_useful);
+    walk.due = Instant::now() + walk.backoff;
+}
+
+/// Returns whether the page had hints and a follower took them.
+async fn send_page(cluster: &Cluster, resident: &Resident<Engine>, cursor: &mut HintCursor) -> bool {
+    let group = resident.replica().group();
+    let followers =
+        group.members.iter().filter(|(replica, member)| **replica != group.replica && member.role == Role::Data);
+    let followers: Vec<_> = followers.map(|(replica, member)| (*replica, member.node)).collect();
+    let Some(descriptor) = resident.descriptor().filter(|_| !followers.is_empty()) else { return false };
+    let (host, mut walking) = (Arc::clone(&cluster.host), std::mem::take(cursor));
+    let walk = move || (host.store().placement_hints(&descriptor.range, &mut walking), walking);
+    let Ok((hints, walked)) = tokio::task::spawn_blocking(walk).await else { return false };
+    *cursor = walked;
+    let hints = match hints {
+        Ok(hints) if hints.is_empty() => return false,
+        Ok(hints) => Bytes::from(hints),
+        Err(error) => {
+            tracing::debug!(shard = resident.shard().0, error = %chain(&error), "placement hints were not collected");
+            return false;
+        }
+    };
+    let sent = followers.into_iter().map(|(replica, node)| send(cluster, replica, node, hints.clone()));
+    join_all(sent).await.contains(&true)
+}
+
+async fn send(cluster: &Cluster, to: ReplicaId, node: NodeId, hints: Bytes) -> bool {
+    let Ok(mut peer) = cluster.lines.peer(node) else { return false };
+    let request = wire::FollowPlacementRequest { to: to.0, hints };
+    match tokio::time::timeout(TIMEOUT, peer.follow_placement(request)).await {
+        Ok(Ok(_)) => return true,
+        Ok(Err(status)) => tracing::debug!(replica = to.0, %status, "a follower did not take placement hints"),
+        Err(_) => tracing::debug!(replica = to.0, "a follower did not answer placement hints in time"),
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_without_hints_waits_longer_each_time_until_it_has_some() {
+        let waits = std::iter::successors(Some(Duration::ZERO), |before| Some(backoff(*before, false)));
+        let millis: Vec<u128> = waits.take(8).map(|wait| wait.as_millis()).collect();
+        assert_eq!(millis, [0, 500, 1000, 2000, 4000, 8000, 16_000, 16_000]);
+        assert_eq!(backoff(LONGEST_BACKOFF, true), Duration::ZERO);
+    }
+}

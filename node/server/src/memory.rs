@@ -1,0 +1,61 @@
+//! The node's memory budget: which limit applies, and returning freed memory to the system near that limit.
+
+use std::time::Duration;
+
+use thermocline_node_config::MemoryBudget;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{ByteSize, Settings};
+use crate::system::{LoadSampler, Roots, allocator, resident_bytes};
+
+/// How often the resident size is compared with the limit.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The budget for the configured limit, else for that of the control group or the host.
+pub fn budget(settings: &Settings) -> MemoryBudget {
+    divide(settings.memory_limit.map_or_else(enforced_limit, ByteSize::bytes), settings.shards.is_some())
+}
+
+/// The budget of a node with or without shards.
+pub fn divide(limit: u64, has_shards: bool) -> MemoryBudget {
+    if has_shards { MemoryBudget::replicated(limit) } else { MemoryBudget::standalone(limit) }
+}
+
+/// The size at which the system kills the process.
+pub fn enforced_limit() -> u64 {
+    LoadSampler::new(Roots::default(), &[], None).memory_limit_bytes()
+}
+
+/// Trims the allocator whenever the process has grown near its limit, until the token is cancelled.
+pub async fn trim_near_limit(limit: u64, stop: CancellationToken) {
+    let mut trimmed_to = 0;
+    while stop.run_until_cancelled(tokio::time::sleep(CHECK_EVERY)).await.is_some() {
+        let Some(now) = resident() else { continue };
+        trimmed_to = now.min(trimmed_to);
+        if is_trim_due(limit, now, trimmed_to) && tokio::task::spawn_blocking(allocator::trim).await.is_ok() {
+            trimmed_to = resident().unwrap_or(now);
+        }
+    }
+}
+
+/// A trim costs page faults later, so it is not repeated while the process keeps the size that the last one left.
+const fn is_trim_due(limit: u64, resident: u64, trimmed_to: u64) -> bool {
+    resident > limit / 8 * 5 && resident > trimmed_to + limit / 32
+}
+
+fn resident() -> Option<u64> {
+    resident_bytes(&std::fs::read_to_string("/proc/self/status").ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_allocator_is_trimmed_near_the_limit_and_again_only_after_growth() {
+        assert!(!is_trim_due(512, 300, 0));
+        assert!(is_trim_due(512, 400, 0));
+        assert!(!is_trim_due(512, 400, 390));
+        assert!(is_trim_due(512, 420, 390));
+    }
+}
