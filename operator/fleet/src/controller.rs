@@ -26,6 +26,7 @@ use crate::event::Event;
 use crate::held_tiers::held_tiers;
 use crate::home::{Home, NodeRun, Observed, Presence};
 use crate::moves::Moves;
+use crate::read_window::ReadWindow;
 use crate::rebalance;
 use crate::reconcile::{self, Action, Facts, Plan};
 use crate::restart::Wait;
@@ -67,6 +68,7 @@ pub struct Controller<H> {
     prepared: BTreeMap<String, String>,
     seen: BTreeMap<String, Observed>,
     figures_written: BTreeMap<(Kind, String), Instant>,
+    reads: ReadWindow,
     failures: BTreeMap<String, (String, Instant)>,
     /// Nodes that could not be started when it was last tried, and why.
     unstarted: BTreeMap<String, String>,
@@ -97,6 +99,7 @@ impl<H: Home> Controller<H> {
             prepared: BTreeMap::new(),
             seen: BTreeMap::new(),
             figures_written: BTreeMap::new(),
+            reads: ReadWindow::default(),
             failures: BTreeMap::new(),
             unstarted: BTreeMap::new(),
             lost: BTreeMap::new(),
@@ -184,7 +187,8 @@ impl<H: Home> Controller<H> {
         let (at_first, observed) = (observed, self.home.observe().await?);
         // The next round compares with this look, and would not see what ended before it.
         self.tell_ends(&at_first, &observed).await;
-        let statuses = self.watches.latest();
+        let mut statuses = self.watches.latest();
+        self.reads.narrow(&mut statuses, |name| desired.nodes.contains_key(name), Instant::now());
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         self.write_statuses(
             &objects,
@@ -394,12 +398,17 @@ impl<H: Home> Controller<H> {
         let mut told = status::told(objects, view);
         // Who waits until the cluster is ready looks at the others then.
         told.sort_by_key(|object| object.kind() == Kind::StorageCluster);
-        for new in told {
+        let is_due = |new: &Object| {
+            let old = objects.iter().find(|old| old.kind() == new.kind() && old.name() == new.name());
+            let rested = !self.figures_written.contains_key(&(new.kind(), new.name().to_owned()));
+            old.is_none_or(|old| status::is_urgent(old, new) || (rested && status::is_material(old, new)))
+        };
+        let due: Vec<bool> = told.iter().map(is_due).collect();
+        // The tiers' read shares are parts of one whole: one tier is never written without the others.
+        let tiers_are_due = told.iter().zip(&due).any(|(new, due)| *due && new.kind() == Kind::StorageTier);
+        for (new, due) in told.into_iter().zip(due) {
             let place = (new.kind(), new.name().to_owned());
-            let old = objects.iter().find(|old| old.kind() == place.0 && old.name() == place.1);
-            let rested = !self.figures_written.contains_key(&place);
-            let due = old.is_none_or(|old| status::is_urgent(old, &new) || (rested && status::is_material(old, &new)));
-            if due {
+            if due || (tiers_are_due && new.kind() == Kind::StorageTier) {
                 match self.home.write_status(new).await {
                     Ok(()) => drop(self.figures_written.insert(place, Instant::now())),
                     // The others may still find room.

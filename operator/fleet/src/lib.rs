@@ -31,6 +31,7 @@ mod news;
 pub mod parts;
 pub mod policy_message;
 mod pools;
+mod read_window;
 pub mod rebalance;
 pub mod reconcile;
 pub mod render;

@@ -3,16 +3,27 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use jiff::{SignedDuration, Timestamp};
 use thermocline_crds::v1alpha1::{self, MigrationPhase, Move, ValidatedKeyRange, ValidatedMigration};
 use thermocline_crds::{Kind, Object};
+use thermocline_planner::ShardId;
 use thermocline_proto::v1;
 
 use super::Controller;
 use crate::desired::{Desired, DesiredNode};
 use crate::home::{Home, Observed, Presence};
 use crate::migration::{self, Step};
-use crate::moves;
-use crate::reconcile;
+use crate::{migrations, moves, reconcile};
+
+/// A tier change of the planner that is older than this fails as soon as a node cannot continue it.
+const BLOCKED_AT_MOST: SignedDuration = SignedDuration::from_secs(60);
+
+/// Where a tier change runs.
+struct Scope {
+    nodes: Vec<String>,
+    /// Why it is to fail instead of going on.
+    give_up: Option<String>,
+}
 
 impl<H: Home> Controller<H> {
     pub(super) async fn migrate(
@@ -49,7 +60,15 @@ impl<H: Home> Controller<H> {
             if phase == MigrationPhase::Pending && lacks_others && valid.desired != v1alpha1::Desired::Cancel {
                 continue;
             }
-            let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), desired).await;
+            let mut scope = Scope { nodes: nodes_with(to_tier.as_str(), desired), give_up: None };
+            if let Some(shard) = migrations::planned_shard(raw) {
+                // Until it has begun, it waits at the gates of shard moves.
+                let Some(started) = raw.status.as_ref().and_then(|status| status.started_at.as_ref()) else {
+                    continue;
+                };
+                scope = self.scope_of_planned(&uid, shard, started.0, scope.nodes);
+            }
+            let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), scope, desired).await;
             if step.phase != phase {
                 let message = step.outcome.clone().unwrap_or_else(|| format!("to {to_tier}"));
                 self.note(Kind::Migration, object.name(), &format!("{:?}", step.phase), &message).await;
@@ -61,6 +80,20 @@ impl<H: Home> Controller<H> {
         }
         self.end_gone(&live).await;
         steps
+    }
+
+    /// The planner's tier change runs on the nodes of its shard. It holds that shard, so it gives up rather than delay a repair.
+    fn scope_of_planned(&self, uid: &str, shard: ShardId, started: Timestamp, mut nodes: Vec<String>) -> Scope {
+        let members = self.migrations.data_nodes(shard).unwrap_or_default();
+        // A controller that has just started does not know all nodes by name yet.
+        if !members.is_empty() && members.keys().all(|name| nodes.contains(name)) {
+            nodes.retain(|name| members.contains_key(name));
+        }
+        let unreachable = members.iter().find(|(_, is_reachable)| !**is_reachable);
+        let unreachable = unreachable.map(|(name, _)| format!("{name} is unreachable"));
+        let is_overdue = (self.clock)().duration_since(started) > BLOCKED_AT_MOST;
+        let blocked = migration::step(v1alpha1::Desired::Run, &self.moves.parts(uid, &nodes)).held;
+        Scope { nodes, give_up: unreachable.or(blocked.filter(|_| is_overdue)) }
     }
 
     /// Deleting a migration that runs cancels it.
@@ -104,13 +137,9 @@ impl<H: Home> Controller<H> {
         name: &str,
         valid: &ValidatedMigration,
         (range, to_tier): (&ValidatedKeyRange, &str),
+        Scope { nodes, give_up }: Scope,
         desired: &Desired,
     ) -> Step {
-        // A pool without the tier keeps the range where it is. Where none has it, the nodes say so.
-        let has_tier = |node: &DesiredNode| node.run.config.tiers.iter().any(|tier| tier.name == to_tier);
-        let is_nowhere = !desired.nodes.values().any(has_tier);
-        let nodes = desired.nodes.iter().filter(|(_, node)| is_nowhere || has_tier(node));
-        let nodes: Vec<String> = nodes.map(|(name, _)| name.clone()).collect();
         if desired.nodes.is_empty() {
             return Step {
                 begin: Vec::new(),
@@ -122,7 +151,13 @@ impl<H: Home> Controller<H> {
                 held: None,
             };
         }
-        let step = migration::step(valid.desired, &self.moves.parts(uid, &nodes));
+        let give_up = give_up.filter(|_| valid.desired != v1alpha1::Desired::Cancel);
+        let wanted = if give_up.is_some() { v1alpha1::Desired::Cancel } else { valid.desired };
+        let mut step = migration::step(wanted, &self.moves.parts(uid, &nodes));
+        if let (Some(why), MigrationPhase::Cancelled) = (give_up, step.phase) {
+            step.phase = MigrationPhase::Failed;
+            step.outcome = Some(format!("{why}; {} bytes had moved and stay where they are", step.bytes));
+        }
         let statuses = self.watches.latest();
         for node in step.begin.iter().filter(|_| !desired.paused) {
             let Some(uri) = self.watches.heard_at(node).filter(|_| reconcile::serves(statuses.get(node))) else {
@@ -146,4 +181,12 @@ impl<H: Home> Controller<H> {
         }
         step
     }
+}
+
+/// A pool without the tier keeps the range where it is. Where none has it, the nodes say so.
+fn nodes_with(to_tier: &str, desired: &Desired) -> Vec<String> {
+    let has_tier = |node: &DesiredNode| node.run.config.tiers.iter().any(|tier| tier.name == to_tier);
+    let is_nowhere = !desired.nodes.values().any(has_tier);
+    let nodes = desired.nodes.iter().filter(|(_, node)| is_nowhere || has_tier(node));
+    nodes.map(|(name, _)| name.clone()).collect()
 }

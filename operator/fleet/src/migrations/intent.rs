@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use thermocline_crds::v1alpha1::Move;
 use thermocline_planner::fleet::Role;
-use thermocline_planner::{Change, NodeId, ReplicaId, ShardId};
+use thermocline_planner::{Change, NodeId, ReplicaId, ShardId, TierRank};
 use thermocline_proto::v1;
 
-use super::{Item, words};
+use super::{Item, tier_change, words};
 use crate::rebalance::{Known, led, named};
 
 /// What stands for what is not known; no node and no replica has it.
@@ -42,8 +42,15 @@ pub fn change(item: &Item, known: &Known) -> Change {
         }
         Move::MergeShards { .. } => Change::MergeShards { left: shard, right: merged(item, told, known) },
         Move::SplitShard { at, .. } => Change::SplitShard { shard, at: at.clone().unwrap_or_default() },
-        // No move of a shard.
-        Move::ChangeTier { .. } => Change::SplitShard { shard: NO_SHARD, at: Vec::new() },
+        Move::ChangeTier { to_tier, .. } => {
+            tier_change::change(known, shard, to_tier.as_str()).unwrap_or(Change::ChangeTier {
+                shard,
+                node: NodeId(NONE),
+                from_tier: TierRank(0),
+                to_tier: TierRank(0),
+                bytes: 0,
+            })
+        }
     }
 }
 

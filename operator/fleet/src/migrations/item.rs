@@ -8,6 +8,7 @@ use thermocline_crds::v1alpha1::{MigrationPhase, MigrationPriority, MigrationSta
 use thermocline_planner::{Moment, Priority, Reason, ShardId};
 
 use super::identity::job_of;
+use super::tier_change::planned_shard;
 use super::words;
 
 /// A Migration between nodes.
@@ -31,7 +32,7 @@ pub struct Item {
     pub status: MigrationStatus,
 }
 
-/// The Migrations between nodes; those that cannot be parsed are told elsewhere.
+/// The Migrations between nodes and the planner's tier changes; those that cannot be parsed are told elsewhere.
 #[must_use]
 pub fn items(objects: &[Object]) -> Vec<Item> {
     let item = |object: &Object| {
@@ -41,7 +42,7 @@ pub fn items(objects: &[Object]) -> Vec<Item> {
         let metadata = object.metadata();
         Some(Item {
             uid: metadata.uid.clone().unwrap_or_else(|| name.clone()),
-            shard: ShardId(valid.what.shard()?),
+            shard: valid.what.shard().map(ShardId).or_else(|| planned_shard(raw))?,
             planner_made: raw.is_planner_made(),
             created: metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
             generation: metadata.generation,
@@ -64,6 +65,11 @@ impl Item {
     #[must_use]
     pub const fn has_begun(&self) -> bool {
         self.status.started_at.is_some()
+    }
+
+    /// Whether it is a tier change, which the shard's nodes carry out instead of its leader.
+    pub(crate) const fn changes_tier(&self) -> bool {
+        matches!(self.valid.what, Move::ChangeTier { .. })
     }
 
     /// Whether a person has to approve it before it begins.

@@ -19,6 +19,7 @@ mod planned;
 mod proposals;
 mod retention;
 mod telling;
+mod tier_change;
 mod waiting;
 mod words;
 
@@ -33,6 +34,7 @@ pub use planned::moves;
 pub use proposals::{Proposed, overtaken, proposed};
 pub use retention::superfluous;
 pub use telling::{conditions, tell};
+pub(crate) use tier_change::{data_nodes, planned_shard};
 pub use waiting::{Held, PROPOSAL_LIFE, Verdict, Waiting};
 
 #[cfg(test)]

@@ -8,14 +8,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use thermocline_crds::v1alpha1::{
     Desired, MADE_BY_LABEL, Migration, MigrationKind, MigrationPhase, MigrationSpec, PLANNER, Planned, key_fields,
 };
-use thermocline_planner::{Change, NodeId, Priority, Proposal};
+use thermocline_planner::{Change, NodeId, Priority, Proposal, ShardId};
 
 use super::forecast;
 use super::identity::hash;
 use super::item::moment;
 use super::words;
-use super::{Item, tell};
-use crate::rebalance::Known;
+use super::{Item, tell, tier_change};
+use crate::rebalance::{Known, led};
 
 /// What a person cancelled is not proposed again for so long.
 const CANCELLED: Duration = Duration::from_secs(3600);
@@ -40,7 +40,7 @@ pub fn proposed(proposals: &[Proposal], items: &[Item], known: &Known, cluster: 
     for proposal in proposals {
         let change = &proposal.change;
         let Some(spec) = spec(proposal, known, cluster) else { continue };
-        let base = base(&spec);
+        let base = base(&spec, change.shard());
         if items.iter().any(|item| rests(item, &base, proposal.priority, now)) {
             continue;
         }
@@ -59,7 +59,10 @@ pub fn proposed(proposals: &[Proposal], items: &[Item], known: &Known, cluster: 
 }
 
 fn object(proposal: &Proposal, spec: MigrationSpec, name: String, known: &Known, now: Timestamp) -> Migration {
-    let labels = BTreeMap::from([(MADE_BY_LABEL.to_owned(), PLANNER.to_owned())]);
+    let mut labels = BTreeMap::from([(MADE_BY_LABEL.to_owned(), PLANNER.to_owned())]);
+    if let Change::ChangeTier { shard, .. } = proposal.change {
+        labels.insert(tier_change::SHARD_LABEL.to_owned(), shard.0.to_string());
+    }
     let metadata = ObjectMeta { name: Some(name), labels: Some(labels), ..ObjectMeta::default() };
     let replica = match proposal.change {
         Change::MoveReplica { replica, .. } | Change::RemoveReplica { replica, .. } => Some(words::number(replica.0)),
@@ -122,7 +125,11 @@ fn spec(proposal: &Proposal, known: &Known, cluster: &str) -> Option<MigrationSp
         }
         // The one behind it when it begins.
         Change::MergeShards { .. } => spec.kind = MigrationKind::MergeShards,
-        Change::ChangeTier { .. } => return None,
+        Change::ChangeTier { shard, node, to_tier, .. } => {
+            (spec.kind, spec.shard) = (MigrationKind::ChangeTier, None);
+            spec.range = Some(tier_change::range_of(led(known, shard.0)?));
+            spec.to_tier = Some(tier_change::tier_name(known, *node, *to_tier)?);
+        }
     }
     Some(spec)
 }
@@ -134,7 +141,7 @@ pub(super) fn name_of(known: &Known, node: NodeId) -> String {
 }
 
 /// What the names of objects for the same move for the same reason begin with.
-fn base(spec: &MigrationSpec) -> String {
+fn base(spec: &MigrationSpec, shard: ShardId) -> String {
     let kind = match spec.kind {
         MigrationKind::MoveReplica => "move-replica",
         MigrationKind::AddReplica => "add-replica",
@@ -146,7 +153,7 @@ fn base(spec: &MigrationSpec) -> String {
     };
     let what = (&spec.cluster, &spec.from, &spec.to, &spec.role, &spec.at, &spec.at_base64);
     let particular = hash(&format!("{what:?} {:?} {:?}", spec.priority, spec.reason)) & 0xffff_ffff;
-    format!("{kind}-{}-{particular:08x}", spec.shard.unwrap_or_default())
+    format!("{kind}-{}-{particular:08x}", shard.0)
 }
 
 /// Which of the objects for the same move one is.

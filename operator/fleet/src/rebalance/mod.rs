@@ -3,6 +3,7 @@
 
 mod averages;
 mod busy;
+mod cold;
 mod failures;
 mod imbalance;
 mod level;
@@ -14,6 +15,7 @@ mod test_fleet;
 
 pub use averages::LoadAverage;
 pub use busy::BusyShards;
+pub(crate) use cold::{ColdRule, ColdShards};
 pub use failures::Failures;
 pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;

@@ -8,9 +8,6 @@ use thermocline_planner::policy::{
 
 use crate::desired::{Desired, DesiredNode};
 
-/// What the nodes can carry out.
-const ABILITIES: Abilities = Abilities { exchanges: true, read_replicas: true, merges: true, tier_changes: false };
-
 /// What holds for all shards of the cluster.
 #[must_use]
 pub fn policy(desired: &Desired) -> Policy {
@@ -20,7 +17,10 @@ pub fn policy(desired: &Desired) -> Policy {
 /// The same as the planner takes it, with what nodes can do.
 #[must_use]
 pub fn policies(desired: &Desired) -> Policies {
-    Policies { by_pool: [].into(), fallback: policy(desired), abilities: ABILITIES }
+    let mut governing = desired.nodes.values().filter_map(|node| node.governed_by.as_ref());
+    let tier_changes = governing.all(|policy| policy.tiering != v1alpha1::Tiering::Paused);
+    let abilities = Abilities { tier_changes, ..Abilities::default() };
+    Policies { by_pool: [].into(), fallback: policy(desired), abilities }
 }
 
 fn policy_of(node: &DesiredNode) -> Policy {

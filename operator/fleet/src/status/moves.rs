@@ -1,5 +1,6 @@
 //! What is told of policies and migrations.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use thermocline_crds::Kind;
 use thermocline_crds::condition::ConditionType;
 use thermocline_crds::reasons::Reason;
@@ -71,6 +72,10 @@ impl View<'_> {
         status.progress = Some(step.progress.max(status.progress.unwrap_or(0)));
         status.bytes_moved = Some(count(step.bytes).max(status.bytes_moved.unwrap_or(0)));
         status.outcome = step.outcome.clone();
+        // The planner's history and the retention of its Migrations go by this time.
+        if step.phase.is_final() && status.started_at.is_some() {
+            status.ended_at = Some(Time(self.now));
+        }
         let done = || format!("{} of 100 parts are done", step.progress);
         let held = || step.held.as_ref().map(|why| format!("{}; it is tried again: {why}", done()));
         let words = step.outcome.clone().or_else(held).unwrap_or_else(done);

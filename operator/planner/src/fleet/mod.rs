@@ -11,6 +11,8 @@ pub use open_move::{HISTORY_LIMIT, MoveRecord, OpenMove, OpenPhase};
 pub use shard::{Replica, Role, Shard, ShardLoad, ShardTimes, SplitKey};
 pub use validate::FleetError;
 
+use std::collections::BTreeSet;
+
 use crate::{NodeId, PoolName, ShardId};
 
 /// What a [`FleetState`] is made of, in any order.
@@ -38,6 +40,8 @@ pub struct FleetState {
     held: Vec<Vec<Held>>,
     /// Of each node, in order, the operations a second that its replicas account for.
     operations: Vec<f64>,
+    /// See [`Self::with_cold_shards`].
+    cold_shards: Option<BTreeSet<ShardId>>,
 }
 
 /// A replica, by its place.
@@ -80,7 +84,7 @@ impl FleetState {
                 operations[node] += shard.operations_at(replica.role, replica.leader);
             }
         }
-        Ok(Self { pools: pools(&parts), parts, held, operations })
+        Ok(Self { pools: pools(&parts), parts, held, operations, cold_shards: None })
     }
 
     /// The parts, to be changed and made a fleet again.
@@ -94,6 +98,19 @@ impl FleetState {
     pub fn with_wavering(mut self, pools: Vec<PoolName>) -> Self {
         self.parts.wavering = pools;
         self
+    }
+
+    /// The same, for an executor whose ChangeTier brings every key of a shard to one tier. Only these shards, which have no hot
+    /// keys to lose, then change their tier, and never to a tier above one that already holds some of their bytes.
+    #[must_use]
+    pub fn with_cold_shards(mut self, shards: BTreeSet<ShardId>) -> Self {
+        self.cold_shards = Some(shards);
+        self
+    }
+
+    /// See [`Self::with_cold_shards`]; `None` where a ChangeTier moves only the bytes that it names.
+    pub(crate) const fn cold_shards(&self) -> Option<&BTreeSet<ShardId>> {
+        self.cold_shards.as_ref()
     }
 
     /// The nodes, in the order of their ids.

@@ -131,6 +131,26 @@ fn a_full_fast_tier_gives_to_the_slower_medium_where_that_is_cheaper() {
 }
 
 #[test]
+fn where_whole_shards_change_their_tier_only_cold_ones_do_and_nothing_moves_up() {
+    let mut nodes = vec![node(1), node(2), node(3)];
+    nodes.iter_mut().for_each(|node| node.tiers = vec![tier(0, 10 * GIB), tier(10, 100 * GIB), tier(20, 100 * GIB)]);
+    let mut parts = fleet(nodes, (1..=9).map(|id| shard(id, &[1, 2, 3])).collect());
+    parts.shards[4].bytes.push((TierRank(20), GIB));
+    let changes = |cold: &[u64]| {
+        let state = crate::FleetState::new(parts.clone()).unwrap();
+        let state = state.with_cold_shards(cold.iter().copied().map(ShardId).collect());
+        let proposals = crate::plan(&state, &unbalanced(), NOW).proposals.into_iter();
+        let tier_changes = proposals.filter_map(|proposal| match proposal.change {
+            Change::ChangeTier { shard, to_tier, .. } => Some((shard.0, to_tier.0)),
+            _ => None,
+        });
+        tier_changes.collect::<Vec<_>>()
+    };
+    assert_eq!(changes(&[]), []);
+    assert_eq!(changes(&[3, 5]), [(3, 10), (5, 20)]);
+}
+
+#[test]
 fn a_hot_shard_gets_a_read_replica_and_loses_it_when_it_has_cooled() {
     let mut parts = fleet(vec![node(1), node(2), node(3), node(4)], (1..=4).map(|id| shard(id, &[1, 2, 3])).collect());
     parts.shards[0].load = ShardLoad { reads: 2_000.0, cpu: 2.0, hot_keys: 100, ..ShardLoad::default() };

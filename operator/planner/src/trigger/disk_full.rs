@@ -159,7 +159,16 @@ pub(super) fn slower_tier(
     bytes: u64,
 ) -> Option<Change> {
     let node = &view.fleet.nodes()[place];
-    let (from_tier, to_tier) = (node.tiers[number].rank, node.tiers.get(number + 1)?.rank);
+    let (from_tier, mut to_tier) = (node.tiers[number].rank, node.tiers.get(number + 1)?.rank);
+    let mut arriving = bytes;
+    if let Some(cold) = view.fleet.cold_shards() {
+        if !cold.contains(&shard.id) {
+            return None;
+        }
+        let stored = || shard.bytes.iter().filter(|(_, bytes)| *bytes > 0);
+        to_tier = stored().map(|(rank, _)| *rank).fold(to_tier, Ord::max);
+        arriving = stored().filter(|(rank, _)| *rank < to_tier).map(|(_, bytes)| bytes).sum();
+    }
     let has_room = |replica: &Replica| {
         let Some(place) = view.fleet.place_of(replica.node) else {
             return false;
@@ -167,7 +176,7 @@ pub(super) fn slower_tier(
         let highest = view.policy_of_node(place).triggers.disk_usage_percent;
         let mut tiers = view.fleet.nodes()[place].tiers.iter().enumerate();
         tiers.find(|(_, tier)| tier.rank == to_tier).is_some_and(|(number, tier)| {
-            let after = ledger.tier_used(place, number).saturating_add(bytes);
+            let after = ledger.tier_used(place, number).saturating_add(arriving);
             !tier.degraded && tier.percent(after) <= tier.high_percent.min(highest)
         })
     };

@@ -82,6 +82,9 @@ impl Scene<'_> {
         if let Some(missing) = self.missing(item, &proposal.change) {
             return Err(Held::ForNow(missing));
         }
+        if item.changes_tier() && !self.cold.is_quiet(item.shard) {
+            return Err(Held::ForGood(format!("{} is no longer cold, or tiering is paused", item.shard)));
+        }
         let mut parts = self.parts();
         // Of two that wait for one shard only one is in there; this one is judged.
         parts.open.retain(|open| open.phase == OpenPhase::Running || open.change.shard() != item.shard);

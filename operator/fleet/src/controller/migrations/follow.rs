@@ -19,7 +19,7 @@ impl<H: Home> Controller<H> {
         let live = |uid: &str| scene.items.iter().any(|item| item.uid == uid && !item.is_over());
         let jobs = &self.memory.shard_jobs;
         self.migrations.asking.retain(|uid| live(uid) || jobs.contains_key(uid));
-        for item in scene.items.iter().filter(|item| item.has_begun() && !item.is_over()) {
+        for item in scene.items.iter().filter(|item| item.has_begun() && !item.is_over() && !item.changes_tier()) {
             let step = self.step_of_shard(item, scene);
             if let Some(refused) = &step.refused {
                 self.failed(Kind::Migration, &item.name, "TooLate", refused).await;
@@ -119,6 +119,10 @@ impl Scene<'_> {
     /// The status of a completed move, where it is time to tell what it did to the load.
     fn settled(&self, item: &Item) -> Option<MigrationStatus> {
         let ago = Duration::try_from(self.now.duration_since(item.status.ended_at.as_ref()?.0)).ok()?;
+        if item.changes_tier() && item.completed() && item.status.result.is_none() {
+            let result = self.result(item, item.status.bytes_moved.unwrap_or(0).unsigned_abs());
+            return Some(MigrationStatus { result: Some(Box::new(result)), ..item.status.clone() });
+        }
         let told = item.status.result.as_deref()?;
         let result = migrations::settled(told, ago, || self.result(item, told.bytes.unsigned_abs()))?;
         Some(MigrationStatus { result: Some(Box::new(result)), ..item.status.clone() })

@@ -17,7 +17,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{MigrationStatus, Mode};
 use thermocline_crds::{Kind, Object};
-use thermocline_planner::{FleetError, FleetParts, FleetState, Moment, Policy, RefusalKind};
+use thermocline_planner::{FleetError, FleetParts, FleetState, Moment, Policy, RefusalKind, ShardId};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ use crate::chain::chain;
 use crate::desired::Desired;
 use crate::home::Home;
 use crate::migrations::{self, Item};
-use crate::rebalance::{self, Balance, BusyShards, Failures, Heard, Known, LoadAverage, Moves};
+use crate::rebalance::{self, Balance, BusyShards, ColdRule, ColdShards, Failures, Heard, Known, LoadAverage, Moves};
 use crate::roster;
 use asking::Asking;
 
@@ -44,6 +44,7 @@ pub(super) struct Migrations {
     /// From when to when nodes were last silent.
     away: BTreeMap<u64, (Instant, Instant)>,
     busy: BusyShards,
+    cold: ColdShards,
     failures: Failures,
     level: rebalance::LevelDisks,
     asking: Asking,
@@ -60,6 +61,7 @@ struct Scene<'a> {
     known: Known,
     items: Vec<Item>,
     busy: BusyShards,
+    cold: ColdShards,
     failures: Failures,
     now: Timestamp,
 }
@@ -121,6 +123,13 @@ impl Migrations {
         rebalance::all_shards(&known).is_some()
     }
 
+    /// The names of the nodes that store a shard, and whether each is reachable; `None` while the shard has no known leader.
+    pub(super) fn data_nodes(&self, shard: ShardId) -> Option<BTreeMap<String, bool>> {
+        let known = self.known();
+        let nodes = migrations::data_nodes(&known, shard)?;
+        Some(nodes.into_iter().map(|heard| (heard.name.clone(), heard.is_fresh())).collect())
+    }
+
     fn known(&self) -> Known {
         let known = self.heard.iter().map(|(node, (name, status, at))| {
             let away = self.away.get(node).map(|(gone, back)| (gone.elapsed(), back.elapsed()));
@@ -157,12 +166,13 @@ impl Scene<'_> {
     fn parts(&self) -> FleetParts {
         let mut parts = rebalance::fleet_parts(self.desired, &self.known, &self.moves(), self.moment());
         self.busy.tell(&mut parts.shards);
+        self.cold.tell(&mut parts.shards);
         self.failures.tell(&mut parts.nodes);
         parts
     }
 
     fn fleet(&self) -> Result<FleetState, FleetError> {
-        FleetState::new(self.parts())
+        Ok(FleetState::new(self.parts())?.with_cold_shards(self.cold.cold()))
     }
 
     /// A text of the planner with the names of the nodes instead of their numbers.
@@ -185,10 +195,13 @@ impl<H: Home> Controller<H> {
         for heard in known.values_mut() {
             heard.is_gone = roster::is_struck_off(&self.memory.rosters, &heard.name);
         }
-        let (busy, failures) = (BusyShards::default(), Failures::default());
-        let mut scene = Scene { desired, known, items, busy, failures, now: (self.clock)() };
-        self.migrations.busy.observe(&scene.parts().shards, &rebalance::policies(desired), scene.moment());
+        let (busy, cold, failures) = (BusyShards::default(), ColdShards::default(), Failures::default());
+        let mut scene = Scene { desired, known, items, busy, cold, failures, now: (self.clock)() };
+        let shards = scene.parts().shards;
+        self.migrations.busy.observe(&shards, &rebalance::policies(desired), scene.moment());
         scene.busy = self.migrations.busy.clone();
+        self.migrations.cold.observe(&shards, &scene.known, ColdRule::of(desired), scene.moment());
+        scene.cold = self.migrations.cold.clone();
         self.migrations.failures.observe(&self.seen, scene.moment());
         scene.failures = self.migrations.failures.clone();
         self.take_answers(&scene).await;
