@@ -1,21 +1,20 @@
-# When data moves between media and between nodes. These are the defaults, written out: what is read more than 1000 times a day
-# and was read within the hour belongs to hot, more than 100 times and within the day to warm, the rest to cold.
+# When data moves between tiers and between nodes. These are the defaults, written out.
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:
   name: by-heat
 spec:
   cluster: demo
+  # Each tier holds the hottest data that fits under its low watermark. A record that a slower tier serves a few times is copied up
+  # at once; over the high watermark the coldest records move one tier down. `Paused` stops all of it.
   tiering: Auto
-  temperatures:
-    hot:
-      reads: 1000
-      per: 24h
-      readWithin: 1h
-    warm:
-      reads: 100
-      per: 24h
-      readWithin: 24h
+  # Optional lower bounds on the read rate: a record that is read less often is not promoted, even if the tier has room.
+  # temperatures:
+  #   hot:
+  #     reads: 1000
+  #     per: 24h
+  #     readWithin: 1h
+  # The interval and the residency pace demotion by age. They never delay promotion or eviction.
   evaluationInterval: 1h
   hysteresis: 2
   minResidency: 10m

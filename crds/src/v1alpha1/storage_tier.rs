@@ -54,7 +54,8 @@ pub struct StorageTierSpec {
     pub rank: i32,
     /// What it is made of; gives the defaults of `profile` and of `costPerGiBMonth`.
     pub medium: Medium,
-    /// What it may hold on every node, such as `1Gi` and at least `8Mi`; a pool can say otherwise. The file system's size bounds it too.
+    /// Hard limit of the tier on each node, such as `1Gi` and at least `8Mi`; a pool can override it, and the file system's size
+    /// bounds it too. Writers are slowed near the limit. Puts are refused only when every tier is full.
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_SIZE))]
     pub size: String,
@@ -66,7 +67,7 @@ pub struct StorageTierSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     pub reserve: Option<String>,
-    /// When data moves down for lack of space.
+    /// Fill levels that bound promotion and start eviction.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.lowPercent < self.highPercent")
         .message("watermarks.lowPercent must be less than watermarks.highPercent"))]
@@ -129,11 +130,11 @@ impl Medium {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Watermarks {
-    /// Over this percentage of its capacity data moves down; at most 99.
+    /// Over this percentage of the size, the coldest records move one tier down at once; at most 99.
     #[serde(default = "default_high")]
     #[schemars(range(max = 99))]
     pub high_percent: i32,
-    /// Down to this percentage; at least 1.
+    /// Each tier but the slowest holds the hottest data that fits under this percentage, and eviction ends there; at least 1.
     #[serde(default = "default_low")]
     #[schemars(range(min = 1))]
     pub low_percent: i32,
@@ -178,7 +179,7 @@ pub struct TierInPool {
     /// Its keys, estimated.
     #[schemars(schema_with = "count")]
     pub keys: i64,
-    /// Of a hundred reads, how many it serves.
+    /// Percentage of the pool's tier reads that this tier served in the last minute with reads. Row cache hits are not counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_share_percent: Option<f64>,
     /// What 99 of a hundred of its reads do not exceed, in microseconds.

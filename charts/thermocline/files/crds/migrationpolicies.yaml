@@ -97,7 +97,7 @@ spec:
                 type: string
               evaluationInterval:
                 default: 1h
-                description: How often data is classified, at least a second.
+                description: Interval of demotion by age, at least `1s`. Promotion and eviction do not wait for it.
                 pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                 type: string
                 x-kubernetes-validations:
@@ -114,7 +114,9 @@ spec:
                 type: number
               minResidency:
                 default: 10m
-                description: Data stays at least so long where it was moved to.
+                description: |-
+                  Minimum time in a tier before data is demoted by age, and between two moves of a shard. Promotion and eviction do not
+                  wait for it.
                 pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                 type: string
               mode:
@@ -162,9 +164,10 @@ spec:
                   - message: readWithin must not be longer than per
                     rule: '!has(self.readWithin) || duration(self.readWithin) <= duration(self.per)'
                 description: |-
-                  What earns a key its place in a tier, by the tier's name. The slowest tier takes the rest and must not be named.
-                  Without it the fastest takes what is read more than 1000 times a day and was read within the hour, the next what is
-                  read more than 100 times a day and was read within the day.
+                  Lower bounds on the read rate of a tier's records, by tier name. The slowest tier takes the rest and must not be named.
+                  If absent, capacity alone decides promotion: each tier holds the hottest data that fits, and a record that a slower tier
+                  serves a few times is copied up at once. Demotion by age then uses 1000 reads a day and one within the hour for the fastest
+                  tier, and 100 reads a day and one within the day for the next.
                 maxProperties: 3
                 type: object
                 x-kubernetes-validations:
@@ -173,8 +176,8 @@ spec:
               tiering:
                 default: Auto
                 description: |-
-                  Whether the nodes move data between media. Paused, they make no space either: the fastest tier fills with what is
-                  written, and once its device is under its reserve writes are refused.
+                  Whether records move between tiers. `Paused` stops promotion, eviction, demotion by age and the planner's tier changes,
+                  so the fastest tier fills with writes.
                 enum:
                 - Auto
                 - Paused
@@ -193,7 +196,9 @@ spec:
                 properties:
                   coldKeys:
                     default: 10000
-                    description: 'ColdDataArchive: so many keys of a shard are colder than the tier they are in, which is over its low watermark.'
+                    description: |-
+                      ColdDataArchive: number of cold keys from which a shard is moved out of a tier that is over its low watermark. All keys of
+                      a shard that has been nearly idle for `minResidency` are cold.
                     format: int64
                     minimum: 1.0
                     type: integer
@@ -263,7 +268,7 @@ spec:
               windows:
                 description: |-
                   When moves between nodes that can wait may begin; at any time if empty. Lost copies, full and overloaded nodes, those that are
-                  to go, splits and what a person asks for do not wait, nor does what moves between media.
+                  to go, splits and what a person asks for do not wait, nor do the nodes' own tier moves.
                 items:
                   description: A part of the day, in UTC.
                   properties:

@@ -187,7 +187,9 @@ spec:
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
               size:
-                description: What it may hold on every node, such as `1Gi` and at least `8Mi`; a pool can say otherwise. The file system's size bounds it too.
+                description: |-
+                  Hard limit of the tier on each node, such as `1Gi` and at least `8Mi`; a pool can override it, and the file system's size
+                  bounds it too. Writers are slowed near the limit. Puts are refused only when every tier is full.
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
                 x-kubernetes-validations:
@@ -211,17 +213,17 @@ spec:
                 default:
                   highPercent: 85
                   lowPercent: 75
-                description: When data moves down for lack of space.
+                description: Fill levels that bound promotion and start eviction.
                 properties:
                   highPercent:
                     default: 85
-                    description: Over this percentage of its capacity data moves down; at most 99.
+                    description: Over this percentage of the size, the coldest records move one tier down at once; at most 99.
                     format: int32
                     maximum: 99.0
                     type: integer
                   lowPercent:
                     default: 75
-                    description: Down to this percentage; at least 1.
+                    description: Each tier but the slowest holds the hottest data that fits under this percentage, and eviction ends there; at least 1.
                     format: int32
                     minimum: 1.0
                     type: integer
@@ -309,7 +311,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     readSharePercent:
-                      description: Of a hundred reads, how many it serves.
+                      description: Percentage of the pool's tier reads that this tier served in the last minute with reads. Row cache hits are not counted.
                       format: double
                       type: number
                     usedBytes:

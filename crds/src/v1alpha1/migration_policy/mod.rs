@@ -56,17 +56,18 @@ pub struct MigrationPolicySpec {
     /// missing (moves of priority Critical) are made anew at once, whatever it says.
     #[serde(default)]
     pub mode: Mode,
-    /// Whether the nodes move data between media. Paused, they make no space either: the fastest tier fills with what is
-    /// written, and once its device is under its reserve writes are refused.
+    /// Whether records move between tiers. `Paused` stops promotion, eviction, demotion by age and the planner's tier changes,
+    /// so the fastest tier fills with writes.
     #[serde(default)]
     pub tiering: Tiering,
-    /// What earns a key its place in a tier, by the tier's name. The slowest tier takes the rest and must not be named.
-    /// Without it the fastest takes what is read more than 1000 times a day and was read within the hour, the next what is
-    /// read more than 100 times a day and was read within the day.
+    /// Lower bounds on the read rate of a tier's records, by tier name. The slowest tier takes the rest and must not be named.
+    /// If absent, capacity alone decides promotion: each tier holds the hottest data that fits, and a record that a slower tier
+    /// serves a few times is copied up at once. Demotion by age then uses 1000 reads a day and one within the hour for the fastest
+    /// tier, and 100 reads a day and one within the day for the next.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "temperatures")]
     pub temperatures: BTreeMap<String, Temperature>,
-    /// How often data is classified, at least a second.
+    /// Interval of demotion by age, at least `1s`. Promotion and eviction do not wait for it.
     #[serde(default = "default_evaluation_interval")]
     #[schemars(schema_with = "time_span")]
     #[x_kube(validation = Rule::new("duration(self) >= duration('1s')").message("evaluationInterval must be at least 1s"))]
@@ -76,7 +77,8 @@ pub struct MigrationPolicySpec {
     #[serde(default = "default_hysteresis")]
     #[schemars(range(min = 1.0, max = 100.0))]
     pub hysteresis: f64,
-    /// Data stays at least so long where it was moved to.
+    /// Minimum time in a tier before data is demoted by age, and between two moves of a shard. Promotion and eviction do not
+    /// wait for it.
     #[serde(default = "default_min_residency")]
     #[schemars(schema_with = "time_span")]
     pub min_residency: String,
@@ -91,7 +93,7 @@ pub struct MigrationPolicySpec {
     #[serde(default)]
     pub budget: Budget,
     /// When moves between nodes that can wait may begin; at any time if empty. Lost copies, full and overloaded nodes, those that are
-    /// to go, splits and what a person asks for do not wait, nor does what moves between media.
+    /// to go, splits and what a person asks for do not wait, nor do the nodes' own tier moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub windows: Vec<Window>,
@@ -146,8 +148,7 @@ pub enum Tiering {
     /// They do.
     #[default]
     Auto,
-    /// They do not, over a high watermark neither: the fastest tier fills with what is written, and once its device is
-    /// under its reserve writes are refused.
+    /// They do not, even over a high watermark: the fastest tier fills with writes.
     Paused,
 }
 

@@ -46,7 +46,8 @@ pub struct Triggers {
     /// HotDataReplication: a shard has so many hot keys, and carries more than its share of its node's load.
     #[schemars(range(min = 1))]
     pub hot_keys: i64,
-    /// ColdDataArchive: so many keys of a shard are colder than the tier they are in, which is over its low watermark.
+    /// ColdDataArchive: number of cold keys from which a shard is moved out of a tier that is over its low watermark. All keys of
+    /// a shard that has been nearly idle for `minResidency` are cold.
     #[schemars(range(min = 1))]
     pub cold_keys: i64,
     /// A node that nobody has heard for so long, at least `10s`, is lost: what it had is made anew on others.
