@@ -35,8 +35,8 @@ const LOAD_BATCH: u64 = 500;
 const LOAD_BATCH_BYTES: u64 = 1 << 20;
 /// Batches in flight while loading.
 const LOAD_CONCURRENCY: usize = 8;
-/// How long a batch is tried while loading.
-const LOAD_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a batch is tried while loading: as long as a node may stall a writer.
+const LOAD_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

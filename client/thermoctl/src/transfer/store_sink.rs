@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange};
+use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange, Options};
 use tokio::time::Instant;
 
 use super::import::BatchSink;
@@ -27,9 +27,12 @@ type Change = (Bytes, Option<Bytes>);
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl StoreSink {
-    /// Writes through `client`.
+    /// Writes through `client`. Unless its timeout was changed, one call may take all of `patience`: a node whose fastest tier
+    /// is full holds a write until it has evicted, and a write that timed out meanwhile could not safely be sent again.
     #[must_use]
-    pub const fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
+    pub fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
+        let is_default = client.timeout() == Options::default().timeout;
+        let client = if is_default { client.with_timeout(patience.max(client.timeout())) } else { client };
         Self { client, patience, interrupt }
     }
 
