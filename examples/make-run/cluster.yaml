@@ -1,4 +1,4 @@
-# What `make run` starts: capacities so small and intervals so short that tiering happens before one's eyes.
+# The cluster that `make run` starts: small tiers and caches, and the default tiering policy.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

@@ -8,7 +8,7 @@ spec:
   cluster: demo
   replicas: 3
   replication:
-    shardSize: 4Mi
+    shardSize: 16Mi
   tiers:
     - name: hot
     - name: warm

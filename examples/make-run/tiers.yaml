@@ -1,6 +1,5 @@
-# About 150 MB are loaded, each record on two of three nodes, 100 MB a node: more than hot may hold, so that the fastest tier
-# overflows at once and only what is read stays there. The slower tiers are held to what an SSD on a bus and a rotating disk
-# reach.
+# `thermoctl demo` loads ten times the size of the hot tier, each record on two of three nodes. A tenth of the records is hot: that
+# fits the hot tier, but not the caches. All tiers are directories on one disk, and `throttle` emulates the slower media.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:
@@ -10,10 +9,9 @@ spec:
   rank: 0
   medium: NVMe
   size: 48Mi
-  reserve: 4Mi
   profile:
     writeBuffer: 4Mi
-    cache: 16Mi
+    cache: 2Mi
 ---
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
@@ -23,12 +21,11 @@ spec:
   cluster: demo
   rank: 10
   medium: SSD
-  size: 128Mi
-  reserve: 4Mi
-  throttle: 60Mi
+  size: 64Mi
+  throttle: 80Mi
   profile:
     writeBuffer: 4Mi
-    cache: 8Mi
+    cache: 1Mi
 ---
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
@@ -39,8 +36,7 @@ spec:
   rank: 20
   medium: HDD
   size: 2Gi
-  reserve: 4Mi
-  throttle: 20Mi
+  throttle: 40Mi
   profile:
     writeBuffer: 4Mi
-    cache: 4Mi
+    cache: 1Mi

@@ -57,7 +57,7 @@ pub struct DemoArguments {
     /// The data: each line a record, or each paragraph where blank lines part them [default: Debian's package index]
     #[arg(long, value_name = "FILE")]
     pub data: Option<PathBuf>,
-    /// How long the load runs
+    /// How long the load runs before a node is lost; it goes on until that node is replaced
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
     /// Replays the load [default: chosen, and printed]

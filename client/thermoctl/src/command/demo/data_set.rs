@@ -17,8 +17,6 @@ use thermocline_proto::MAX_VALUE_BYTES;
 
 use crate::{CommandError, workload::fnv1a_64};
 
-/// At least so many bytes of keys and values are loaded.
-pub(super) const LEAST_BYTES: u64 = 100_000_000;
 /// A source that is smaller than this would be copies of next to nothing.
 const LEAST_SOURCE: u64 = 100_000;
 const LISTS: &str = "/var/lib/apt/lists";
@@ -36,20 +34,20 @@ pub(super) struct DataSet {
     pub(super) copies: usize,
     /// Bytes of all keys and values.
     pub(super) bytes: u64,
-    /// Keys and values, the most popular of the load first.
+    /// Keys and values, shuffled.
     pub(super) records: Vec<(Bytes, Bytes)>,
 }
 
 /// A record of the source: its name, where it has one, and its text.
 type Source = Vec<(Option<String>, Bytes)>;
 
-/// Reads the data; `seed` decides which records will be popular.
-pub(super) fn read(file: Option<&Path>, seed: u64) -> Result<DataSet, CommandError> {
+/// Reads the data, and copies it until there are `least_bytes` of keys and values; `seed` decides which records will be hot.
+pub(super) fn read(file: Option<&Path>, least_bytes: u64, seed: u64) -> Result<DataSet, CommandError> {
     let (source, records) = match file {
         Some(path) => (path.display().to_string(), of_file(path)?),
         None => ("Debian's package index".to_owned(), packages(&package_index()?)),
     };
-    build(source, records, seed)
+    build(source, records, least_bytes, seed)
 }
 
 /// The package index that apt has on this machine.
@@ -115,7 +113,7 @@ fn of_file(path: &Path) -> Result<Source, CommandError> {
     Ok(records)
 }
 
-fn build(source: String, mut records: Source, seed: u64) -> Result<DataSet, CommandError> {
+fn build(source: String, mut records: Source, least_bytes: u64, seed: u64) -> Result<DataSet, CommandError> {
     // A package that stands in two indexes is one record: the last wins, as in any import.
     let mut last = std::collections::HashMap::new();
     for (index, (name, _)) in records.iter().enumerate() {
@@ -137,7 +135,7 @@ fn build(source: String, mut records: Source, seed: u64) -> Result<DataSet, Comm
             records.len()
         )));
     }
-    let copies = usize::try_from(LEAST_BYTES.div_ceil(once)).unwrap_or(1);
+    let copies = usize::try_from(least_bytes.div_ceil(once)).unwrap_or(1).max(1);
     let mut all = Vec::with_capacity(records.len() * copies);
     for copy in 1..=copies {
         for (number, (name, value)) in records.iter().enumerate() {
@@ -146,7 +144,7 @@ fn build(source: String, mut records: Source, seed: u64) -> Result<DataSet, Comm
     }
     let bytes = all.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
     all.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
-    tracing::debug!(first = %all.first().map_or_else(String::new, |(key, _)| DisplayKey(key).to_string()), "most popular");
+    tracing::debug!(first = %all.first().map_or_else(String::new, |(key, _)| DisplayKey(key).to_string()), "a hot key");
     Ok(DataSet { source, distinct: records.len(), copies, bytes, records: all })
 }
 
@@ -171,12 +169,14 @@ mod tests {
 
     use super::*;
 
+    const LEAST_BYTES: u64 = 10_000_000;
+
     #[test]
     fn a_small_source_is_copied_under_several_prefixes_until_it_is_large_enough() {
         let mut index: String =
             (0..500).map(|number| format!("Package: p{number}\nDescription: {}\n\n", "x".repeat(300))).collect();
         index.push_str("Package: p7\nDescription: newer\n\n");
-        let set = build("test".to_owned(), packages(&index), 1).unwrap();
+        let set = build("test".to_owned(), packages(&index), LEAST_BYTES, 1).unwrap();
         assert_eq!(set.distinct, 500, "the package that stands twice is one");
         assert!(set.bytes >= LEAST_BYTES, "{}", set.bytes);
         let keys: BTreeSet<&Bytes> = set.records.iter().map(|(key, _)| key).collect();
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn the_same_seed_makes_the_same_records_popular() {
         let index: String = (0..300).map(|number| format!("Package: p{number}\n{}\n\n", "y".repeat(400))).collect();
-        let order = |seed| build("test".to_owned(), packages(&index), seed).unwrap().records;
+        let order = |seed| build("test".to_owned(), packages(&index), LEAST_BYTES, seed).unwrap().records;
         assert_eq!(order(1), order(1));
         assert_ne!(order(1), order(2));
     }
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_source_that_is_too_small_says_what_to_name() {
-        let error = build("tiny".to_owned(), vec![(None, Bytes::from("x"))], 0).unwrap_err();
+        let error = build("tiny".to_owned(), vec![(None, Bytes::from("x"))], LEAST_BYTES, 0).unwrap_err();
         assert!(error.to_string().contains("--data FILE"), "{error}");
     }
 }

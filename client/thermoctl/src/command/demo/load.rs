@@ -112,7 +112,7 @@ mod recent {
 }
 
 impl DemoTarget {
-    /// Over these records, the most popular first.
+    /// Over these records.
     pub(super) fn new(client: Client, written: Arc<Written>) -> Option<Self> {
         Some(Self { client, written, recent: recent::Recent::new()? })
     }

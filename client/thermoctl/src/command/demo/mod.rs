@@ -8,6 +8,8 @@ mod balance;
 mod data_set;
 mod disaster;
 mod load;
+mod phases;
+mod play;
 mod proof;
 mod shards;
 mod stage;
@@ -24,7 +26,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use indicatif::ProgressBar;
 use jiff::Timestamp;
 use thermocline_client::Client;
 use thermocline_crds::{
@@ -32,15 +33,11 @@ use thermocline_crds::{
     v1alpha1::{Triggers, ValidatedTier},
 };
 use thermocline_fleet::local::{HomeSettings, Layout, Purpose, SupervisorError, supervise};
-use thermocline_proto::v1::NodeStatus;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::JoinHandle,
-};
+use tokio::{sync::oneshot, task::JoinHandle};
 
 use self::{
-    balance::Evening, data_set::DataSet, disaster::Recovery, load::DemoTarget, proof::Proof, shards::Spread,
-    stage::Stage, summary::Summary, written::Written,
+    balance::Evening, data_set::DataSet, disaster::Recovery, play::Played, proof::Proof, shards::Spread, stage::Stage,
+    summary::Summary, written::Written,
 };
 use super::{Ended, fleet, local, progress};
 use crate::{
@@ -48,22 +45,18 @@ use crate::{
     args::DemoArguments,
     context::Context,
     home,
-    output::{bytes, count, percent, rate},
-    workload::{self, KeyDistribution, Live, Mix, Pace, Plan, Report, Stop, Zipf},
+    output::{bytes, count, rate},
+    workload::Report,
 };
 
 /// Nodes of a fresh fleet are ready within a second or two; a busy machine takes longer.
 const READY: Duration = Duration::from_secs(60);
-/// Of the operations, reads.
-const READS: f64 = 0.95;
-/// A node is destroyed once all are even, or after this part of the load.
-const UNTIL_LOSS: u32 = 2;
-/// For evening out after that. The planner judges by averages of half a minute; the demonstration is to end within three.
-const AFTER_LOSS: Duration = Duration::from_secs(45);
-const WORKERS: u64 = 16;
 /// Between two lines of progress where there is no terminal.
 const LINE: Duration = Duration::from_secs(5);
-const TICK: Duration = Duration::from_secs(1);
+/// The data set is this many times the fastest tier of a node ...
+const DATA_PER_FAST_BYTE: u64 = 10;
+/// ... up to this size.
+const MOST_DATA_BYTES: u64 = 1 << 30;
 
 pub(super) async fn run(context: &Context, arguments: &DemoArguments) -> Ended {
     let layout = match &context.global.home {
@@ -74,7 +67,7 @@ pub(super) async fn run(context: &Context, arguments: &DemoArguments) -> Ended {
     let seed = arguments.seed.unwrap_or_else(rand::random);
     // Everything that can be wrong is found before anything is started or removed.
     context.printer.remark("reading the data ...");
-    let data = data_set::read(arguments.data.as_deref(), seed)?;
+    let data = data_set::read(arguments.data.as_deref(), data_bytes(&objects), seed)?;
     clear(&layout).await?;
     let settings = HomeSettings { first_address: arguments.address, purpose: Purpose::Demonstration };
     local::prepare(context, &layout, settings, objects.clone())?;
@@ -174,19 +167,21 @@ async fn show(
     let client = stage.connect().await?;
     let evening = Evening::from(&fill(stage, &client, &data).await?);
     let written = Arc::new(Written::loaded(data.records));
-    let (load, (recovery, evening)) =
-        Box::pin(play(stage, &client, Arc::clone(&written), evening, arguments.seconds, seed)).await?;
+    let warm_up = Duration::from_secs(arguments.seconds);
+    let Played { load, tiering, recovery, evening } =
+        Box::pin(play::play(stage, &client, Arc::clone(&written), evening, warm_up, seed)).await?;
     // Before everything is read again: the table tells what the load met.
     let statuses = stage.statuses().await;
     let proof = prove(context, &client, &written).await?;
     let (summary, shards) = (Summary::of(&statuses, &declared(objects)), Spread::of(&statuses));
     let answer = serde_json::json!({
         "balance": evening, "load": load, "summary": summary, "shards": shards, "recovery": recovery, "proof": proof,
+        "tiering": tiering,
     });
     context.printer.print(&answer, |_| {
         let (summary, shards) = (summary.text(&context.printer), shards.text(&context.printer));
         let end = end_text(&recovery, &evening, proof);
-        format!("{}\n{summary}\n{shards}\n{end}", load_text(&load))
+        format!("{}\n{shards}\n{end}\n{summary}\n{}", load_text(&load), tiering.text(&context.printer))
     })?;
     judge(&load, proof)?;
     let terminal = std::io::stdout().is_terminal() && std::io::stdin().is_terminal();
@@ -194,8 +189,9 @@ async fn show(
         return Ok(ExitCode::Success);
     }
     let home = layout.root().display();
+    let program = std::env::args().next().unwrap_or_default();
     context.printer.remark(&format!(
-        "\nThe fleet goes on until Ctrl-C. Try in another terminal (target/debug/thermoctl):\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
+        "\nThe fleet goes on until Ctrl-C. Try in another terminal ({program}):\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
     ));
     // Until Ctrl-C, which the caller hears.
     std::future::pending().await
@@ -223,42 +219,6 @@ async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Sprea
         spread.text(&context.printer)
     ));
     Ok(spread)
-}
-
-/// Reads and writes what was loaded; meanwhile the nodes are evened out, and one is lost and replaced.
-async fn play(
-    stage: Stage<'_>,
-    client: &Client,
-    written: Arc<Written>,
-    mut evening: Evening,
-    seconds: u64,
-    seed: u64,
-) -> Result<(Report, (Recovery, Evening)), CommandError> {
-    stage.context.printer.remark(&format!(
-        "{seconds} s of load: {} reads, the rest writes of the same records; zipf with theta {} over the records, shuffled; seed {seed}",
-        percent(READS),
-        Zipf::YCSB_THETA
-    ));
-    let plan = Plan {
-        mix: Mix::read_update(READS),
-        distribution: KeyDistribution::Zipf { theta: Zipf::YCSB_THETA },
-        records: written.records().len() as u64,
-        max_scan: 1,
-        workers: WORKERS,
-        pace: Pace::Closed,
-        stop: Stop::After(Duration::from_secs(seconds)),
-        seed,
-    };
-    let (say, told) = mpsc::unbounded_channel();
-    let loss = async move {
-        evening.play(stage, Duration::from_secs(seconds) / UNTIL_LOSS, &say).await;
-        let recovery = disaster::play(stage, &say).await?;
-        drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
-        evening.skip_repairs(stage);
-        evening.play(stage, AFTER_LOSS, &say).await;
-        Ok((recovery, evening))
-    };
-    tokio::try_join!(replay(stage, client, written, &plan, told), loss)
 }
 
 /// Whether all went as it is promised.
@@ -323,78 +283,18 @@ impl<'a> Lines<'a> {
     }
 }
 
-async fn replay(
-    stage: Stage<'_>,
-    client: &Client,
-    written: Arc<Written>,
-    plan: &Plan,
-    mut told: mpsc::UnboundedReceiver<String>,
-) -> Result<Report, CommandError> {
-    let Stage { context, .. } = stage;
-    let target = DemoTarget::new(client.clone(), written)
-        .ok_or_else(|| CommandError::Usage("latencies cannot be measured".to_owned()))?;
-    let (target, live) = (Arc::new(target), Arc::new(Live::default()));
-    let running = workload::run(Arc::clone(&target), plan, Arc::clone(&live));
-    tokio::pin!(running);
-    let bar: ProgressBar = progress::bar(&context.printer, None, false);
-    if let Ok(style) = indicatif::ProgressStyle::with_template("{elapsed_precise}  {wide_msg}") {
-        bar.set_style(style);
-    }
-    let mut ticks = tokio::time::interval(TICK);
-    let mut lines = Lines::new(context);
-    let (mut before, mut since) = (0, Instant::now());
-    // What is told goes on after the load.
-    let (mut measured, mut telling) = (None, true);
-    loop {
-        if !telling && let Some(report) = measured.take() {
-            bar.finish_and_clear();
-            return Ok(report);
-        }
-        tokio::select! {
-            report = &mut running, if measured.is_none() => measured = Some(report),
-            news = told.recv(), if telling => match news {
-                Some(text) => bar.suspend(|| context.printer.remark(&text)),
-                // Whoever tells them has ended.
-                None => telling = false,
-            },
-            _ = ticks.tick() => {
-                let (answered, elapsed) = (live.answered(), since.elapsed().as_secs_f64());
-                if elapsed < 0.5 {
-                    continue;
-                }
-                let per_second = (answered - before) as f64 / elapsed;
-                (before, since) = (answered, Instant::now());
-                let load = measured.is_none().then(|| (per_second, target.recent()));
-                let text = line(load, &stage.statuses().await, stage.moves());
-                bar.set_message(text.clone());
-                lines.say(|| text);
-            }
-        }
-    }
-}
-
-/// What a person sees every second; the load's rate and latencies are absent once it is over.
-fn line(load: Option<(f64, (u64, u64))>, statuses: &[NodeStatus], moves: usize) -> String {
-    let load = match load {
-        Some((per_second, (p50, p99))) => format!("{}  p50 {p50} us  p99 {p99} us", rate(per_second)),
-        None => "the load is over".to_owned(),
-    };
-    let summary = Summary::of(statuses, &[]);
-    let fill = summary.tiers.iter().map(|tier| {
-        let full = tier.used_bytes as f64 / (tier.capacity_bytes as f64).max(1.0);
-        format!("{} {} ({})", tier.tier, bytes(tier.used_bytes), percent(full))
-    });
-    let fill: Vec<String> = fill.collect();
-    let moved: u64 = summary.moves.iter().map(|line| line.records).sum();
-    format!("{load}  {}  moved {} records between tiers; {moves} moves of shards", fill.join("  "), count(moved))
-}
-
 fn declared(objects: &[Object]) -> Vec<ValidatedTier> {
     let tier = |object: &Object| match object.validated() {
         Ok(Validated::StorageTier(tier)) => Some(*tier),
         _ => None,
     };
     objects.iter().filter_map(tier).collect()
+}
+
+/// How much is loaded: so much that the fastest tier can hold the hot set and little else.
+fn data_bytes(objects: &[Object]) -> u64 {
+    let fastest = declared(objects).into_iter().min_by_key(|tier| tier.rank);
+    fastest.map_or(0, |tier| tier.size.bytes()).saturating_mul(DATA_PER_FAST_BYTE).min(MOST_DATA_BYTES)
 }
 
 /// The nodes that each shard is on.

@@ -30,10 +30,10 @@ impl Proof {
         self.missing == 0 && self.different == 0
     }
 
-    /// Of the records from this one on.
-    fn of(written: &Written, first: usize, found: &[Option<Bytes>]) -> Self {
+    /// Of the records with these numbers.
+    fn of(written: &Written, records: &[usize], found: &[Option<Bytes>]) -> Self {
         let mut proof = Self { read: found.len() as u64, ..Self::default() };
-        for (record, found) in (first..).zip(found) {
+        for (record, found) in records.iter().copied().zip(found) {
             match found {
                 None => proof.missing += 1,
                 Some(found) if !written.is_right(record, found) => proof.different += 1,
@@ -54,14 +54,18 @@ impl Proof {
 
 /// Reads every record; `done` counts them.
 pub(super) async fn read_all(client: &Client, written: &Written, done: &AtomicU64) -> Result<Proof, ClientError> {
-    let part = async |(number, part): (usize, &[(Bytes, Bytes)])| {
-        let keys: Vec<Bytes> = part.iter().map(|(key, _)| key.clone()).collect();
+    // In key order, so that each block of a slow tier is read once.
+    let records = written.records();
+    let mut order: Vec<usize> = (0..records.len()).collect();
+    order.sort_unstable_by_key(|record| &records[*record].0);
+    let part = async |part: &[usize]| {
+        let keys: Vec<Bytes> = part.iter().map(|record| records[*record].0.clone()).collect();
         let found = client.batch_get(&keys).await?;
         let values: Vec<Option<Bytes>> = found.into_iter().map(|record| record.map(|record| record.value)).collect();
         done.fetch_add(part.len() as u64, Ordering::Relaxed);
-        Ok(Proof::of(written, number * BATCH, &values))
+        Ok(Proof::of(written, part, &values))
     };
-    stream::iter(written.records().chunks(BATCH).enumerate())
+    stream::iter(order.chunks(BATCH))
         .map(part)
         .buffer_unordered(IN_FLIGHT)
         .try_fold(Proof::default(), |sum, part| async move { Ok(sum.and(part)) })
@@ -76,8 +80,8 @@ mod tests {
     fn what_is_missing_and_what_differs_is_counted() {
         let records = ["a", "b", "c"].iter().map(|key| (Bytes::from(*key), Bytes::from(*key))).collect();
         let written = Written::loaded(records);
-        let proof = Proof::of(&written, 0, &[Some("a".into()), None, Some("x".into())]);
+        let proof = Proof::of(&written, &[0, 1, 2], &[Some("a".into()), None, Some("x".into())]);
         assert_eq!(proof, Proof { read: 3, missing: 1, different: 1 });
-        assert!(!proof.holds() && Proof::of(&written, 1, &[Some("b".into())]).holds());
+        assert!(!proof.holds() && Proof::of(&written, &[1], &[Some("b".into())]).holds());
     }
 }

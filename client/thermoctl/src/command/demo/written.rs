@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 /// Between what was loaded and the number of the write.
 const MARK: &[u8] = b"\nwritten again: ";
 
-/// The records, the most popular first.
+/// The records, in the order in which the load numbers them.
 #[derive(Debug)]
 pub(super) struct Written {
     records: Vec<(Bytes, Bytes)>,

@@ -34,7 +34,7 @@ fn quiet() -> Duration {
 pub fn one_copy_each(fleet: &Fleet, changes: &[(&str, &str)]) -> String {
     let folder = fleet.folder.path().join("manifests");
     std::fs::create_dir_all(&folder).unwrap();
-    for entry in std::fs::read_dir(examples("make-run")).unwrap() {
+    for entry in std::fs::read_dir(small_shards()).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         let text = text.replace("replication:\n", "replication:\n    data: 1\n");

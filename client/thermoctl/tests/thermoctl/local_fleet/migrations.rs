@@ -210,11 +210,11 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
 }
 
 /// Each node's copies of a key: the node's number, and the tiers that have one.
-async fn tiers_of(client: &Client, key: &'static str) -> Vec<(usize, Vec<String>)> {
+pub async fn tiers_of(client: &Client, key: &str) -> Vec<(usize, Vec<String>)> {
     let mut found = Vec::new();
     for node in 0..client.nodes().len() {
         let Some(mut admin) = client.admin(node) else { continue };
-        let told = admin.explain(v1::ExplainRequest { key: key.into() }).await.unwrap().into_inner();
+        let told = admin.explain(v1::ExplainRequest { key: key.to_owned().into() }).await.unwrap().into_inner();
         let tiers: Vec<String> = told.copies.into_iter().map(|copy| copy.tier).collect();
         if !tiers.is_empty() {
             found.push((node, tiers));

@@ -12,6 +12,7 @@ mod readers;
 mod replicated;
 mod starts;
 mod support;
+mod tiering;
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -134,9 +135,21 @@ fn the_log_of_the_supervisor_is_bounded() {
 fn the_demonstration_ends_well_and_leaves_nothing() {
     let fleet = Fleet::new();
     let data = fleet.folder.path().join("data.txt");
-    let lines: String = (0..4000).map(|number| format!("record {number} {}\n", "lorem ipsum ".repeat(20))).collect();
-    std::fs::write(&data, lines).unwrap();
-    let (manifests, data) = (examples("make-run"), data.to_str().unwrap().to_owned());
+    // Large records that compress little: few of them fill a tier, and a short load reads each hot one several times.
+    let line =
+        |number| balance::value(number).iter().map(|byte| char::from(b'0' + byte % 64)).collect::<String>() + "\n";
+    std::fs::write(&data, (0..1000).map(line).collect::<String>()).unwrap();
+    let (manifests, data) = (fleet.folder.path().join("manifests"), data.to_str().unwrap().to_owned());
+    // The manifests of `make run` at a sixth of their size; the size of the data follows the hot tier's.
+    std::fs::create_dir(&manifests).unwrap();
+    for entry in std::fs::read_dir(examples("make-run")).unwrap() {
+        let path = entry.unwrap().path();
+        let smaller =
+            [("size: 48Mi", "size: 8Mi"), ("size: 64Mi", "size: 12Mi"), ("shardSize: 16Mi", "shardSize: 4Mi")];
+        let text = std::fs::read_to_string(&path).unwrap().replace("writeBuffer: 4Mi", "writeBuffer: 1Mi");
+        let text = smaller.iter().fold(text, |text, (from, to)| text.replace(from, to));
+        std::fs::write(manifests.join(path.file_name().unwrap()), text).unwrap();
+    }
     let demo = |data: &str| {
         let file = manifests.to_str().unwrap().to_owned();
         [
@@ -172,6 +185,9 @@ fn the_demonstration_ends_well_and_leaves_nothing() {
     assert_eq!(tiers, ["hot", "warm", "cold"]);
     let moved = answer["summary"]["moves"].as_array().unwrap().iter().map(|line| line["records"].as_u64().unwrap());
     assert!(moved.sum::<u64>() > 0, "nothing moved between tiers: {answer:#}");
+    let hot_share = |phase: &str| answer["tiering"][phase]["tiers"][0]["share"].as_f64().unwrap();
+    assert!(hot_share("last") > hot_share("before"), "reads did not move to the hot tier: {answer:#}");
+    assert_eq!((&answer["proof"]["missing"], &answer["proof"]["different"]), (&0.into(), &0.into()));
     // So little data is even: `make balance` shows that uneven nodes are balanced.
     assert!(answer["balance"]["imbalancePercent"].as_f64().unwrap() <= 20.0, "{answer:#}");
     assert_eq!(answer["load"]["errors"], 0);

@@ -82,7 +82,7 @@ async fn a_shard_that_grows_hot_gets_a_reader_by_itself_and_loses_it_when_it_has
         apply(&fleet, name, &format!("kind: SplitShard, shard: {shard}, at: {at}"));
         until_phase(&fleet, name, "Completed").await;
     }
-    let policy = std::fs::read_to_string(examples("make-run").join("policy.yaml")).unwrap();
+    let policy = std::fs::read_to_string(small_shards().join("policy.yaml")).unwrap();
     let path = fleet.folder.path().join("by-heat.yaml");
     std::fs::write(&path, policy.replace("minResidency: 5s", "minResidency: 1s")).unwrap();
     fleet.ok(&["apply", "-f", path.to_str().unwrap()]);

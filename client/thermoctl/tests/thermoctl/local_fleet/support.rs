@@ -129,6 +129,11 @@ pub fn examples(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(name)
 }
 
+/// Manifests with small shards and short intervals, under which shards move within seconds.
+pub fn small_shards() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/small-shards")
+}
+
 /// The program of the nodes, built where it is missing: a test of one package alone does not build another's. One that is
 /// older than its sources is refused, for it would be tested instead of them.
 pub fn node_program() -> PathBuf {

@@ -1,0 +1,182 @@
+//! The load and what happens during it: the hot set is promoted, the nodes are balanced, one is lost and replaced.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use thermocline_client::Client;
+use thermocline_proto::v1::NodeStatus;
+use tokio::sync::mpsc;
+
+use super::{
+    Lines,
+    balance::Evening,
+    disaster::{self, Recovery},
+    load::DemoTarget,
+    phases::{Phase, Sample, Sizes, Tiering},
+    stage::Stage,
+    summary::Summary,
+    written::Written,
+};
+use crate::{
+    CommandError,
+    command::progress,
+    output::{percent, rate},
+    workload::{self, KeyDistribution, Live, Mix, Pace, Plan, Report, Stop},
+};
+
+/// Of the operations, reads.
+const READS: f64 = 0.95;
+/// One record in so many is hot ...
+const HOT_ONE_IN: usize = 10;
+/// ... and the hot records get this share of the operations.
+const HOT_OPERATIONS: f64 = 0.95;
+const WORKERS: u64 = 32;
+/// The first phase is short, because promotion begins with the load.
+const FIRST_PHASE: Duration = Duration::from_secs(3);
+const PHASE: Duration = Duration::from_secs(5);
+/// The time for balancing before a node is lost, unless the warm-up is longer. The planner goes by averages of half a minute.
+const BALANCING: Duration = Duration::from_secs(45);
+/// The time for balancing after the loss; the demonstration is to end within three minutes.
+const AFTER_LOSS: Duration = Duration::from_secs(15);
+const TICK: Duration = Duration::from_secs(1);
+
+/// What was measured.
+pub(super) struct Played {
+    pub(super) load: Report,
+    pub(super) tiering: Tiering,
+    pub(super) recovery: Recovery,
+    pub(super) evening: Evening,
+}
+
+/// Runs the load for `warm_up`, destroys a node, and keeps the load running until that node is replaced.
+pub(super) async fn play(
+    stage: Stage<'_>,
+    client: &Client,
+    written: Arc<Written>,
+    mut evening: Evening,
+    warm_up: Duration,
+    seed: u64,
+) -> Result<Played, CommandError> {
+    let plan = plan(written.records().len(), seed);
+    let sizes = sizes(&written, &stage.statuses().await);
+    stage.context.printer.remark(&format!(
+        "{}Load for {} s, then a node is lost. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
+        sizes.text(),
+        warm_up.as_secs(),
+        percent(READS),
+        plan.distribution,
+    ));
+    let live = Arc::new(Live::default());
+    let (say, told) = mpsc::unbounded_channel();
+    let script = async {
+        // Dropped with the script, which ends the display.
+        let say = say;
+        let window = PHASE.min(warm_up / 2);
+        let promotion = async {
+            let end = tokio::time::Instant::now() + warm_up;
+            let before = measure(stage, &live, FIRST_PHASE.min(window)).await;
+            tokio::time::sleep_until(end - window).await;
+            (before, measure(stage, &live, window).await)
+        };
+        let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, BALANCING.max(warm_up), &say));
+        let recovery = disaster::play(stage, &say).await?;
+        drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
+        evening.skip_repairs(stage);
+        evening.play(stage, AFTER_LOSS, &say).await;
+        let last = measure(stage, &live, window).await;
+        live.cancel();
+        Ok((Tiering { sizes, before, after, last }, recovery))
+    };
+    let (load, (tiering, recovery)) = tokio::try_join!(replay(stage, client, written, &plan, &live, told), script)?;
+    Ok(Played { load, tiering, recovery, evening })
+}
+
+/// A load that runs until it is cancelled. The records are shuffled, so its hot set is scattered.
+fn plan(records: usize, seed: u64) -> Plan {
+    Plan {
+        mix: Mix::read_update(READS),
+        distribution: KeyDistribution::Hotspot { records: 1.0 / HOT_ONE_IN as f64, operations: HOT_OPERATIONS },
+        records: records as u64,
+        max_scan: 1,
+        workers: WORKERS,
+        pace: Pace::Closed,
+        stop: Stop::Operations(u64::MAX),
+        seed,
+    }
+}
+
+fn sizes(written: &Written, statuses: &[NodeStatus]) -> Sizes {
+    let sizes = written.records().iter().map(|(key, value)| (key.len() + value.len()) as u64);
+    let hot = sizes.clone().step_by(HOT_ONE_IN).take(written.records().len() / HOT_ONE_IN);
+    Sizes::of(sizes.sum(), hot, statuses)
+}
+
+async fn sample(stage: Stage<'_>, live: &Live) -> (Sample, Vec<NodeStatus>) {
+    let statuses = stage.statuses().await;
+    (Sample::of(&statuses, live.answered(), Instant::now()), statuses)
+}
+
+async fn measure(stage: Stage<'_>, live: &Live, time: Duration) -> Phase {
+    let (start, _) = sample(stage, live).await;
+    tokio::time::sleep(time).await;
+    sample(stage, live).await.0.since(&start)
+}
+
+/// Runs the load, and shows its progress and what it is `told`.
+async fn replay(
+    stage: Stage<'_>,
+    client: &Client,
+    written: Arc<Written>,
+    plan: &Plan,
+    live: &Arc<Live>,
+    mut told: mpsc::UnboundedReceiver<String>,
+) -> Result<Report, CommandError> {
+    let Stage { context, .. } = stage;
+    let target = DemoTarget::new(client.clone(), written)
+        .ok_or_else(|| CommandError::Usage("latencies cannot be measured".to_owned()))?;
+    let target = Arc::new(target);
+    let bar = progress::bar(&context.printer, None, false);
+    if let Ok(style) = indicatif::ProgressStyle::with_template("{elapsed_precise}  {wide_msg}") {
+        bar.set_style(style);
+    }
+    let display = async {
+        let (mut earlier, _) = sample(stage, live).await;
+        let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + TICK, TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut lines = Lines::new(context);
+        loop {
+            tokio::select! {
+                news = told.recv() => match news {
+                    Some(text) => bar.suspend(|| context.printer.remark(&text)),
+                    None => return,
+                },
+                _ = ticks.tick() => {
+                    let (now, statuses) = sample(stage, live).await;
+                    let text = line(&now.since(&earlier), target.recent(), &statuses);
+                    earlier = now;
+                    bar.set_message(text.clone());
+                    lines.say(|| text);
+                }
+            }
+        }
+    };
+    let (report, ()) = tokio::join!(workload::run(Arc::clone(&target), plan, Arc::clone(live)), display);
+    bar.finish_and_clear();
+    Ok(report)
+}
+
+/// The line of progress: the last second of the load, and how full the tiers are.
+fn line(phase: &Phase, (p50, p99): (u64, u64), statuses: &[NodeStatus]) -> String {
+    let tiers = Summary::of(statuses, &[]).tiers;
+    let fill = tiers.iter().map(|tier| {
+        format!("{} {:.0} %", tier.tier, 100.0 * tier.used_bytes as f64 / tier.capacity_bytes.max(1) as f64)
+    });
+    format!(
+        "{}  reads: {}  p50 {p50} us  p99 {p99} us  full: {}",
+        rate(phase.operations_per_second),
+        phase.shares(),
+        fill.collect::<Vec<_>>().join(", ")
+    )
+}
