@@ -25,7 +25,7 @@ use super::results::{ClusterInterval, ClusterRun, shares};
 use super::tables::{percentages, rate};
 use super::timeline::Tally;
 use super::workload::{Phase, Workload};
-use crate::cluster::{Cluster, FIRST_SHARD};
+use crate::cluster::{Cluster, FIRST_SHARD, LOOK};
 use crate::fleet::Fleet;
 
 const MANIFESTS: &str = include_str!("../../manifests/tiers.yaml.in");
@@ -39,6 +39,8 @@ const LOAD_BATCHES_IN_FLIGHT: usize = 4;
 const SHARDS: usize = 2;
 /// The length of the interval after the failover.
 const FAILOVER_SECONDS: usize = 3;
+const MAX_KILLS: usize = 8;
+const MAX_LEADER_POLLS: usize = 600;
 
 /// Starts a cluster in the empty directory `root`, measures it and removes it.
 pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u64) -> anyhow::Result<ClusterRun> {
@@ -66,14 +68,12 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
         let mut before = Observer::new(&cluster, None).await;
         before.watch(readers()?, "warm-up", warm).await?;
 
-        let leader = cluster.led(FIRST_SHARD).await?.node;
-        // The baseline of the counters predates the kill, so the new leader's very first reads count.
+        let (leader, killed) = fail_over(&fleet, &cluster).await?;
         let mut after = Observer::new(&cluster, Some(&leader)).await;
-        kill(&fleet, &leader)?;
-        let killed = Instant::now();
-        read(&client, Key::of_record(0)).await.context("wait for the new leader")?;
+        read(&client, Key::of_record(0)).await.context("read from the new leader")?;
         let failover_seconds = killed.elapsed().as_secs_f64();
         after.watch(readers()?, "new leader", |series| series.len() >= FAILOVER_SECONDS).await?;
+        ensure!(data_leader(&cluster).await? == leader, "{leader} lost the leadership during the measurement");
 
         let (seconds, window) = (before.seconds.len(), WINDOW.min(before.seconds.len().div_ceil(2)));
         Ok(ClusterRun {
@@ -126,6 +126,34 @@ async fn settle(devices: &Devices) -> anyhow::Result<()> {
         }
     }
     bail!("the nodes still write five minutes after the load")
+}
+
+/// The data replica that leads the users' shard. A witness leads only until it has transferred the leadership.
+async fn data_leader(cluster: &Cluster) -> anyhow::Result<String> {
+    for _ in 0..MAX_LEADER_POLLS {
+        let led = cluster.led(FIRST_SHARD).await?;
+        if !led.shard.witness {
+            return Ok(led.node);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    bail!("the witness keeps the leadership")
+}
+
+/// Kills the leader, and returns its successor and the time of the kill. The supervisor restarts a killed node, which may then
+/// win the election with its warm fast tier: in that case it is killed again.
+async fn fail_over(fleet: &Fleet, cluster: &Cluster) -> anyhow::Result<(String, Instant)> {
+    let old = data_leader(cluster).await?;
+    for _ in 0..MAX_KILLS {
+        kill(fleet, &old)?;
+        let killed = Instant::now();
+        let new = data_leader(cluster).await?;
+        if new != old {
+            return Ok((new, killed));
+        }
+        eprintln!("cluster failover: {old} restarted and leads again");
+    }
+    bail!("{old} won the election after each of {MAX_KILLS} kills")
 }
 
 fn kill(fleet: &Fleet, node: &str) -> anyhow::Result<()> {
@@ -197,8 +225,8 @@ fn interval(seconds: &[Second]) -> anyhow::Result<ClusterInterval> {
 /// Samples the readers and the nodes' tiers.
 struct Observer<'a> {
     cluster: &'a Cluster,
-    /// The killed node. It restarts with new counters.
-    ignored: Option<&'a str>,
+    /// The only node that counts; `None`: all nodes.
+    only: Option<&'a str>,
     /// The last read counters of each node.
     totals: BTreeMap<String, PerDevice<u64>>,
     seconds: Vec<Second>,
@@ -206,8 +234,8 @@ struct Observer<'a> {
 }
 
 impl<'a> Observer<'a> {
-    async fn new(cluster: &'a Cluster, ignored: Option<&'a str>) -> Self {
-        let mut observer = Self { cluster, ignored, totals: BTreeMap::new(), seconds: Vec::new(), series: Vec::new() };
+    async fn new(cluster: &'a Cluster, only: Option<&'a str>) -> Self {
+        let mut observer = Self { cluster, only, totals: BTreeMap::new(), seconds: Vec::new(), series: Vec::new() };
         observer.poll().await;
         observer
     }
@@ -216,7 +244,7 @@ impl<'a> Observer<'a> {
     async fn poll(&mut self) -> (PerDevice<u64>, u64) {
         let (mut reads, mut fast_bytes) = ([0; 3], 0);
         for (_, NodeStatus { node, tiers, .. }) in self.cluster.statuses().await {
-            if self.ignored == Some(&node) {
+            if self.only.is_some_and(|only| only != node) {
                 continue;
             }
             let tier = |device: Device| tiers.iter().find(|tier| tier.name == device.tier());
@@ -245,7 +273,7 @@ impl<'a> Observer<'a> {
             self.series.push(Point { seconds: now.as_secs_f64(), throughput, hit_share, fast_bytes });
             self.seconds.push(Second { length, tally, tier_reads });
             before = now;
-            if self.series.len().is_multiple_of(WINDOW) || self.ignored.is_some() {
+            if self.series.len().is_multiple_of(WINDOW) || self.only.is_some() {
                 let (rate, tiers, fast) = (rate(throughput), percentages(shares(tier_reads)), fast_bytes / MIB);
                 let second = now.as_secs();
                 eprintln!("cluster {label} {second:>3} s: {rate} reads/s, tier reads {tiers} %, fast tier {fast} MiB");
