@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use thermocline_engine::Engine;
+use thermocline_engine::{Engine, Health};
+use thermocline_proto::UNDER_RESERVE;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -23,12 +24,17 @@ pub(super) fn charge(engine: &Engine, put_bytes: u64) -> Result<Option<Duration>
     Ok((!delay.is_zero() || engine.is_write_stalled()).then_some(delay))
 }
 
+/// Whether writes wait for demotion. A store that refuses writes, as on a device under its reserve, has nothing to wait for.
+pub(super) fn is_stalled(engine: &Engine) -> bool {
+    engine.is_write_stalled() && matches!(engine.health(), Health::Serving)
+}
+
 /// Waits for the delay and then for the end of a write stall. A refusal is RESOURCE_EXHAUSTED: nothing was written.
 pub(super) async fn wait(engine: &Engine, delay: Duration, deadline: Option<Instant>) -> Result<(), Status> {
     let latest = Instant::now() + LONGEST_WAIT;
     let room = async {
         tokio::time::sleep(delay).await;
-        while engine.is_write_stalled() {
+        while is_stalled(engine) {
             tokio::time::sleep(POLL).await;
         }
     };
@@ -37,6 +43,23 @@ pub(super) async fn wait(engine: &Engine, delay: Duration, deadline: Option<Inst
             "demotion did not make room in the fastest tier in time; nothing was written, retry later",
         )
     })?;
-    // A stall also ends when the slower tiers have become full.
+    // A stall also ends when storage fails or the slower tiers have become full.
+    has_room(engine)?;
     engine.admit(0).map(drop).map_err(|error| status::of_engine(&error))
+}
+
+/// A write that is in the log has to be applied; so room for it is looked for before.
+pub(super) fn has_room(engine: &Engine) -> Result<(), Status> {
+    match engine.health() {
+        Health::Serving => Ok(()),
+        Health::ReadOnly { device } => {
+            Err(Status::resource_exhausted(format!("{device} {UNDER_RESERVE}; free space, or wait until data moved")))
+        }
+        Health::Damaged { tier, reason } => {
+            Err(Status::failed_precondition(format!("tier {tier} is damaged and takes no more: {reason}")))
+        }
+        Health::Failed { reason } => {
+            Err(Status::failed_precondition(format!("storage failed before, and the node must be restarted: {reason}")))
+        }
+    }
 }

@@ -79,7 +79,7 @@ impl DataPlane {
 
     /// The engine waits for the end of a write stall too, but on a thread that reads need.
     async fn wait_out_stall(&self, held: usize, deadline: Option<Instant>) -> Result<(), Status> {
-        if !self.engine.is_write_stalled() {
+        if !throttle::is_stalled(&self.engine) {
             return Ok(());
         }
         let mut holding = self.requests.request_bytes();

@@ -93,7 +93,7 @@ async fn an_import_of_several_times_the_hot_tier_is_never_refused_and_tier_and_l
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_cluster_refuses_puts_with_the_reason_and_takes_deletes() {
-    let sizes = "tiers[0].size=8Mi;tiers[1].size=4Mi;tiers[2].size=4Mi";
+    let sizes = "tiers[0].size=8Mi;tiers[1].size=8Mi;tiers[2].size=8Mi";
     let cluster = TestCluster::grown_with(&NODES, &["--set", sizes]).await;
     // The witness forwards every write.
     let mut kv = cluster.kv(2).await;
@@ -103,7 +103,7 @@ async fn a_full_cluster_refuses_puts_with_the_reason_and_takes_deletes() {
             Ok(()) => written += 1,
             Err(refused) => break (refused, written),
         }
-        assert!(written < 400, "40 MB were written to tiers of 16 MiB");
+        assert!(written < 400, "40 MB were written to tiers of 24 MiB");
     };
     let (refused, written) = fill().await;
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");

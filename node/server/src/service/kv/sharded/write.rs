@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use thermocline_engine::{Engine, Health, KeyRange, Mutation};
+use thermocline_engine::{Engine, KeyRange, Mutation};
+use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
-use thermocline_proto::{UNDER_RESERVE, v1};
 use thermocline_shard::command::Write;
 use thermocline_shard::host::{Resident, WriteError};
 use thermocline_shard::machine::Answer;
@@ -143,7 +143,7 @@ impl ShardPlane {
         keys: &KeyRange,
         parts: Parts,
     ) -> Result<(Write, Begun), Status> {
-        self.has_room()?;
+        throttle::has_room(&self.local.engine)?;
         limits::fits_memory(parts.memory(), self.enforced_memory)?;
         let holding = self.hold(parts.memory())?;
         // A follower forwards the write to its leader. The cluster's own records are few, and a full cluster needs them to recover.
@@ -176,22 +176,6 @@ impl ShardPlane {
             }
             Err(error @ WriteError::Busy { .. }) => Err(Status::resource_exhausted(error.to_string())),
             Err(error @ WriteError::Stopped { .. }) => Err(Status::unavailable(error.to_string())),
-        }
-    }
-
-    /// A write that is in the log has to be applied; so room for it is looked for before.
-    fn has_room(&self) -> Result<(), Status> {
-        match self.local.engine.health() {
-            Health::Serving => Ok(()),
-            Health::ReadOnly { device } => Err(Status::resource_exhausted(format!(
-                "{device} {UNDER_RESERVE}; free space, or wait until data moved"
-            ))),
-            Health::Damaged { tier, reason } => {
-                Err(Status::failed_precondition(format!("tier {tier} is damaged and takes no more: {reason}")))
-            }
-            Health::Failed { reason } => Err(Status::failed_precondition(format!(
-                "storage failed before, and the node must be restarted: {reason}"
-            ))),
         }
     }
 
