@@ -101,7 +101,8 @@ impl FleetState {
     }
 
     /// The same, for an executor whose ChangeTier brings every key of a shard to one tier. Only these shards, which have no hot
-    /// keys to lose, then change their tier, and never to a tier above one that already holds some of their bytes.
+    /// keys to lose, then change their tier, and never to a tier above one that already holds some of their bytes. Its
+    /// nodes evict by themselves, so a full tier is no reason for DiskFull while a slower one has room.
     #[must_use]
     pub fn with_cold_shards(mut self, shards: BTreeSet<ShardId>) -> Self {
         self.cold_shards = Some(shards);

@@ -137,9 +137,16 @@ fn where_whole_shards_change_their_tier_only_cold_ones_do_and_nothing_moves_up()
     let mut parts = fleet(nodes, (1..=9).map(|id| shard(id, &[1, 2, 3])).collect());
     parts.shards[4].bytes.push((TierRank(20), GIB));
     let changes = |cold: &[u64]| {
-        let state = crate::FleetState::new(parts.clone()).unwrap();
+        let mut parts = parts.clone();
+        for shard in parts.shards.iter_mut().filter(|shard| cold.contains(&shard.id.0)) {
+            (shard.keys, shard.load.cold_keys) = (100_000, 100_000);
+        }
+        let state = crate::FleetState::new(parts).unwrap();
         let state = state.with_cold_shards(cold.iter().copied().map(ShardId).collect());
-        let proposals = crate::plan(&state, &unbalanced(), NOW).proposals.into_iter();
+        let plan = crate::plan(&state, &unbalanced(), NOW);
+        assert!(by(&plan, Reason::DiskFull).is_empty(), "the nodes evict by themselves");
+        assert_eq!(plan.refusals.count(crate::RefusalKind::NoRelief), 0);
+        let proposals = plan.proposals.into_iter();
         let tier_changes = proposals.filter_map(|proposal| match proposal.change {
             Change::ChangeTier { shard, to_tier, .. } => Some((shard.0, to_tier.0)),
             _ => None,

@@ -38,7 +38,18 @@ pub(super) fn still_over(view: &View<'_>, ledger: &Ledger, place: usize) -> bool
     tiers.into_iter().any(|(number, tier)| tier.percent(ledger.tier_used(place, number)) > tier.low_percent)
 }
 
+/// Whether the node relieves a tier by eviction. Under sustained writes such a tier is over its high watermark much of the time,
+/// and a shard move would only add to the load.
+fn evicts_by_itself(view: &View<'_>, place: usize, number: usize) -> bool {
+    let nodes_tier = view.fleet.cold_shards().is_some() && view.policies.abilities.tier_changes;
+    let mut slower = view.fleet.nodes()[place].tiers.iter().skip(number + 1);
+    nodes_tier && slower.any(|tier| !tier.degraded && tier.percent(tier.used) < tier.low_percent)
+}
+
 fn is_over(view: &View<'_>, ledger: &Ledger, place: usize, number: usize) -> bool {
+    if evicts_by_itself(view, place, number) {
+        return false;
+    }
     let tier = &view.fleet.nodes()[place].tiers[number];
     let percent = tier.percent(ledger.tier_used(place, number));
     let goes_on = view.is_in_episode(place, Reason::DiskFull) && percent > tier.low_percent;
