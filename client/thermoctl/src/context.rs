@@ -76,6 +76,20 @@ impl Context {
         self.connect_with(Options { channels_per_node: 4, ..self.options() }).await
     }
 
+    /// As [`Self::connect_for_load`], but a write that a node holds back is sent again only after 20 s: once sent twice, its
+    /// outcome is unknown if its shard splits meanwhile, and that stops an import.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn connect_to_import(&self) -> Result<Client, CommandError> {
+        let mut options = Options { channels_per_node: 4, ..self.options() };
+        // A timeout that the user set keeps room for several attempts.
+        if options.timeout == Options::default().timeout {
+            options.attempt_timeout = Duration::from_secs(20);
+        }
+        self.connect_with(options).await
+    }
+
     async fn connect_with(&self, options: Options) -> Result<Client, CommandError> {
         let endpoints = home::endpoints(self.global.endpoints.as_deref(), self.global.home.as_deref())?;
         Ok(Client::connect(endpoints, options).await?)

@@ -75,7 +75,7 @@ pub(super) async fn run(context: &Context, arguments: &BenchArguments) -> Ended 
         .ok_or_else(|| CommandError::Usage("--value-size must be at most 8Mi".to_owned()))?;
     let seed = arguments.seed.unwrap_or_else(rand::random);
     let target = Arc::new(StoreTarget::new(client.clone(), Arc::clone(&keys), value_bytes));
-    let sink = StoreSink::new(client, LOAD_PATIENCE, interrupt.clone());
+    let sink = StoreSink::new(client, LOAD_PATIENCE, interrupt.clone()).sole_writer();
     if !arguments.skip_load {
         let values = |number: u64| target.value(seed ^ number);
         let (begun, loaded) = load(context, &sink, keys.as_ref(), &values, arguments, &footprint, &interrupt).await;

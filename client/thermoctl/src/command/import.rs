@@ -63,7 +63,7 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments) -> Ended
         return Err(file.mismatch(detail).into());
     }
 
-    let client = context.connect_for_load().await?.with_durability(typed_durability(arguments.durability));
+    let client = context.connect_to_import().await?.with_durability(typed_durability(arguments.durability));
     let bar = progress::bar(&context.printer, length, true);
     bar.set_position(reader.mark().offset);
     let plan = ImportPlan {

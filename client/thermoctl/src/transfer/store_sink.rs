@@ -18,6 +18,8 @@ pub struct StoreSink {
     patience: Duration,
     /// Ends the tries.
     interrupt: Interrupt,
+    /// See [`Self::sole_writer`].
+    resends_unknown: bool,
 }
 
 /// A key, and its value where it is put and not deleted.
@@ -33,7 +35,14 @@ impl StoreSink {
     pub fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
         let is_default = client.timeout() == Options::default().timeout;
         let client = if is_default { client.with_timeout(patience.max(client.timeout())) } else { client };
-        Self { client, patience, interrupt }
+        Self { client, patience, interrupt, resends_unknown: false }
+    }
+
+    /// For keys that no other client writes: a batch whose outcome is unknown is sent again too. That happens when a shard
+    /// splits while a node holds the batch back.
+    #[must_use]
+    pub fn sole_writer(self) -> Self {
+        Self { resends_unknown: true, ..self }
     }
 
     /// Deletes keys, as patiently as records are written.
@@ -76,7 +85,7 @@ impl StoreSink {
         for (outcome, part) in sent {
             match outcome {
                 Ok(_version) => {}
-                Err(error) if passes(&error) => {
+                Err(error) if passes(&error) || (self.resends_unknown && error.kind() == ErrorKind::OutcomeUnknown) => {
                     left.extend(part);
                     passing = Some(error);
                 }

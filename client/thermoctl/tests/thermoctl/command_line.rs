@@ -413,7 +413,7 @@ async fn every_example_is_valid_alone_and_what_it_needs_besides_is_told() {
     assert!(judged > 5, "{judged}");
     let quickstart = fs::read_to_string(examples.join("quickstart/cluster.yaml")).unwrap()
         + "\n---\n"
-        + &fs::read_to_string(examples.join("quickstart/policy.yaml")).unwrap();
+        + &fs::read_to_string(examples.join("load/policy.yaml")).unwrap();
     let mistyped = run(THERMOCTL.as_ref(), &["validate", "-f", "-"], &quickstart).await;
     assert!(
         mistyped.code == 2 && mistyped.stderr.contains("there is none yet"),

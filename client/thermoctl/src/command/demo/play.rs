@@ -36,8 +36,8 @@ const WORKERS: u64 = 32;
 /// The first phase is short, because promotion begins with the load.
 const FIRST_PHASE: Duration = Duration::from_secs(3);
 const PHASE: Duration = Duration::from_secs(5);
-/// The time for balancing before a node is lost, unless the warm-up is longer. The planner goes by averages of half a minute.
-const BALANCING: Duration = Duration::from_secs(45);
+/// The time for balancing before the load begins.
+const BALANCING: Duration = Duration::from_secs(30);
 /// The time for balancing after the loss; the demonstration is to end within three minutes.
 const AFTER_LOSS: Duration = Duration::from_secs(15);
 const TICK: Duration = Duration::from_secs(1);
@@ -59,6 +59,10 @@ pub(super) async fn play(
     warm_up: Duration,
     seed: u64,
 ) -> Result<Played, CommandError> {
+    // Shard moves that ran during the first phase would slow it, and their end would look like a gain of tiering.
+    stage.context.printer.remark("balancing the nodes ...");
+    let (say, told) = mpsc::unbounded_channel();
+    evening.play(stage, BALANCING, &say).await;
     let plan = plan(written.records().len(), seed);
     let sizes = sizes(&written, &stage.statuses().await);
     stage.context.printer.remark(&format!(
@@ -69,7 +73,6 @@ pub(super) async fn play(
         plan.distribution,
     ));
     let live = Arc::new(Live::default());
-    let (say, told) = mpsc::unbounded_channel();
     let script = async {
         // Dropped with the script, which ends the display.
         let say = say;
@@ -80,7 +83,7 @@ pub(super) async fn play(
             tokio::time::sleep_until(end - window).await;
             (before, measure(stage, &live, window).await)
         };
-        let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, BALANCING.max(warm_up), &say));
+        let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, warm_up, &say));
         let recovery = disaster::play(stage, &say).await?;
         drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
         evening.skip_repairs(stage);
