@@ -136,6 +136,11 @@ impl Space {
         size.min(used.saturating_add(free))
     }
 
+    /// The free bytes of a tier's device, its reserve included.
+    pub(crate) fn free(&self, tier: usize) -> u64 {
+        self.devices[tier].free.load(Ordering::Relaxed)
+    }
+
     /// Changes the reserve of a tier; the log has that of the fastest one.
     pub(crate) fn set_reserve(&self, tier: usize, reserve: u64) {
         self.devices[tier].reserve.store(reserve, Ordering::Relaxed);

@@ -132,7 +132,7 @@ impl Writer {
         let done = if self.skip_syncs && durability == Durability::Sync { Durability::Wal } else { durability };
         let version = match &step.changes[..] {
             [Change { key, length: Some(length) }] if !self.random.random_ratio(1, 8) => {
-                engine.put(key.as_bytes(), &value_of(key, sequence, *length), done)?
+                with_room(|| engine.put(key.as_bytes(), &value_of(key, sequence, *length), done))?
             }
             [Change { key, length: None }] => engine.delete(key.as_bytes(), done)?,
             changes => self.write_batch(engine, changes, sequence, done)?,
@@ -160,7 +160,7 @@ impl Writer {
             Some((_, _, None)) => vec![Condition::Absent(first)],
             Some((version, _, Some(_))) => vec![Condition::VersionEquals(first, version)],
         };
-        match engine.write(&batch, &conditions, durability)? {
+        match with_room(|| engine.write(&batch, &conditions, durability))? {
             WriteOutcome::Written(version) => Ok(version),
             outcome @ WriteOutcome::ConditionFailed { .. } => {
                 bail!("a condition on an own key did not hold: {conditions:?}: {outcome:?}")
@@ -190,6 +190,16 @@ fn tolerable<T>(result: Result<T, EngineError>) -> Result<()> {
     match result {
         Ok(_) | Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => Ok(()),
         Err(error) => bail!("a move failed: {}", thermocline_engine::chain(&error)),
+    }
+}
+
+/// The store is full while both slower tiers are emptied to be taken away. A refused write has changed nothing.
+fn with_room<T>(write: impl Fn() -> Result<T, EngineError>) -> Result<T, EngineError> {
+    loop {
+        match write() {
+            Err(EngineError::Full { .. }) => std::thread::sleep(Duration::from_millis(1)),
+            written => return written,
+        }
     }
 }
 
@@ -247,7 +257,7 @@ fn zone_cycle(engine: &Engine, task: &Task, mut phases: PhaseWriter) -> Result<(
         phases.enter(&Phase::Filling(generation))?;
         for number in 0..zone::RECORDS {
             let (key, value) = zone::record(generation, number);
-            engine.put(key.as_bytes(), &value, Durability::Wal)?;
+            with_room(|| engine.put(key.as_bytes(), &value, Durability::Wal))?;
         }
         // Parts go down, so that an export has files of every tier.
         for (to, from, end) in [("warm", 80, 160), ("cold", 160, 240)] {

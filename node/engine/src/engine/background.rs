@@ -21,6 +21,8 @@ use crate::write::buffered::MAX_AGE;
 const BYTES_PER_LOOK: u64 = 4 << 20;
 /// How long a thread may sleep before it looks whether the store closes.
 const GLANCE: Duration = Duration::from_millis(50);
+/// How often the fastest tier is measured while writers are held to its room.
+const BUSY_GLANCE: Duration = Duration::from_millis(10);
 
 /// The running threads.
 pub(super) struct Background {
@@ -69,6 +71,8 @@ impl Background {
     /// Ends the threads and writes what is only in memory: as much of it as can be, whatever fails.
     fn stop(&self) -> crate::Result<()> {
         self.inner.closing.store(true, Ordering::SeqCst);
+        // The threads may wait for a compaction of a large range.
+        self.inner.database.raw().disable_manual_compaction();
         for thread in self.threads.lock().drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a background thread of the engine panicked");
@@ -124,6 +128,7 @@ fn watch_space(inner: &Inner, interval: Duration) {
         inner.database.watch_damage();
         // Here, since it always runs: the rings of samples are bounded, and a round of moves may take hours.
         inner.heat.absorb();
+        (0..inner.tiers.len()).for_each(|tier| _ = inner.database.release_replaced_files(tier));
         // An eviction frees space in steps, and a store with one tier has no evictor.
         inner.refresh_backpressure();
         let logged = inner.database.options().get_ticker_count(Ticker::WalFileBytes);
@@ -133,7 +138,7 @@ fn watch_space(inner: &Inner, interval: Duration) {
             inner.space.refresh();
         }
         if slept < interval {
-            let nap = GLANCE.min(interval);
+            let nap = if inner.backpressure.is_limiting() { BUSY_GLANCE } else { GLANCE }.min(interval);
             inner.environment.clock.sleep(nap);
             slept += nap;
             continue;

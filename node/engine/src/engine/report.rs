@@ -75,7 +75,7 @@ impl Inner {
             let state = &self.tiers[tier];
             let settings = state.settings();
             let used_bytes = self.database.tier_bytes(tier);
-            let stored = self.database.property(tier, "rocksdb.total-sst-files-size");
+            let stored = self.database.property(tier, "rocksdb.live-sst-files-size");
             let logical_in_files = self.database.raw_file_bytes(tier);
             let compression_ratio = if stored == 0 { 0.0 } else { logical_in_files as f64 / stored as f64 };
             let buffers = self.database.property(tier, "rocksdb.cur-size-all-mem-tables");

@@ -104,6 +104,20 @@ impl Leases {
 }
 
 impl Leases {
+    /// The first part of a range that is not leased now.
+    pub(crate) fn free_part(&self, range: &KeyRange) -> Option<KeyRange> {
+        let mut held: Vec<KeyRange> = self.table.lock().held.iter().map(|state| state.range.clone()).collect();
+        held.sort_by(|one, other| one.start().cmp(other.start()));
+        let mut rest = range.clone();
+        for held in held.iter().filter(|held| held.overlaps(range)) {
+            if held.start() > rest.start() {
+                return Some(rest.until_key(held.start()));
+            }
+            rest = rest.from_key(held.end().filter(|end| range.contains(end))?);
+        }
+        Some(rest)
+    }
+
     /// Returns when nobody is in the way.
     fn wait_for_turn(
         &self,

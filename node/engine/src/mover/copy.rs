@@ -51,7 +51,7 @@ impl Inner {
         let mut buffer = Vec::new();
         let tier = self.database.tier(to);
         for (candidate, copy_as) in copies {
-            match encode(candidate, *copy_as, &mut buffer) {
+            match encode(candidate, &candidate.payload, *copy_as, &mut buffer) {
                 Some(record) => batch.put_cf(tier, &candidate.data_key, record),
                 None => batch.delete_cf(tier, &candidate.data_key),
             }
@@ -77,11 +77,7 @@ impl Inner {
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut buffer = Vec::new();
         for (candidate, copy_as) in copies {
-            match encode(candidate, *copy_as, &mut buffer) {
-                Some(record) => writer.put(&candidate.data_key, record),
-                None => writer.delete(&candidate.data_key),
-            }
-            .attempting("write a file for a slower tier")?;
+            add_to_file(&mut writer, candidate, &candidate.payload, *copy_as, &mut buffer)?;
         }
         writer.finish().attempting("sync a file for a slower tier")?;
         self.tiers[to].medium_write(&*self.environment.clock, writer.file_size());
@@ -125,12 +121,27 @@ impl Inner {
     }
 }
 
-fn encode<'a>(candidate: &Candidate, copy_as: CopyAs, buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+/// Appends the copy of a record to a file. `buffer` is scratch.
+pub(super) fn add_to_file(
+    writer: &mut SstFileWriter<'_>,
+    candidate: &Candidate,
+    payload: &[u8],
+    copy_as: CopyAs,
+    buffer: &mut Vec<u8>,
+) -> Result<()> {
+    match encode(candidate, payload, copy_as, buffer) {
+        Some(record) => writer.put(&candidate.data_key, record),
+        None => writer.delete(&candidate.data_key),
+    }
+    .attempting("write a file for a slower tier")
+}
+
+fn encode<'a>(candidate: &Candidate, payload: &[u8], copy_as: CopyAs, buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     let kind = match copy_as {
         CopyAs::Value => RecordKind::Value,
         CopyAs::Tombstone => RecordKind::Tombstone,
         CopyAs::Delete => return None,
     };
-    record::encode_into(kind, candidate.version, &candidate.payload, buffer);
+    record::encode_into(kind, candidate.version, payload, buffer);
     Some(buffer)
 }

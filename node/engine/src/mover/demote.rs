@@ -1,6 +1,6 @@
 //! Downward moves (I3): copy, clear in between, drop above.
 
-use rocksdb::{CompactOptions, WriteBatch};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
 
 use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
@@ -19,10 +19,12 @@ use crate::stats::MoveKey;
 use crate::write::stripes::Stripes;
 
 /// Keys dropped under their stripes at a time: short enough that no writer notices.
-const GROUP: usize = 64;
+const GROUP: usize = 128;
 
 /// A clean copy up to this size is cheaper to write again in a sorted file than to look up on a slow device.
 const REWRITTEN_BYTES: u64 = 4 << 10;
+/// An eviction of so many bytes streams its records into one file.
+const STREAMED_BYTES: u64 = 1 << 20;
 
 /// Whether a move looks below to find out that a clean copy or a tombstone needs no write there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,11 +97,21 @@ impl Inner {
             self.space.admit_move(to)?;
             // An eviction knows how much is enough; the classifier only has estimates of its ranges.
             let wanted = if demotion.lookups == Lookups::Avoided { demotion.enough - *read } else { u64::MAX };
-            let chunk = self.chunk_of(from, &range, demotion.keep, self.chunk_bytes.min(wanted))?;
-            self.throttle(to, chunk.bytes, demotion.pace, &interrupts)?;
-            *read += chunk.bytes;
             let mut step = Moved::default();
-            let ended = self.demote_chunk(lease, demotion, &chunk, &mut step);
+            // The tiers that a move skips need the values too.
+            let (chunk, ended) = if demotion.lookups == Lookups::Avoided && to == from + 1 && wanted >= STREAMED_BYTES {
+                self.close_abandoned()?;
+                let (chunk, written) = self.stream_down(lease, demotion, &range, wanted)?;
+                step.bytes = written;
+                let ended = self.journaled(lease, &chunk, || self.drop_above(lease, from, &chunk, &mut step));
+                (chunk, ended)
+            } else {
+                let chunk = self.chunk_of(from, &range, demotion.keep, self.chunk_bytes.min(wanted))?;
+                self.throttle(to, chunk.bytes, demotion.pace, &interrupts)?;
+                let ended = self.journaled(lease, &chunk, || self.copy_then_drop(lease, demotion, &chunk, &mut step));
+                (chunk, ended)
+            };
+            *read += chunk.bytes;
             *moved += step;
             // One that ended early is still to be gone through.
             let rest_now = if ended.is_ok() { chunk.rest.as_ref() } else { Some(&range) };
@@ -110,12 +122,12 @@ impl Inner {
         Ok(())
     }
 
-    /// Moves a chunk. `step` is what of it was done, also where it ends early.
-    fn demote_chunk(&self, lease: &RangeLease, demotion: &Demotion<'_>, chunk: &Chunk, step: &mut Moved) -> Result<()> {
+    /// Runs the steps that move a chunk, and closes their journal entry if they end early.
+    fn journaled(&self, lease: &RangeLease, chunk: &Chunk, steps: impl FnOnce() -> Result<()>) -> Result<()> {
         if chunk.records.is_empty() {
             return Ok(());
         }
-        let moved = self.copy_then_drop(lease, demotion, chunk, step);
+        let moved = steps();
         if moved.is_err() {
             // Both copies stay, that is allowed. The entry must go.
             self.abandon_journal(lease.generation());
@@ -123,6 +135,7 @@ impl Inner {
         moved
     }
 
+    /// `step` is what of the chunk was done, also where it ends early.
     fn copy_then_drop(
         &self,
         lease: &RangeLease,
@@ -134,7 +147,7 @@ impl Inner {
         let generation = lease.generation();
         let (source, target) = (self.tiers[from].id(), self.tiers[to].id());
         let range = chunk.covered.clone();
-        self.journal(generation, &JournalEntry::Copying { range: range.clone(), from: source, to: target }, false)?;
+        self.journal(generation, &JournalEntry::Copying { range, from: source, to: target }, false)?;
         self.environment.pass(CrashPoint::MoveJournaled)?;
 
         let copies = self.plan_copies(demotion, &chunk.records)?;
@@ -143,7 +156,12 @@ impl Inner {
         }
         step.bytes = self.copy_down(lease, to, &copies)?;
         self.clear_between(lease, from, to, &chunk.records)?;
+        self.drop_above(lease, from, chunk, step)
+    }
 
+    /// Drops the records of a chunk whose copies are durable below.
+    fn drop_above(&self, lease: &RangeLease, from: usize, chunk: &Chunk, step: &mut Moved) -> Result<()> {
+        let (generation, source, range) = (lease.generation(), self.tiers[from].id(), &chunk.covered);
         // Recovery drops the whole range of a slower tier, so the entry must not name one in which records stay.
         if from == 0 || !chunk.keeps_some {
             self.journal(generation, &JournalEntry::Dropping { range: range.clone(), from: source }, false)?;
@@ -159,7 +177,7 @@ impl Inner {
             step.records = chunk.records.len() as u64;
         } else {
             let _effect = lease.effect("dropping a range")?;
-            self.drop_range(from, &range)?;
+            self.drop_range(from, range)?;
             step.records = chunk.records.len() as u64;
         }
         self.environment.pass(CrashPoint::Dropped)?;
@@ -169,33 +187,35 @@ impl Inner {
 
     /// What has to be written below before the chunk may leave `from`.
     fn plan_copies<'a>(&self, demotion: &Demotion<'_>, records: &'a [Candidate]) -> Result<Vec<Copy<'a>>> {
-        let Demotion { from, to, .. } = *demotion;
-        let blind = demotion.lookups == Lookups::Avoided;
-        let last = self.database.tier_count() - 1;
         let mut copies = Vec::with_capacity(records.len());
         for candidate in records {
-            match candidate.kind {
-                RecordKind::Value => copies.push((candidate, CopyAs::Value)),
-                RecordKind::CleanCopy if blind && candidate.bytes() <= REWRITTEN_BYTES => {
-                    copies.push((candidate, CopyAs::Value));
-                }
-                RecordKind::CleanCopy => {
-                    if Guard::CleanSourceCheck.on() && !self.source_is_below(from, candidate)? {
-                        copies.push((candidate, CopyAs::Value));
-                    }
-                }
-                RecordKind::Tombstone if !Guard::TombstoneTravels.on() => {}
-                RecordKind::Tombstone if to == last => {
-                    if Guard::TombstoneDeletesLast.on()
-                        && (blind || self.header_in_tier(to, &candidate.data_key)?.is_some())
-                    {
-                        copies.push((candidate, CopyAs::Delete));
-                    }
-                }
-                RecordKind::Tombstone => copies.push((candidate, CopyAs::Tombstone)),
-            }
+            copies.extend(self.plan_copy(demotion, candidate, candidate.bytes())?.map(|copy_as| (candidate, copy_as)));
         }
         Ok(copies)
+    }
+
+    /// What has to be written below before a record of so many bytes may leave.
+    pub(super) fn plan_copy(
+        &self,
+        demotion: &Demotion<'_>,
+        candidate: &Candidate,
+        bytes: u64,
+    ) -> Result<Option<CopyAs>> {
+        let Demotion { from, to, .. } = *demotion;
+        let blind = demotion.lookups == Lookups::Avoided;
+        Ok(match candidate.kind {
+            RecordKind::Value => Some(CopyAs::Value),
+            RecordKind::CleanCopy if blind && bytes <= REWRITTEN_BYTES => Some(CopyAs::Value),
+            RecordKind::CleanCopy => {
+                (Guard::CleanSourceCheck.on() && !self.source_is_below(from, candidate)?).then_some(CopyAs::Value)
+            }
+            RecordKind::Tombstone if !Guard::TombstoneTravels.on() => None,
+            RecordKind::Tombstone if to + 1 == self.database.tier_count() => {
+                let hides = || self.header_in_tier(to, &candidate.data_key).map(|below| below.is_some());
+                (Guard::TombstoneDeletesLast.on() && (blind || hides()?)).then_some(CopyAs::Delete)
+            }
+            RecordKind::Tombstone => Some(CopyAs::Tombstone),
+        })
     }
 
     /// Whether a slower tier has the very version of a clean copy.
@@ -296,11 +316,19 @@ impl Inner {
 
     /// Rewrites a range of a tier so that its deletes are gone.
     pub(crate) fn compact(&self, tier: usize, range: &KeyRange) -> Result<()> {
+        self.compact_with(tier, range, BottommostLevelCompaction::Skip)
+    }
+
+    /// `bottom` says whether files of the last level are rewritten that nothing above them overlaps.
+    pub(super) fn compact_with(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
         let flushed = self.database.raw().flush_cf(self.database.tier(tier));
         self.database.judge(flushed, "flush a tier before compacting it")?;
         let (start, end) = keys::bounds(range);
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(bottom);
+        // Writers may wait for a compaction of the fastest tier.
+        options.set_max_subcompactions(if tier == 0 { 2 } else { 1 });
         self.database.raw().compact_range_cf_opt(self.database.tier(tier), Some(start), Some(end), &options);
         Ok(())
     }

@@ -13,50 +13,75 @@ use super::{Cancel, MoveReason, Moved, Part};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
-use crate::placement::{MAX_COUNT, Occupancy};
+use crate::lease::{Holder, RangeLease};
+use crate::placement::{Eviction, MAX_COUNT, Occupancy, Pressure};
 use crate::range::KeyRange;
-use crate::rocks::FileFacts;
+use crate::rocks::{Compactions, FileFacts, last_level};
 
 /// How often an evictor looks at its tier.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The pause after an eviction that failed or found nothing to evict.
+/// The pause after an eviction that failed.
 const BACK_OFF: Duration = Duration::from_millis(500);
-/// The most bytes of files that one eviction passes: closing the store waits for their compaction.
+/// A tier from which nothing could leave is tried again after a write, or after this long.
+const RETRY_STUCK: Duration = Duration::from_secs(60);
+/// When other moves have kept an eviction from stalled writers for this long, it revokes their leases.
+const REVOKE_AFTER: Duration = Duration::from_secs(5);
+/// The most bytes of files that one eviction passes.
 const LARGEST_SEGMENT: u64 = 512 << 20;
 /// The sample of a tier's records is renewed when the tier's size has changed by this part of its capacity.
 const RESAMPLE_SHARE: u64 = 32;
-/// A turn of the hand that evicts less than this part of the tier shows that the sample was wrong.
+/// A turn of the hand that frees less than this part of the tier is fruitless.
 const FRUITLESS_SHARE: u64 = 50;
-/// Records with a lower count are evicted beyond the low watermark while writers wait.
-const UNREAD_BELOW: u8 = 2;
+/// An empty write buffer of a small tier takes less than this.
+const EMPTY_BUFFER: u64 = 256 << 10;
+/// The base level of the slowest tier holds up to so many evictions in a flood.
+const BATCHED_EVICTIONS: u64 = 32;
 
 /// Keeps one tier between its watermarks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Evictor {
     tier: usize,
     /// The first key of the next segment.
     hand: Vec<u8>,
     /// From passing the high mark until reaching the low one.
-    evicting: bool,
+    is_over: bool,
+    /// Whether the last eviction found few records to move: the writes replace records, and compaction is what frees space.
+    found_little: bool,
     /// The tier's size when its records were sampled last.
     sampled_at: Option<u64>,
     /// The bytes evicted in this turn of the hand; `None` if eviction began in the middle of the turn.
     evicted_in_turn: Option<u64>,
-    /// The least cutoff: raised while whole turns free too little.
+    /// The least cutoff: raised while whole turns are fruitless, which shows that the sample is wrong.
     least_cutoff: u8,
     /// The sequence number and the cutoff of an eviction whose space a snapshot still holds.
     pinned: Option<(u64, u8)>,
+    /// When a turn found nothing that can leave, and the store's state then.
+    stuck: Option<(Duration, Stuck)>,
+    /// Since when other operations have held every segment.
+    locked_out_at: Option<Duration>,
 }
 
-/// One eviction.
+/// What has to change for a stuck tier to be worth another turn: the count of writes, the target, the low mark.
+type Stuck = (u64, Option<usize>, u64);
+
+/// An eviction and where it happens.
 struct Plan {
+    eviction: Eviction,
     segment: KeyRange,
     /// `None`: every slower tier is full.
     to: Option<usize>,
-    /// Records with a lower count leave.
-    cutoff: u8,
     /// Bytes of keys and values after which the eviction ends.
     enough: u64,
+    /// Whether the tier holds more in its last level than it is to keep, and whether it holds much above that level.
+    has_surplus: bool,
+    has_unsorted: bool,
+}
+
+/// What a look at the tier came to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Idle,
+    Evicted(Moved),
 }
 
 /// Runs until the store closes.
@@ -74,24 +99,16 @@ pub(crate) fn run_evictor(store: &Inner, tier: usize) {
         pause = match store.evict_once(tier) {
             Ok(Step::Evicted(_)) => Duration::ZERO,
             Ok(Step::Idle) | Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => LOOK_EVERY,
-            Ok(Step::Stuck) | Err(EngineError::Cancelled | EngineError::OutOfSpace { .. }) => BACK_OFF,
-            // Reported when it happened.
-            Err(EngineError::StorageFailed { .. }) => BACK_OFF,
+            // A failure of storage was reported when it happened.
+            Err(EngineError::Cancelled | EngineError::OutOfSpace { .. } | EngineError::StorageFailed { .. }) => {
+                BACK_OFF
+            }
             Err(error) => {
                 tracing::warn!(tier = store.tiers[tier].name(), error = %chain(&error), "an eviction failed");
                 BACK_OFF
             }
         };
     }
-}
-
-/// What a look at the tier came to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
-    Idle,
-    Evicted(Moved),
-    /// The tier is too full, and the hand found nothing that can leave.
-    Stuck,
 }
 
 impl Inner {
@@ -102,100 +119,147 @@ impl Inner {
 }
 
 impl Evictor {
-    pub(super) const fn new(tier: usize) -> Self {
-        Self {
-            tier,
-            hand: Vec::new(),
-            evicting: false,
-            sampled_at: None,
-            evicted_in_turn: None,
-            least_cutoff: 1,
-            pinned: None,
-        }
+    pub(super) fn new(tier: usize) -> Self {
+        Self { tier, ..Self::default() }
     }
 
     fn step(&mut self, store: &Inner) -> Result<Step> {
-        if self.evicting {
+        let started = store.environment.clock.monotonic();
+        let occupancy = self.observe(store);
+        let writers_wait = store.backpressure.is_flooded(started);
+        self.pace_compactions(store, &occupancy, writers_wait)?;
+        let is_flooded =
+            writers_wait && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
+        // Promotions into a tier without room compete with the sampled records too.
+        if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
+            self.sample(store, &occupancy)?;
+        }
+        if store.policy.load().paused || !(self.is_over || is_flooded) || self.is_stuck(store, &occupancy, started) {
+            return Ok(Step::Idle);
+        }
+        let Some(plan) = self.plan(store, occupancy, is_flooded)? else { return Ok(Step::Idle) };
+        let _running = store.mover.run();
+        let moved = if self.tier == 0 { self.evict_fastest(store, &plan, started) } else { self.evict(store, &plan) }?;
+        if self.hand.is_empty() {
+            self.end_turn(store, &occupancy, &plan);
+        }
+        Ok(Step::Evicted(moved))
+    }
+
+    /// Measures the tier, and notes whether it is too full and whether a snapshot holds what was evicted.
+    fn observe(&mut self, store: &Inner) -> Occupancy {
+        if self.sampled_at.is_none() && self.is_over {
             // The capacity of a tier on a small device includes the space that the last eviction freed.
             store.refresh_space();
         }
         let occupancy = store.occupancy(self.tier);
-        self.watch_snapshots(store);
-        let urgent = self.tier == 0 && store.backpressure.take_writers_waited();
-        self.evicting = occupancy.used > if self.evicting { occupancy.low_mark() } else { occupancy.high_mark() };
-        if !self.evicting {
-            (self.evicted_in_turn, self.least_cutoff) = (None, 1);
+        self.is_over = occupancy.used > if self.is_over { occupancy.low_mark() } else { occupancy.high_mark() };
+        if !self.is_over {
+            (self.evicted_in_turn, self.least_cutoff, self.stuck) = (None, 0, None);
         }
-        if store.policy.load().paused || !(self.evicting || urgent) {
-            self.keep_sample_fresh(store, &occupancy)?;
-            return Ok(Step::Idle);
+        if let Some((sequence, _)) = self.pinned
+            && !store.database.has_snapshot_from(sequence)
+        {
+            (self.pinned, self.stuck) = (None, None);
         }
-        let _running = store.mover.run();
-        let started = store.environment.clock.monotonic();
-        let Some(plan) = self.plan(store, &occupancy, urgent)? else { return Ok(Step::Idle) };
-        let moved = self.evict(store, &plan)?;
-        if self.tier == 0 && moved.records > 0 {
-            store.backpressure.evicted_in(store.environment.clock.monotonic().saturating_sub(started));
-        }
-        let can_escalate = plan.to.is_some() && self.pinned.is_none();
-        let stuck = self.hand.is_empty() && self.end_turn(store, &occupancy, plan.cutoff, can_escalate);
-        Ok(if stuck { Step::Stuck } else { Step::Evicted(moved) })
-    }
-
-    fn watch_snapshots(&mut self, store: &Inner) {
-        self.pinned = self.pinned.filter(|(sequence, _)| store.database.has_snapshot_from(*sequence));
         if self.tier == 0 {
             store.backpressure.set_pinned(self.pinned.is_some());
         }
+        occupancy
     }
 
-    /// Promotions compete with the sampled records, so a tier without room needs a sample that is true to it.
-    fn keep_sample_fresh(&mut self, store: &Inner, occupancy: &Occupancy) -> Result<()> {
+    fn state(&self, store: &Inner, occupancy: &Occupancy) -> Stuck {
+        let low_mark = occupancy.low_mark() / (occupancy.capacity / RESAMPLE_SHARE).max(1);
+        (store.stats.changes(), store.eviction_target(self.tier).map(|(to, _)| to), low_mark)
+    }
+
+    fn is_stuck(&self, store: &Inner, occupancy: &Occupancy, now: Duration) -> bool {
+        self.stuck.is_some_and(|(since, then)| {
+            let waited = now.saturating_sub(since);
+            waited < BACK_OFF || (waited < RETRY_STUCK && then == self.state(store, occupancy))
+        })
+    }
+
+    /// While writers wait, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
+    /// collects several evictions for one compaction, as far as it has the room.
+    fn pace_compactions(&self, store: &Inner, occupancy: &Occupancy, writers_wait: bool) -> Result<()> {
+        let last = store.tiers.len() - 1;
+        let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
+        // What stays in the tier is compacted in small steps below a small base level.
+        let base_level = if self.found_little { 0 } else { eviction * 2 };
+        if self.tier == 0 {
+            let compactions = match writers_wait && self.stuck.is_none() {
+                true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual(base_level),
+                true if !self.found_little => Compactions::Batched(base_level),
+                _ => Compactions::Usual,
+            };
+            store.database.set_compactions(0, compactions)?;
+        }
+        if self.tier + 1 < last {
+            return Ok(());
+        }
+        let collected = || (eviction * BATCHED_EVICTIONS).min(store.occupancy(last).room() / 3);
+        let compactions = if writers_wait { Compactions::Batched(collected()) } else { Compactions::Usual };
+        store.database.set_compactions(last, compactions)
+    }
+
+    /// Samples the tier's records, unless the last sample is still true to it.
+    fn sample(&mut self, store: &Inner, occupancy: &Occupancy) -> Result<()> {
         let is_fresh = |then: u64| then.abs_diff(occupancy.used) <= occupancy.capacity / RESAMPLE_SHARE;
-        if occupancy.evicted_share().is_some() && !self.sampled_at.is_some_and(is_fresh) {
+        if !self.sampled_at.is_some_and(is_fresh) {
             store.sample_residents(self.tier, &store.database.files(self.tier)?)?;
             self.sampled_at = Some(occupancy.used);
         }
         Ok(())
     }
 
-    fn plan(&mut self, store: &Inner, occupancy: &Occupancy, urgent: bool) -> Result<Option<Plan>> {
-        let tier = self.tier;
-        let files = store.database.files(tier)?;
-        store.sample_residents(tier, &files)?;
-        self.sampled_at = None;
-        let residents = store.placement.residents(tier);
-        let used = occupancy.used.max(1) as f64;
-
-        let needed = occupancy.excess();
-        // The sample misses level 0 and the write buffers. They count as unread until an eviction has sorted them in.
-        let sorted = sorted_bytes(&files);
-        let from_sorted = needed.saturating_sub(occupancy.used.saturating_sub(sorted));
-        let mut cutoff = residents.cutoff(from_sorted as f64 / sorted.max(1) as f64).max(self.least_cutoff);
-        // Evicting hotter records frees nothing while a snapshot holds them.
-        if let Some((_, before)) = self.pinned.filter(|_| !store.backpressure.is_stalled()) {
-            cutoff = cutoff.min(before);
+    fn plan(&self, store: &Inner, occupancy: Occupancy, is_flooded: bool) -> Result<Option<Plan>> {
+        let files = store.database.files(self.tier)?;
+        let sorted_bytes = last_level(&files).map(|file| file.bytes).sum();
+        let residents = store.placement.residents(self.tier);
+        let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded };
+        let Some(mut eviction) = pressure.eviction() else { return Ok(None) };
+        eviction.cutoff = eviction.cutoff.max(self.least_cutoff);
+        let target = store.eviction_target(self.tier);
+        if target.is_none() && occupancy.room() == 0 {
+            // In a full store, promoted copies give way to writes.
+            eviction.cutoff = MAX_COUNT + 1;
+        } else if let Some((_, before)) = self.pinned.filter(|_| !store.backpressure.is_stalled()) {
+            // Evicting hotter records frees nothing while a snapshot holds them.
+            eviction.cutoff = eviction.cutoff.min(before);
         }
-        let mut bytes = needed;
-        if urgent {
-            let unread = (residents.share_below(UNREAD_BELOW) * used) as u64;
-            bytes = bytes.max(occupancy.urgent_excess().min(unread));
-            cutoff = cutoff.max(residents.cutoff(bytes as f64 / used).min(UNREAD_BELOW));
-        }
-        if bytes == 0 {
-            return Ok(None);
-        }
-        let target = store.eviction_target(tier);
-        // Small evictions would compact again and again for little.
-        let bytes = bytes.max(occupancy.capacity / RESAMPLE_SHARE);
-        let enough = (bytes as f64 * store.database.compression_ratio(tier)) as u64;
-        let passed = (bytes as f64 / residents.share_below(cutoff)) as u64;
+        let (enough, passed) = if eviction.takes_all {
+            (u64::MAX, u64::MAX)
+        } else {
+            let bytes = eviction.bytes as f64;
+            let ratio = store.database.compression_ratio(self.tier);
+            ((bytes * ratio) as u64, (bytes / residents.share_below(eviction.cutoff)) as u64)
+        };
+        let segment = segment(&files, &self.hand, passed.min(LARGEST_SEGMENT));
         Ok(Some(Plan {
-            segment: segment(&files, &self.hand, passed.min(LARGEST_SEGMENT)),
+            eviction,
+            segment: store.leases.free_part(&segment).unwrap_or(segment),
             to: target.map(|(to, _)| to),
-            cutoff,
             enough: target.map_or(enough, |(_, room)| enough.min(room)),
+            has_surplus: sorted_bytes > occupancy.kept_bytes(),
+            has_unsorted: occupancy.used.saturating_sub(sorted_bytes)
+                > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER),
         }))
+    }
+
+    /// Writers pace themselves by the size and the duration of these evictions.
+    fn evict_fastest(&mut self, store: &Inner, plan: &Plan, started: Duration) -> Result<Moved> {
+        store.backpressure.set_leaving(if self.found_little { 0 } else { plan.eviction.bytes.min(LARGEST_SEGMENT) });
+        let moved = self.evict(store, plan);
+        store.backpressure.set_leaving(0);
+        let now = store.environment.clock.monotonic();
+        if moved.as_ref().is_ok_and(|moved| moved.records > 0) {
+            store.backpressure.evicted_in(now.saturating_sub(started));
+            if plan.eviction.takes_all {
+                store.backpressure.note_flood(now);
+            }
+        }
+        moved
     }
 
     /// Demotes the cold records of the segment, gives their space back, and moves the hand on.
@@ -203,13 +267,15 @@ impl Evictor {
         let from = self.tier;
         let to = plan.to.unwrap_or(store.tiers.len() - 1);
         let sequence = store.database.raw().latest_sequence_number();
-        let rest = RefCell::new(Some(plan.segment.clone()));
-        let progress = |part: Part<'_>| *rest.borrow_mut() = part.rest.cloned();
+        // A segment that cannot be moved is left for the next turn: it must not stop the hand.
+        self.hand = plan.segment.end().unwrap_or_default().to_vec();
+        let lease = self.lease(store, to, &plan.segment)?;
+        let rest = RefCell::new(None);
         // Copies and tombstones need no room below.
         let keep = |key: &[u8], kind: RecordKind| match kind {
             RecordKind::Tombstone => false,
             RecordKind::Value if plan.to.is_none() => true,
-            RecordKind::Value | RecordKind::CleanCopy => store.placement.count(from, key) >= plan.cutoff,
+            RecordKind::Value | RecordKind::CleanCopy => store.placement.count(from, key) >= plan.eviction.cutoff,
         };
         let demotion = Demotion {
             from,
@@ -219,57 +285,71 @@ impl Evictor {
             lookups: if plan.to.is_some() { Lookups::Avoided } else { Lookups::Made },
             pace: store.policy_pace(),
             cancel: &Cancel::default(),
-            progress: &progress,
+            progress: &|part: Part<'_>| *rest.borrow_mut() = part.rest.cloned(),
             enough: plan.enough,
         };
-        let (moved, bytes, ended) = match store.lease_into(to, &plan.segment) {
-            Ok(lease) => store.demote_counted(&lease, &demotion),
-            Err(error) => (Moved::default(), 0, Err(error)),
-        };
-        let rest = rest.into_inner();
-        let passed = rest.as_ref().map_or_else(|| plan.segment.clone(), |rest| plan.segment.until_key(rest.start()));
-        // A segment that cannot be moved is left for the next turn: it must not stop the hand.
-        self.hand = if ended.is_ok() { &passed } else { &plan.segment }.end().unwrap_or_default().to_vec();
-        if moved.records > 0 && store.check_open().is_ok() {
-            store.compact(from, if ended.is_ok() { &passed } else { &plan.segment })?;
-            self.evicted_in_turn = self.evicted_in_turn.map(|before| before + bytes);
+        let (moved, bytes, ended) = store.demote_counted(&lease, &demotion);
+        drop(lease);
+        let mut passed = plan.segment.clone();
+        if let Some(rest) = rest.into_inner().filter(|_| ended.is_ok()) {
+            passed = passed.until_key(rest.start());
+            self.hand = rest.start().to_vec();
+        }
+        self.sampled_at = None;
+        self.evicted_in_turn = self.evicted_in_turn.map(|before| before + bytes);
+        self.found_little = bytes < plan.enough.min(plan.eviction.bytes).min(store.tier_bytes(&passed)?[from]) / 2;
+        if (moved.records > 0 || (plan.has_unsorted && plan.to.is_some())) && store.check_open().is_ok() {
+            store.compact(from, &passed)?;
+            store.database.release_replaced_files(from);
             if store.database.has_snapshot_from(sequence) {
-                self.pinned = self.pinned.or(Some((sequence, plan.cutoff)));
+                self.pinned = self.pinned.or(Some((sequence, plan.eviction.cutoff)));
             }
         }
         ended.map(|()| moved)
     }
 
-    /// The hand has reached the end of the key space. Returns whether another turn is pointless for now.
-    fn end_turn(&mut self, store: &Inner, occupancy: &Occupancy, cutoff: u8, can_escalate: bool) -> bool {
-        let fruitless = self.evicted_in_turn.replace(0).is_some_and(|bytes| bytes < occupancy.used / FRUITLESS_SHARE);
-        if !fruitless {
-            self.least_cutoff = 1;
-            return false;
+    /// A paced move may hold its range for hours. It is revoked if it stops writers, and its caller starts it again.
+    fn lease(&mut self, store: &Inner, to: usize, segment: &KeyRange) -> Result<RangeLease> {
+        let now = store.environment.clock.monotonic();
+        let since = *self.locked_out_at.get_or_insert(now);
+        if now.saturating_sub(since) >= REVOKE_AFTER && store.backpressure.is_stalled() {
+            drop(store.leases.acquire(&store.database, segment, Holder::RangeOperation, BACK_OFF)?);
         }
-        if !can_escalate || cutoff > MAX_COUNT {
-            // What fills the tier may be overwritten records, which only a compaction drops.
-            store.mover.reclaim_soon();
-            return true;
-        }
-        self.least_cutoff = (cutoff * 2).min(MAX_COUNT + 1);
-        false
+        let lease = store.lease_into(to, segment)?;
+        self.locked_out_at = None;
+        Ok(lease)
     }
-}
 
-/// The bytes of the files below level 0.
-fn sorted_bytes(files: &[FileFacts]) -> u64 {
-    files.iter().filter(|file| file.level > 0).map(|file| file.bytes).sum()
+    /// The hand has reached the end of the key space.
+    fn end_turn(&mut self, store: &Inner, occupancy: &Occupancy, plan: &Plan) {
+        self.stuck = None;
+        let is_fruitless =
+            self.evicted_in_turn.replace(0).is_some_and(|bytes| bytes < occupancy.used / FRUITLESS_SHARE);
+        let (cutoff, can_move) = (plan.eviction.cutoff, plan.to.is_some() && self.pinned.is_none());
+        if !is_fruitless {
+            self.least_cutoff = 0;
+        } else if can_move && plan.has_unsorted && !plan.has_surplus {
+            // Its compactions have dropped overwritten records.
+        } else if can_move && cutoff <= MAX_COUNT {
+            self.least_cutoff = (cutoff * 2).min(MAX_COUNT + 1);
+        } else {
+            store.mover.reclaim_soon();
+            self.stuck = Some((store.environment.clock.monotonic(), self.state(store, occupancy)));
+        }
+    }
 }
 
 /// The range from `hand` on in which files of about so many bytes begin. `files` are in the order of their first keys.
 fn segment(files: &[FileFacts], hand: &[u8], bytes: u64) -> KeyRange {
     let rest = KeyRange::all().from_key(hand);
-    // Level 0 spreads over the key space like the other levels.
-    let sorted = sorted_bytes(files);
     let all: u64 = files.iter().map(|file| file.bytes).sum();
-    let mut left = (bytes as f64 * sorted as f64 / all.max(1) as f64) as u64;
-    for file in files.iter().filter(|file| file.level > 0 && file.first.as_slice() >= hand) {
+    if bytes >= all {
+        return rest;
+    }
+    // The levels above spread over the key space like the last one.
+    let sorted: u64 = last_level(files).map(|file| file.bytes).sum();
+    let mut left = (bytes as f64 * sorted as f64 / all as f64) as u64;
+    for file in last_level(files).filter(|file| file.first.as_slice() >= hand) {
         if left == 0 && file.first != hand {
             return rest.until_key(&file.first);
         }
@@ -297,7 +377,7 @@ mod tests {
         let range = |start: &str, end: &str| KeyRange::new(start, end).unwrap();
         assert_eq!(segment(&files, b"", 20), range("", "e"));
         assert_eq!(segment(&files, b"c", 0), range("c", "e"));
-        assert_eq!(segment(&files, b"d", 50), range("d", ""));
+        assert_eq!(segment(&files, b"d", 30), range("d", ""));
         assert_eq!(segment(&[], b"", 5), KeyRange::all());
     }
 }

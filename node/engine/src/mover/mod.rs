@@ -30,6 +30,7 @@ mod race_test;
 mod reclaim;
 #[cfg(test)]
 mod round_test;
+mod stream;
 mod survey;
 mod sweep;
 mod throttle;

@@ -6,7 +6,7 @@ use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::keys;
 use crate::placement::{self, Occupancy, Resident, Rule, Surroundings};
-use crate::rocks::FileFacts;
+use crate::rocks::{FileFacts, last_level};
 use crate::tier::TierState;
 
 /// A sample of a tier is read at up to so many places, and has about so many records or bytes in all.
@@ -21,11 +21,11 @@ const LEAST_ROOM_SHARE: u64 = 64;
 impl Inner {
     pub(crate) fn occupancy(&self, tier: usize) -> Occupancy {
         let settings = self.tiers[tier].settings();
-        let used = self.database.live_bytes(tier);
+        let used = self.database.tier_bytes(tier);
         Occupancy {
             capacity: self.space.usable(tier, settings.size_bytes, used),
             used,
-            transient: if tier == 0 { self.database.transient_bytes() } else { 0 },
+            transient: if tier == 0 { self.database.transient_bytes(self.backpressure.leaving()) } else { 0 },
             high_watermark: settings.high_watermark,
             low_watermark: settings.low_watermark,
         }
@@ -67,10 +67,9 @@ impl Inner {
         }
     }
 
-    /// Samples the records of a tier at the first keys of its files, which spread evenly over its bytes.
+    /// Samples the records of a tier at the first keys of the files in its last level, which spread evenly over its bytes.
     pub(super) fn sample_residents(&self, tier: usize, files: &[FileFacts]) -> Result<()> {
-        // A file in level 0 may span the whole key space.
-        let mut places: Vec<&[u8]> = files.iter().filter(|file| file.level > 0).map(|file| &file.first[..]).collect();
+        let mut places: Vec<&[u8]> = last_level(files).map(|file| &file.first[..]).collect();
         if places.is_empty() {
             places.push(&[]);
         }

@@ -117,7 +117,7 @@ impl Inner {
         self.buffered.flush_before(&self.database, rising.iter().map(Rising::key))?;
         let moved = self.write_copies(0, &rising, reason)?;
         drop(held);
-        self.note_written(moved.bytes);
+        self.note_inflow(moved.bytes);
         Ok(moved)
     }
 

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use rocksdb::WriteBatch;
+use rocksdb::{BottommostLevelCompaction, WriteBatch};
 
 use super::chunk::Candidate;
 use super::{Cancel, Interrupts};
@@ -38,6 +38,8 @@ const GROUP_BYTES: u64 = 16 << 20;
 const SAMPLE: usize = 32;
 /// Ranges wait for their compaction until they hold so many bytes.
 const COMPACT_BYTES: u64 = 256 << 20;
+/// RocksDB compacts a range in steps of about 25 files, and frees the input of each.
+const COMPACTION_STEP_BYTES: u64 = 256 << 20;
 
 /// Consecutive records of a tier, without their values.
 struct Group {
@@ -52,7 +54,7 @@ struct Group {
 /// Runs until the store closes.
 pub(crate) fn run_reclaimer(store: &Inner) {
     let clock = &*store.environment.clock;
-    let changes = || store.stats.writes.sum() + store.stats.deletes.sum();
+    let changes = || store.stats.changes();
     // What was written before the store opened is not known to be reclaimed.
     let (mut seen, mut reclaimed) = (changes(), None);
     let (mut changed_at, mut passed_at) = (clock.monotonic(), clock.monotonic());
@@ -65,7 +67,8 @@ pub(crate) fn run_reclaimer(store: &Inner) {
         }
         let since_pass = now.saturating_sub(passed_at);
         let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE || since_pass >= AFTER_WRITES;
-        if reclaimed == Some(seen) || since_pass < rest || !(is_due || store.mover.take_reclaim_soon()) {
+        let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && store.mover.take_reclaim_soon();
+        if reclaimed == Some(seen) || !((is_due && since_pass >= rest) || is_needed()) {
             continue;
         }
         let mut pass = Reclaimer::new(store);
@@ -125,19 +128,21 @@ impl<'a> Reclaimer<'a> {
             let superseding = self.superseding(tier, &group.records, &densities)?;
             self.read_for += clock.monotonic().saturating_sub(started);
 
-            let mut compacted =
-                if dead >= (stored * OWN_DEAD_SHARE).max(OWN_DEAD_BYTES) { vec![tier] } else { Vec::new() };
-            if let Some(span) = superseding {
-                match self.delete_superseded(tier, &span, &group.records) {
-                    Ok(tiers) => compacted.extend(tiers),
+            let mut due: Vec<Option<&KeyRange>> = vec![None; self.due.len()];
+            if let Some(span) = &superseding {
+                match self.delete_superseded(tier, span, &group.records) {
+                    Ok(tiers) => tiers.into_iter().for_each(|tier| due[tier] = Some(span)),
                     Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => self.skipped = true,
                     Err(error) => return Err(error),
                 }
             }
-            self.compact_in_time(&compacted, &group.covered)?;
+            if dead >= (stored * OWN_DEAD_SHARE).max(OWN_DEAD_BYTES) {
+                due[tier] = Some(&group.covered);
+            }
+            due.into_iter().enumerate().try_for_each(|(tier, range)| self.compact_in_time(tier, range))?;
             rest = group.rest;
         }
-        self.compact_in_time(&[], &KeyRange::all())
+        (0..self.due.len()).try_for_each(|tier| self.compact_in_time(tier, None))
     }
 
     fn stored_bytes(&self, tier: usize, range: &KeyRange) -> Result<u64> {
@@ -232,21 +237,12 @@ impl<'a> Reclaimer<'a> {
         Ok(changed)
     }
 
-    /// Notes that a range is due in some tiers. Neighbouring ranges are compacted together, when the next one is not due.
-    fn compact_in_time(&mut self, tiers: &[usize], range: &KeyRange) -> Result<()> {
-        for tier in 0..self.due.len() {
-            let mut due = self.due[tier].take();
-            if tiers.contains(&tier) {
-                let grown = due.map_or_else(|| range.clone(), |due| due.hull(range));
-                if self.stored_bytes(tier, &grown)? < COMPACT_BYTES {
-                    self.due[tier] = Some(grown);
-                    continue;
-                }
-                due = Some(grown);
-            }
-            if let Some(due) = due {
-                self.compact(tier, &due)?;
-            }
+    /// Notes the next range that is due in a tier. It joins the one before while they are small; else that one is compacted.
+    fn compact_in_time(&mut self, tier: usize, next: Option<&KeyRange>) -> Result<()> {
+        let Some(before) = std::mem::replace(&mut self.due[tier], next.cloned()) else { return Ok(()) };
+        match next.map(|next| before.hull(next)) {
+            Some(both) if self.stored_bytes(tier, &both)? < COMPACT_BYTES => self.due[tier] = Some(both),
+            _ => self.compact(tier, &before, BottommostLevelCompaction::Skip)?,
         }
         Ok(())
     }
@@ -266,15 +262,20 @@ impl<'a> Reclaimer<'a> {
             let stored = self.stored_bytes(tier, &span)? as f64;
             let hidden = file.deletes as f64 * bytes as f64 / records.max(1) as f64;
             if hidden >= (stored * DEAD_SHARE).max(OWN_DEAD_BYTES) {
-                self.compact(tier, &span)?;
+                // Deletes that overlap nothing are ingested into the last level.
+                self.compact(tier, &span, BottommostLevelCompaction::ForceOptimized)?;
             }
         }
         Ok(())
     }
 
-    fn compact(&self, tier: usize, range: &KeyRange) -> Result<()> {
+    fn compact(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
         self.store.check_open()?;
         // A compaction needs space before it frees any.
-        if self.store.space.under_reserve(tier) { Ok(()) } else { self.store.compact(tier, range) }
+        let space = &self.store.space;
+        if space.under_reserve(tier) && space.free(tier) < self.stored_bytes(tier, range)?.min(COMPACTION_STEP_BYTES) {
+            return Ok(());
+        }
+        self.store.compact_with(tier, range, bottom)
     }
 }

@@ -17,6 +17,9 @@ use super::sketch::{MAX_COUNT, Sketch};
 const CAPACITIES_PER_HALVING: u64 = 2;
 /// ... or this many reads for each word of the sketch, which bounds collisions.
 const MISSES_PER_WORD: u64 = 2;
+/// When the recent share of misses is this many times the window's, the hot set has moved, and the counts age so much faster.
+const SHIFT: f64 = 2.0;
+const SHIFT_SPEEDUP: u64 = 4;
 /// The evidence covers about this many of the latest misses.
 const RECENT_MISSES: u64 = 8192;
 /// After this many halvings every count is zero.
@@ -53,6 +56,7 @@ struct Window {
     new_misses: u64,
     new_bytes: u64,
     recent: Histogram,
+    recent_reads: u64,
     reads_before: u64,
 }
 
@@ -143,20 +147,26 @@ impl Filter {
         let new = Histogram(self.misses.each_ref().map(|misses| misses.swap(0, Ordering::Relaxed)));
         if window.recent.total() + new.total() > RECENT_MISSES {
             window.recent.0 = window.recent.0.map(|misses| misses / 2);
+            window.recent_reads /= 2;
         }
         (0..).zip(new.0).for_each(|(count, misses)| window.recent.add(count, misses));
         window.misses += new.total() as f64;
         window.new_misses += new.total();
         window.new_bytes += self.missed_bytes.swap(0, Ordering::Relaxed);
-        window.reads += reads.saturating_sub(window.reads_before) as f64;
+        let new_reads = reads.saturating_sub(window.reads_before);
+        window.reads += new_reads as f64;
+        window.recent_reads += new_reads;
         window.reads_before = reads;
     }
 
     fn age(&self, window: &mut Window, around: &Surroundings, now: Duration) {
         let elapsed = now.saturating_sub(window.halved_at);
         let by_time = (elapsed.as_secs_f64() / around.rule.halve_after.as_secs_f64()) as u32;
-        let by_misses = window.new_bytes >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
-            || window.new_misses >= self.sketch.words() * MISSES_PER_WORD;
+        let has_shifted =
+            window.recent.total() as f64 * window.reads > SHIFT * window.misses * window.recent_reads as f64;
+        let speed = if has_shifted { SHIFT_SPEEDUP } else { 1 };
+        let by_misses = window.new_bytes * speed >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
+            || window.new_misses * speed >= self.sketch.words() * MISSES_PER_WORD;
         let halvings = by_time.max(u32::from(by_misses)).min(HALVINGS_TO_ZERO);
         if halvings == 0 {
             return;

@@ -5,11 +5,12 @@
 //! therefore form a hierarchy of caches, and a middle tier gets the records that are next in heat.
 //!
 //! - [`sketch`]: the counts, in 4 bits a key, without the keys.
-//! - [`admission`]: the count at which a record is promoted. [`histogram`]: the count under which one is evicted.
+//! - [`admission`]: the count at which a record is promoted. [`eviction`]: the count under which one is evicted.
 //! - [`rule`]: the bounds that the policy sets. [`occupancy`]: when a tier evicts, and when writers wait for it.
 //! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
 
 mod admission;
+mod eviction;
 mod filter;
 mod hints;
 mod histogram;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(crate) use eviction::{Eviction, Pressure};
 use filter::Filter;
 pub(crate) use filter::{Resident, Surroundings};
 pub(crate) use hints::Hints;
@@ -104,6 +106,15 @@ impl Placement {
     pub(crate) fn scanned(&self, key: &[u8], tier: usize) {
         if let Some(own) = self.filters.get(tier) {
             own.sketch.increment(hash(key));
+        }
+    }
+
+    /// A key was written. That adds to the count of a key that is read too: evicting it would only make room for its next
+    /// version. A load of new keys changes no count.
+    pub(crate) fn written(&self, key: &[u8]) {
+        let hash = hash(key);
+        if let Some(fastest) = self.filters.first().filter(|fastest| fastest.sketch.count(hash) > 0) {
+            fastest.sketch.increment(hash);
         }
     }
 

@@ -3,15 +3,23 @@
 use std::time::Duration;
 
 /// A tier's files may exceed its capacity by this share while compactions run.
-const OVERSHOOT: f64 = 0.1;
-/// The most that the limit is lowered to stay within the overshoot. Tiers of a few MiB would otherwise hold nothing.
-const LARGEST_MARGIN: f64 = 0.2;
+const OVERSHOOT: f64 = 0.03;
+/// The most that the limit is lowered to stay within the overshoot ...
+const LARGEST_MARGIN: f64 = 0.4;
+/// ... and in a tier under this size, which the smallest WAL and files would otherwise leave no room in.
+const SMALL_TIER: u64 = 48 << 20;
+const SMALL_TIER_MARGIN: f64 = 0.2;
+/// The share of the capacity that keeps writes flowing while a snapshot holds the rest.
+const PINNED_ALLOWANCE: f64 = 0.1;
 /// Writers are paced within this share of the capacity under the limit.
 const PACED_ZONE: f64 = 0.15;
 /// Eviction begins at least this share of the capacity under the limit, whatever the high watermark is.
 const LEAST_HEADROOM: f64 = 0.05;
-/// While writers wait, an eviction takes this share of the tier: larger evictions cost less for each byte.
-const URGENT_SHARE: f64 = 0.3;
+/// In a flood of writes the unread records are evicted when they fill this share of the capacity. As much again arrives
+/// meanwhile and is compacted once, which fills the tier.
+const FLOOD_SHARE: f64 = 0.3;
+/// Hot records may always fill this share of the low watermark.
+const ALWAYS_KEPT: f64 = 0.8;
 /// A tier counts as having no room for promotions from this share of its low mark on.
 const NEARLY: f64 = 0.95;
 
@@ -45,7 +53,8 @@ impl Occupancy {
 
     /// The tier takes nothing more from here on.
     pub(crate) fn limit(&self) -> u64 {
-        self.capacity - self.transient.saturating_sub(self.share(OVERSHOOT)).min(self.share(LARGEST_MARGIN))
+        let largest = if self.capacity < SMALL_TIER { SMALL_TIER_MARGIN } else { LARGEST_MARGIN };
+        self.capacity - self.transient.saturating_sub(self.share(OVERSHOOT)).min(self.share(largest))
     }
 
     /// Eviction begins here ...
@@ -56,6 +65,11 @@ impl Occupancy {
     /// ... and ends here.
     pub(crate) fn low_mark(&self) -> u64 {
         (self.high_mark() as f64 * self.low_watermark / self.high_watermark) as u64
+    }
+
+    /// The bytes of hot records that the tier keeps. Compactions that lower the marks for a moment must not evict them.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        self.low_mark().max(self.share(self.low_watermark * ALWAYS_KEPT))
     }
 
     /// The bytes that the tier can still take.
@@ -73,16 +87,17 @@ impl Occupancy {
         self.used.saturating_sub(self.low_mark())
     }
 
-    /// The bytes of unread records to evict while writers wait.
-    pub(crate) fn urgent_excess(&self) -> u64 {
-        self.excess().max((self.used as f64 * URGENT_SHARE) as u64)
+    /// The bytes of unread records at which a flood of writes has them all evicted, whatever the watermarks say. Records that
+    /// stay would be rewritten by every compaction that the flood causes.
+    pub(crate) fn flood_mark(&self) -> u64 {
+        self.share(FLOOD_SHARE)
     }
 
     /// The pace at which the room lasts for one more eviction, which takes `eviction`. It falls to zero with the room.
     ///
-    /// A snapshot keeps evicted records on the device. While one is `pinned`, the tier may use its overshoot.
+    /// A snapshot keeps evicted records on the device. While one is `pinned`, the tier may exceed its limit a little.
     pub(crate) fn write_pace(&self, eviction: Duration, pinned: bool) -> WritePace {
-        let limit = self.limit() + if pinned { self.share(OVERSHOOT) } else { 0 };
+        let limit = self.limit() + if pinned { self.share(PINNED_ALLOWANCE) } else { 0 };
         match limit.saturating_sub(self.used) {
             0 => WritePace::Stalled,
             room if room > self.share(PACED_ZONE) => WritePace::Unlimited,
@@ -126,8 +141,8 @@ mod tests {
             let tier = Occupancy { transient, ..TIER };
             (tier.low_mark(), tier.high_mark(), tier.limit())
         };
-        assert_eq!(marks(100), (750, 850, 1000));
-        assert_eq!(marks(250), (705, 800, 850));
+        assert_eq!(marks(30), (750, 850, 1000));
+        assert_eq!(marks(180), (705, 800, 850));
         assert_eq!(marks(5000), (661, 750, 800));
     }
 }

@@ -104,7 +104,7 @@ impl Inner {
             return;
         }
         for mutation in mutations.clone() {
-            self.heat.record_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
+            self.note_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
         }
         self.stats.wrote_many(timer, mutations, &self.environment);
     }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, WriteBatch,
     WriteOptions,
 };
 use rustix::process::{Resource, getrlimit};
 
+use super::batching::Compactions;
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::listener::{BackgroundEvents, Listener};
@@ -64,8 +66,8 @@ pub(crate) struct Database {
     tier_options: Vec<ArcSwap<Options>>,
     /// The tiers' sizes at opening, which their files are fitted to.
     sizes: Vec<u64>,
-    /// The file sizes of the fastest tier.
-    fastest: ArcSwap<Shape>,
+    shapes: Vec<ArcSwap<Shape>>,
+    pub(super) compactions: Vec<Mutex<Compactions>>,
     max_wal_bytes: u64,
     options: Options,
     cache: Cache,
@@ -131,14 +133,16 @@ impl Database {
         let mut passing_read = ReadOptions::default();
         passing_read.fill_cache(false);
         let sizes: Vec<u64> = tiers.iter().map(|tier| tier.size_bytes).collect();
-        let fastest = ArcSwap::from_pointee(Shape::of(&tiers[0].profile, true, sizes[0]));
+        let shape = |(index, tier): (usize, &TierHandle)| Shape::of(&tier.profile, index == 0, tier.size_bytes);
+        let shapes = tiers.iter().enumerate().map(shape).map(ArcSwap::from_pointee).collect();
         let names: Vec<String> = tiers.into_iter().map(|t| t.column_family).collect();
         let database = Self {
             open: OpenDatabase::of(db, &names)?,
             names,
             tier_options,
+            compactions: sizes.iter().map(|_| Mutex::default()).collect(),
             sizes,
-            fastest,
+            shapes,
             max_wal_bytes: options.max_wal_bytes,
             options: rocks,
             cache,
@@ -195,15 +199,20 @@ impl Database {
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
         self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
         self.tier_options[index].store(Arc::new(of_files));
-        if index == 0 {
-            self.fastest.store(Arc::new(shape));
-        }
+        self.shapes[index].store(Arc::new(shape));
         Ok(())
     }
 
-    /// The bytes that the fastest tier's device may soon hold beside the tier's files: the WAL and the output of compactions.
-    pub(crate) fn transient_bytes(&self) -> u64 {
-        self.max_wal_bytes + self.fastest.load().compaction_bytes(self.property(0, "rocksdb.num-files-at-level0"))
+    pub(super) fn shape(&self, index: usize) -> Shape {
+        **self.shapes[index].load()
+    }
+
+    /// The bytes that the fastest tier's device may soon hold beside the tier's files: the WAL, and the output of the largest
+    /// compaction. `leaving` bytes are being evicted and will not be part of that output.
+    pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {
+        let unsorted = self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level"));
+        // The WAL passes its bound while the flush runs that ends it.
+        2 * self.max_wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
     }
 
     pub(crate) const fn options(&self) -> &Options {
@@ -364,9 +373,10 @@ impl Database {
         iterator.valid() || iterator.status().is_err()
     }
 
-    /// The bytes of a tier's files and memtables.
+    /// The bytes of a tier's current files and memtables. Replaced files that a scan or a compaction still holds open do not
+    /// count: no move could free them.
     pub(crate) fn tier_bytes(&self, tier: usize) -> u64 {
-        self.property(tier, "rocksdb.total-sst-files-size") + self.property(tier, "rocksdb.cur-size-all-mem-tables")
+        self.property(tier, "rocksdb.live-sst-files-size") + self.property(tier, "rocksdb.cur-size-all-mem-tables")
     }
 }
 

@@ -1,5 +1,7 @@
 //! What RocksDB knows of a tier's table files without reading them.
 
+use rocksdb::ColumnFamilyMetaDataOptions;
+
 use super::database::Database;
 use crate::error::{Result, RocksContext};
 use crate::format::keys;
@@ -15,6 +17,12 @@ pub(crate) struct FileFacts {
     /// Records and deletes, and the deletes among them.
     pub(crate) entries: u64,
     pub(crate) deletes: u64,
+}
+
+/// The files of the last level. They hold no version twice, and most of a large tier.
+pub(crate) fn last_level(files: &[FileFacts]) -> impl Iterator<Item = &FileFacts> {
+    let last = files.iter().map(|file| file.level).max().unwrap_or(0);
+    files.iter().filter(move |file| file.level == last && last > 0)
 }
 
 impl Database {
@@ -38,10 +46,12 @@ impl Database {
         Ok(files)
     }
 
-    /// The bytes of a tier's write buffers and current files. Replaced files that an iterator still reads do not count: no
-    /// move could free them.
-    pub(crate) fn live_bytes(&self, tier: usize) -> u64 {
-        self.property(tier, "rocksdb.live-sst-files-size") + self.property(tier, "rocksdb.cur-size-all-mem-tables")
+    /// The bytes of one level of a tier.
+    pub(super) fn level_bytes(&self, tier: usize, level: u64) -> u64 {
+        let mut options = ColumnFamilyMetaDataOptions::new();
+        options.set_level(i32::try_from(level).unwrap_or(0));
+        let levels = self.raw().get_column_family_metadata_cf_with_options(self.tier(tier), &options);
+        levels.iter().map(|level| level.size()).sum()
     }
 
     /// The bytes of keys and values for each byte of a tier's files; at least 1.

@@ -8,6 +8,7 @@ use rocksdb::event_listener::{
 };
 
 use super::damage::{Damage, is_unreadable};
+use super::obsolete::Replaced;
 
 /// The first failed write to storage: sticky until the store is reopened.
 #[derive(Debug, Default)]
@@ -35,6 +36,8 @@ pub(crate) struct BackgroundEvents {
     pub(crate) corrupt_compactions: AtomicU64,
     /// Where those blocks are.
     pub(crate) damage: Damage,
+    /// Files that compactions have replaced.
+    pub(crate) replaced: Replaced,
     /// Background writes that found no space.
     pub(crate) out_of_space: AtomicU64,
 }
@@ -52,6 +55,9 @@ impl EventListener for Listener {
     fn on_compaction_completed(&self, info: &CompactionJobInfo) {
         let family = info.cf_name().unwrap_or_default();
         let family = String::from_utf8_lossy(&family);
+        if info.status().is_ok() {
+            self.0.replaced.note(&family, info);
+        }
         match info.status() {
             Ok(()) => self.0.damage.healed(&family, |file| {
                 let among =

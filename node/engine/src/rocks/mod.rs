@@ -4,12 +4,14 @@
 //! empty. Each tier's column family has exactly one `cf_path`: with several, RocksDB places files by level and size,
 //! not by heat, and switches dynamic levels off.
 
+mod batching;
 mod checkpoint;
 mod damage;
 mod database;
 mod families;
 mod files;
 mod listener;
+mod obsolete;
 mod retuning;
 mod shape;
 mod synced;
@@ -17,8 +19,9 @@ mod table_file;
 mod table_stream;
 mod tuning;
 
+pub(crate) use batching::Compactions;
 pub(crate) use damage::is_unreadable;
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
-pub(crate) use files::FileFacts;
+pub(crate) use files::{FileFacts, last_level};
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

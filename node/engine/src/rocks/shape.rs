@@ -13,7 +13,6 @@ pub(super) struct Shape {
     pub(super) file_bytes: u64,
     /// The first level below level 0.
     pub(super) base_level_bytes: u64,
-    write_buffer_bytes: u64,
 }
 
 impl Shape {
@@ -27,11 +26,11 @@ impl Shape {
             by_buffer.max((size_bytes / 256).min(8 << 20))
         };
         let base_level_bytes = profile.write_buffer_bytes.max(file_bytes).saturating_mul(4);
-        Self { fastest, file_bytes, base_level_bytes, write_buffer_bytes: profile.write_buffer_bytes }
+        Self { fastest, file_bytes, base_level_bytes }
     }
 
-    /// The bytes that compactions write before they delete their input, with so many files in level 0.
-    pub(super) fn compaction_bytes(&self, level0_files: u64) -> u64 {
-        level0_files * self.write_buffer_bytes + self.base_level_bytes + FILES_PER_COMPACTION * self.file_bytes
+    /// The bytes that a compaction below level 0 writes before it deletes its input.
+    pub(super) const fn compaction_bytes(&self) -> u64 {
+        FILES_PER_COMPACTION * self.file_bytes
     }
 }

@@ -72,7 +72,10 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32) -> 
     rocks.set_allow_mmap_reads(false);
     rocks.set_allow_mmap_writes(false);
     rocks.set_bytes_per_sync(1 << 20);
+    // RocksDB's text log and its manifest are on the fastest tier's device, and grow with every flush and compaction.
     rocks.set_keep_log_file_num(4);
+    rocks.set_max_log_file_size((options.max_wal_bytes / 32).max(256 << 10) as usize);
+    rocks.set_max_manifest_file_size((options.max_wal_bytes / 8).max(1 << 20) as usize);
     rocks.set_stats_dump_period_sec(0);
     // Off, RocksDB would pass over damage in more places. That a compaction over damaged blocks must not stop all writes
     // is the listener's doing; that recovery ends in silence at a damaged record of the log, that of `synced`.

@@ -115,6 +115,11 @@ impl Stats {
         timer.record(&self.write_latency, environment);
     }
 
+    /// Puts and deletes.
+    pub(crate) fn changes(&self) -> u64 {
+        self.writes.sum() + self.deletes.sum()
+    }
+
     pub(crate) fn scanned(&self) {
         self.scans.add(1);
     }

@@ -85,9 +85,9 @@ impl Profile {
         }
     }
 
-    /// With write buffers that a tier of this size can hold: at most a 48th of it each.
+    /// With write buffers that a tier of this size can hold: at most a 32nd of it each.
     pub(crate) fn fitted(self, size_bytes: u64) -> Self {
-        Self { write_buffer_bytes: self.write_buffer_bytes.min((size_bytes / 48).max(MIB)), ..self }
+        Self { write_buffer_bytes: self.write_buffer_bytes.min((size_bytes / 32).max(MIB)), ..self }
     }
 
     /// The profiles of a store's tiers, scaled down so that caches take at most a third of `memory` and write buffers

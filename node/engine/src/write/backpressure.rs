@@ -11,10 +11,10 @@ use super::batch::Mutation;
 use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::mover::Bucket;
-use crate::placement::WritePace;
+use crate::placement::{Occupancy, WritePace};
 
 /// The verdict is refreshed when this part of the fastest tier was written, and at least every so many bytes.
-const REFRESH_SHARE: u64 = 256;
+const REFRESH_SHARE: u64 = 128;
 const REFRESH_BYTES: u64 = 4 << 20;
 /// A shorter delay is left as debt for a later write: a sleep is not that precise.
 const SHORTEST_DELAY: Duration = Duration::from_millis(1);
@@ -28,6 +28,8 @@ const LONGEST_STALL: Duration = Duration::from_secs(60);
 const LONGEST_APPLY_STALL: Duration = Duration::from_secs(2);
 /// The duration of an eviction before one was measured, and the least that is assumed.
 const SHORTEST_EVICTION: Duration = Duration::from_millis(50);
+/// A flood counts as over when there was no sign of it for one eviction and this long.
+const FLOOD_OUTLASTS: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
@@ -51,7 +53,10 @@ pub(crate) struct Backpressure {
     /// A moving average.
     eviction: Mutex<Duration>,
     pinned: AtomicBool,
-    writers_waited: AtomicBool,
+    /// The bytes that the running eviction takes from the fastest tier.
+    leaving: AtomicU64,
+    /// Until when the writes count as a flood, on the monotonic clock.
+    flood_until: Mutex<Duration>,
     refused: AtomicU64,
 }
 
@@ -66,13 +71,19 @@ impl Backpressure {
             bucket: Bucket::default(),
             eviction: Mutex::new(SHORTEST_EVICTION),
             pinned: AtomicBool::new(false),
-            writers_waited: AtomicBool::new(false),
+            leaving: AtomicU64::new(0),
+            flood_until: Mutex::default(),
             refused: AtomicU64::new(0),
         }
     }
 
     fn verdict(&self) -> Verdict {
         if self.limited.load(Ordering::Relaxed) { *self.verdict.lock() } else { Verdict::Pace(WritePace::Unlimited) }
+    }
+
+    /// Whether writers are waiting for room, or would be.
+    pub(crate) fn is_limiting(&self) -> bool {
+        matches!(self.verdict(), Verdict::Pace(WritePace::Paced(_) | WritePace::Stalled))
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -90,9 +101,22 @@ impl Backpressure {
         self.pinned.store(pinned, Ordering::Relaxed);
     }
 
-    /// Whether a writer was delayed since the last call.
-    pub(crate) fn take_writers_waited(&self) -> bool {
-        self.writers_waited.swap(false, Ordering::Relaxed) || self.is_stalled()
+    pub(crate) fn set_leaving(&self, bytes: u64) {
+        self.leaving.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn leaving(&self) -> u64 {
+        self.leaving.load(Ordering::Relaxed)
+    }
+
+    /// Writes arrive about as fast as the fastest tier can evict, or faster.
+    pub(crate) fn note_flood(&self, now: Duration) {
+        let eviction = *self.eviction.lock();
+        *self.flood_until.lock() = now + FLOOD_OUTLASTS + eviction;
+    }
+
+    pub(crate) fn is_flooded(&self, now: Duration) -> bool {
+        now < *self.flood_until.lock()
     }
 
     /// Writes that were refused because the store was full.
@@ -111,7 +135,8 @@ impl Inner {
         // Locked throughout, so that an older measurement never replaces a newer one.
         let mut verdict = state.verdict.lock();
         let occupancy = self.occupancy(0);
-        let pace = occupancy.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
+        let on_device = Occupancy { used: occupancy.used + self.database.release_replaced_files(0), ..occupancy };
+        let pace = on_device.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
         let paused = self.policy.load().paused;
         *verdict = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
             Verdict::Pace(pace)
@@ -128,7 +153,7 @@ impl Inner {
     }
 
     /// Counts bytes that enter the fastest tier.
-    pub(crate) fn note_written(&self, bytes: u64) {
+    pub(crate) fn note_inflow(&self, bytes: u64) {
         let state = &self.backpressure;
         if state.enforced
             && state.bytes_since_refresh.fetch_add(bytes, Ordering::Relaxed) + bytes
@@ -153,7 +178,7 @@ impl Inner {
         if delay < SHORTEST_DELAY {
             return Ok(Duration::ZERO);
         }
-        state.writers_waited.store(true, Ordering::Relaxed);
+        state.note_flood(self.environment.clock.monotonic());
         Ok(delay.min(LONGEST_DELAY))
     }
 
@@ -162,7 +187,7 @@ impl Inner {
         if bytes == 0 {
             return Ok(());
         }
-        self.note_written(bytes);
+        self.note_inflow(bytes);
         let delay = self.write_delay(bytes)?;
         if delay.is_zero() {
             return Ok(());
@@ -179,7 +204,7 @@ impl Inner {
         if bytes == 0 {
             return Ok(());
         }
-        self.note_written(bytes);
+        self.note_inflow(bytes);
         self.wait_while_stalled(LONGEST_APPLY_STALL, || self.database.check()).map(drop)
     }
 
@@ -189,6 +214,7 @@ impl Inner {
         // No thread ends a stall once the store closes.
         while self.backpressure.is_stalled() && !self.is_closing() {
             check()?;
+            self.backpressure.note_flood(self.environment.clock.monotonic());
             if waited >= timeout {
                 return Ok(false);
             }

@@ -72,7 +72,7 @@ impl Inner {
         drop(writer);
         self.settle(durability)?;
         self.stats.wrote(timer, value.is_none(), &self.environment);
-        self.heat.record_write(key, value.map_or(0, <[u8]>::len));
+        self.note_write(key, value.map_or(0, <[u8]>::len));
         Ok(version)
     }
 
@@ -129,10 +129,16 @@ impl Inner {
         drop(writer);
         self.settle(durability)?;
         for mutation in batch.mutations() {
-            self.heat.record_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
+            self.note_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
         }
         self.stats.wrote_many(timer, batch.mutations().iter(), &self.environment);
         Ok(WriteOutcome::Written(version))
+    }
+
+    /// Reports a write to heat and placement.
+    pub(crate) fn note_write(&self, key: &[u8], bytes: usize) {
+        self.heat.record_write(key, bytes);
+        self.placement.written(key);
     }
 
     fn failed_condition(&self, conditions: &[Condition]) -> Result<Option<(usize, Option<u64>)>> {

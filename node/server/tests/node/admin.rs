@@ -232,17 +232,11 @@ async fn reclassifying_moves_what_the_policy_wants_elsewhere() {
     for i in 0..20 {
         kv.put(put(format!("key/{i}"), noise(i, 1 << 20))).await.unwrap();
     }
-    // What holds 20 MiB is far over its watermark now; the default reserve would refuse writes, not moves.
-    let small = v1::TierSetting {
-        name: "hot".to_owned(),
-        size_bytes: 16 << 20,
-        high_watermark: 0.5,
-        low_watermark: 0.3,
-        throttle_bytes_per_second: 0,
-        profile: String::new(),
-    };
-    admin.set_tiers(v1::SetTiersRequest { generation: 1, tiers: vec![small] }).await.unwrap();
-    admin.set_policy(v1::SetPolicyRequest { policy: Some(policy(1)) }).await.unwrap();
+    // No evaluation comes by itself within the test, and nothing has earned the fast tier.
+    let brief = |tier: &str| v1::Temperature { tier: tier.to_owned(), reads: 1.0, per_ms: 1, read_within_ms: 1 };
+    let by_age = v1::Policy { temperatures: vec![brief("hot")], min_residency_ms: 1, ..policy(1) };
+    admin.set_policy(v1::SetPolicyRequest { policy: Some(by_age) }).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     let mut moved = 0;
     for _ in 0..5 {
         moved += admin.reclassify(v1::ReclassifyRequest {}).await.unwrap().into_inner().moved_records;
