@@ -27,6 +27,14 @@ pub struct HintCursor {
     key: Vec<u8>,
 }
 
+/// The start of a range in one tier.
+struct Page {
+    /// Its hot keys with their counts.
+    hot: Vec<(Bytes, u8)>,
+    /// The first key of the next page.
+    next: Option<Vec<u8>>,
+}
+
 impl Inner {
     /// The hot keys of the next page of a range, encoded.
     pub(crate) fn placement_hints(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
@@ -38,7 +46,7 @@ impl Inner {
             let rest = if range.contains(&cursor.key) { range.from_key(&cursor.key) } else { range.clone() };
             // After an error the walk goes on with the next tier.
             *cursor = HintCursor { tier: (tier + 1) % faster_tiers, key: Vec::new() };
-            let (hot, next) = self.hot_page(tier, &rest)?;
+            let Page { hot, next } = self.hot_page(tier, &rest)?;
             let is_last_page = next.is_none();
             if let Some(key) = next {
                 *cursor = HintCursor { tier, key };
@@ -50,14 +58,13 @@ impl Inner {
         Ok(Vec::new())
     }
 
-    /// The hot keys at the start of a range with their counts, and the key with which the next page begins.
-    fn hot_page(&self, tier: usize, range: &KeyRange) -> Result<(Vec<(Bytes, u8)>, Option<Vec<u8>>)> {
+    fn hot_page(&self, tier: usize, range: &KeyRange) -> Result<Page> {
         let mut iterator = self.passing(tier, range);
         let (mut hot, mut passed, mut named) = (Vec::new(), 0, 0);
         while let Some((data_key, value)) = iterator.item() {
             let key = keys::decode(data_key).unwrap_or(data_key);
             if passed >= PAGE_BYTES || named >= MESSAGE_BYTES {
-                return Ok((hot, Some(key.to_vec())));
+                return Ok(Page { hot, next: Some(key.to_vec()) });
             }
             passed += data_key.len() + value.len();
             let count = self.placement.count(tier, key);
@@ -68,7 +75,7 @@ impl Inner {
             iterator.next();
         }
         iterator.status().map_err(|error| self.read_error(tier, range.start(), error))?;
-        Ok((hot, None))
+        Ok(Page { hot, next: None })
     }
 
     /// Promotes the keys that a leader named.

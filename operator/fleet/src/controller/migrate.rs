@@ -93,7 +93,7 @@ impl<H: Home> Controller<H> {
         let unreachable = unreachable.map(|(name, _)| format!("{name} is unreachable"));
         let is_overdue = (self.clock)().duration_since(started) > BLOCKED_AT_MOST;
         let blocked = migration::step(v1alpha1::Desired::Run, &self.moves.parts(uid, &nodes)).held;
-        Scope { nodes, give_up: unreachable.or(blocked.filter(|_| is_overdue)) }
+        Scope { nodes, give_up: unreachable.or_else(|| blocked.filter(|_| is_overdue)) }
     }
 
     /// Deleting a migration that runs cancels it.
