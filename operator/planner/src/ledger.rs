@@ -65,7 +65,10 @@ impl Ledger {
             if !cannot_wait(open.priority, open.reason) {
                 ledger.open_bytes = ledger.open_bytes.saturating_add(open.bytes);
             }
-            ledger.count(view, &open.change, open.priority);
+            // An archive that nobody approves must not use up the moves that a drain of its node needs.
+            if !(open.phase == OpenPhase::Proposed && matches!(open.change, Change::ChangeTier { .. })) {
+                ledger.count(view, &open.change, open.priority);
+            }
             if open.phase != OpenPhase::Running {
                 ledger.busy.extend(open.change.shards().map(|shard| (shard, Some(open.priority))));
             }

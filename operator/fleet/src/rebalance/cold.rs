@@ -16,12 +16,14 @@ use crate::desired::Desired;
 const WARM_SHARE: f64 = 0.01;
 /// The lowest default temperature, 100 reads a day, in reads per second.
 const DEFAULT_WARM_RATE: f64 = 100.0 / 86_400.0;
+/// Its `readWithin`.
+const DEFAULT_WARM_WITHIN: Duration = Duration::from_secs(86_400);
 
 /// The shards that are quiet now.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ColdShards {
     quiet_since: BTreeMap<ShardId, Moment>,
-    /// Those that have been quiet for the policy's `minResidency`.
+    /// Those that have been quiet for as long as the rule asks.
     cold: BTreeSet<ShardId>,
 }
 
@@ -37,12 +39,15 @@ impl ColdRule {
     /// The rule of a cluster's policy; `None` while tiering is paused in any pool.
     pub(crate) fn of(desired: &Desired) -> Option<Self> {
         let policies = desired.nodes.values().filter_map(|node| node.governed_by.as_ref());
-        let rates = policies
-            .flat_map(|policy| policy.temperatures.values())
-            .map(|temperature| temperature.reads / temperature.per.as_duration().as_secs_f64());
+        let temperatures: Vec<_> = policies.flat_map(|policy| policy.temperatures.values()).collect();
+        let rates =
+            temperatures.iter().map(|temperature| temperature.reads / temperature.per.as_duration().as_secs_f64());
+        let read_within = temperatures.iter().map(|temperature| temperature.read_within.as_duration()).max();
         let warm_rate = rates.reduce(f64::min).unwrap_or(DEFAULT_WARM_RATE);
         let policies = super::policies(desired);
-        policies.abilities.tier_changes.then_some(Self { warm_rate, quiet_for: policies.fallback.min_residency })
+        // A short lull must not send a hot set to the slowest tier.
+        let quiet_for = policies.fallback.min_residency.max(read_within.unwrap_or(DEFAULT_WARM_WITHIN));
+        policies.abilities.tier_changes.then_some(Self { warm_rate, quiet_for })
     }
 }
 
