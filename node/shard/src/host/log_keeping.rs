@@ -20,6 +20,8 @@ use crate::{Consensus, Replica, ReplicaId, Role};
 const EVERY: Duration = Duration::from_millis(200);
 /// A leader that is cut off waits no longer for its group to agree.
 const AGREED: Duration = Duration::from_secs(10);
+/// After a snapshot the log keeps its larger bound for this long: the replica still lacks what was written meanwhile.
+const CATCH_UP: Duration = Duration::from_secs(120);
 
 /// What a leader saw of its followers.
 #[derive(Default)]
@@ -28,6 +30,8 @@ struct Watch {
     term: u64,
     /// When they were looked at last.
     looked: Option<Instant>,
+    /// When a snapshot was last seen under way.
+    copied: Option<Instant>,
     followers: BTreeMap<ReplicaId, Seen>,
 }
 
@@ -83,8 +87,11 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
                 logs,
                 taken: taken.saturating_sub(log.bytes),
             };
-            let is_copied = resident.view().jobs.running().is_some()
-                || group.members.keys().any(|member| resident.replica().copies_to(*member).is_some());
+            if group.members.keys().any(|member| resident.replica().copies_to(*member).is_some()) {
+                watch.copied = Some(Instant::now());
+            }
+            let is_copied =
+                resident.view().jobs.running().is_some() || watch.copied.is_some_and(|at| at.elapsed() < CATCH_UP);
             let bounds = &host.place.log_bounds.within(room, is_copied);
             let followers = watch.look(&resident, &group, log, bounds);
             let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
