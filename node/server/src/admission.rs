@@ -97,26 +97,31 @@ pub struct AdmissionState {
 impl AdmissionPool {
     /// A pool with these limits.
     pub fn new(limits: Limits) -> Self {
-        Self::bounded_by(limits, ByteBound::new)
+        Self::bounded_by(limits, ByteBound::new, ByteBound::new)
     }
 
     /// As [`new`](Self::new); where the limits have no room for a message of the largest size, one message at a time may exceed
-    /// them.
+    /// them. One answer always may: answers wait for room while they hold some, and would otherwise wait for each other.
     pub(crate) fn for_any_message(limits: Limits) -> Self {
         Self::bounded_by(
             limits,
             if limits.bytes < MAX_MESSAGE_BYTES { ByteBound::with_overdraft } else { ByteBound::new },
+            ByteBound::with_overdraft,
         )
     }
 
-    fn bounded_by(limits: Limits, bound: fn(&'static str, usize) -> ByteBound) -> Self {
+    fn bounded_by(
+        limits: Limits,
+        bound: fn(&'static str, usize) -> ByteBound,
+        answers: fn(&'static str, usize) -> ByteBound,
+    ) -> Self {
         Self {
             inner: Arc::new(Inner {
                 limits,
                 permits: Arc::new(Semaphore::new(limits.running)),
                 waiting: AtomicUsize::new(0),
                 bytes: bound("requests in hand", limits.bytes),
-                answers: bound("answers on their way", limits.bytes),
+                answers: answers("answers on their way", limits.bytes),
                 answer_turn: tokio::sync::Mutex::default(),
                 value_sizes: ValueSizes::default(),
                 refused: AtomicU64::new(0),
@@ -208,9 +213,14 @@ impl AdmissionPool {
     }
 
     /// Corrects a reservation to the size that the answer turned out to have.
-    pub(crate) fn settle(&self, held: &mut HeldBytes, reserved: usize, actual: usize) -> Result<(), AdmissionError> {
+    pub(crate) async fn settle(
+        &self,
+        held: &mut HeldBytes,
+        reserved: usize,
+        actual: usize,
+    ) -> Result<(), AdmissionError> {
         held.release(reserved.saturating_sub(actual));
-        self.grow(held, actual.saturating_sub(reserved))
+        self.grow_soon(held, actual.saturating_sub(reserved), None).await
     }
 
     /// The sizes of recent values.

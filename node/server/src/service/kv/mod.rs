@@ -98,7 +98,7 @@ impl KvService {
             return Ok((answer, None));
         }
         let mut held = held.unwrap_or_else(|| requests.answer_bytes());
-        requests.settle(&mut held, expected, bytes).map_err(refused)?;
+        requests.settle(&mut held, expected, bytes).await.map_err(refused)?;
         Ok((answer, Some(held)))
     }
 

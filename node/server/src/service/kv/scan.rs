@@ -190,6 +190,8 @@ impl Walk {
         let snapshot = engine.snapshot().map_err(failed)?;
         let mut staleness_ms = self.holds.map_or(Ok(0), |holds| holds())?;
         let options = ScanOptions { max_lifetime: until.saturating_duration_since(began), ..self.options };
+        // Every scan lowers the prediction, or one large value would limit the scans of a load without point reads for ever.
+        sizes.read(0);
         let mut chunk = Chunk::default();
         for entry in snapshot.scan(&self.range, options).cancelled_by(self.cancel) {
             let (key, record) = entry.map_err(failed)?;
