@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::Mutex;
 use thermocline_engine::*;
 
-use crate::support::{self, audit, open_with, options, placed, put, try_move};
+use crate::support::{self, audit, options, placed, put, try_move};
 
 /// Two chunks of a move and a bit, and in the first one as many deletes as are compacted.
 const KEYS: u32 = 20_000;
@@ -41,7 +41,9 @@ fn in_tier(engine: &Engine, tier: &str) -> u64 {
 
 fn filled(environment: Environment) -> (tempfile::TempDir, Engine) {
     let folder = tempfile::tempdir().unwrap();
-    let engine = open_with(folder.path(), 3, environment);
+    // Enough memory for chunks of the full 8 MiB.
+    let options = EngineOptions { memory_bytes: 128 << 20, ..options(folder.path(), 3) };
+    let engine = Engine::open(options, environment).unwrap();
     for i in 0..KEYS {
         put(&engine, &key(i), &[1; LENGTH]);
     }

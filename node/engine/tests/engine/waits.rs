@@ -131,10 +131,11 @@ fn a_store_whose_mover_waits_for_its_budget_closes() {
     let folder = tempfile::tempdir().unwrap();
     let mut options = options(folder.path(), 2);
     options.background_moves = true;
-    options.tiers[0].settings.size_bytes = 4 << 20;
     options.policy.bytes_per_second = Some(1);
     let engine = Engine::open(options, Environment::system(7)).unwrap();
     fill(&engine);
+    // After the writes: they would wait for the mover too.
+    engine.set_tier_settings("hot", TierSettings::of_size(4 << 20)).unwrap();
     support::eventually("the mover has moved a part", || engine.stats().moves_running > 0);
     support::nap(Duration::from_millis(500));
     let (closed, answer) = mpsc::channel();
