@@ -1,6 +1,6 @@
 //! Downward moves (I3): copy, clear in between, drop above.
 
-use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
+use rocksdb::{BottommostLevelCompaction, WriteBatch};
 
 use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
@@ -10,7 +10,6 @@ use super::{Cancel, Interrupts, MoveReason, Moved, Pace, Part};
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
-use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::guard::Guard;
 use crate::lease::RangeLease;
@@ -23,8 +22,6 @@ const GROUP: usize = 128;
 
 /// A clean copy up to this size is cheaper to write again in a sorted file than to look up on a slow device.
 const REWRITTEN_BYTES: u64 = 4 << 10;
-/// An eviction of so many bytes streams its records into one file.
-const STREAMED_BYTES: u64 = 1 << 20;
 
 /// Whether a move looks below to find out that a clean copy or a tombstone needs no write there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,11 +65,15 @@ impl Inner {
     pub(super) fn demote_counted(&self, lease: &RangeLease, demotion: &Demotion<'_>) -> (Moved, u64, Result<()>) {
         let (mut moved, mut read) = (Moved::default(), 0);
         let ended = self.demote_chunks(lease, demotion, &mut moved, &mut read);
+        self.count_move(demotion, moved);
+        (moved, read, ended)
+    }
+
+    pub(super) fn count_move(&self, demotion: &Demotion<'_>, moved: Moved) {
         if moved != Moved::default() {
             let key = MoveKey { from: demotion.from, to: demotion.to, reason: demotion.reason };
             self.stats.moved(key, moved.records, moved.bytes);
         }
-        (moved, read, ended)
     }
 
     /// `read` is told the bytes of the chunks that were begun.
@@ -98,19 +99,9 @@ impl Inner {
             // An eviction knows how much is enough; the classifier only has estimates of its ranges.
             let wanted = if demotion.lookups == Lookups::Avoided { demotion.enough - *read } else { u64::MAX };
             let mut step = Moved::default();
-            // The tiers that a move skips need the values too.
-            let (chunk, ended) = if demotion.lookups == Lookups::Avoided && to == from + 1 && wanted >= STREAMED_BYTES {
-                self.close_abandoned()?;
-                let (chunk, written) = self.stream_down(lease, demotion, &range, wanted)?;
-                step.bytes = written;
-                let ended = self.journaled(lease, &chunk, || self.drop_above(lease, from, &chunk, &mut step));
-                (chunk, ended)
-            } else {
-                let chunk = self.chunk_of(from, &range, demotion.keep, self.chunk_bytes.min(wanted))?;
-                self.throttle(to, chunk.bytes, demotion.pace, &interrupts)?;
-                let ended = self.journaled(lease, &chunk, || self.copy_then_drop(lease, demotion, &chunk, &mut step));
-                (chunk, ended)
-            };
+            let chunk = self.chunk_of(from, &range, demotion.keep, self.chunk_bytes.min(wanted))?;
+            self.throttle(to, chunk.bytes, demotion.pace, &interrupts)?;
+            let ended = self.journaled(lease, &chunk, || self.copy_then_drop(lease, demotion, &chunk, &mut step));
             *read += chunk.bytes;
             *moved += step;
             // One that ended early is still to be gone through.
@@ -170,10 +161,7 @@ impl Inner {
         if from == 0 {
             self.drop_by_version(lease, &chunk.records, &mut step.records)?;
         } else if chunk.keeps_some {
-            let mut batch = WriteBatch::default();
-            chunk.records.iter().for_each(|record| batch.delete_cf(self.database.tier(from), &record.data_key));
-            let _effect = lease.effect("dropping records")?;
-            self.database.write(&batch, &self.database.wal, "drop records of a slower tier")?;
+            self.drop_each(lease, from, &chunk.records)?;
             step.records = chunk.records.len() as u64;
         } else {
             let _effect = lease.effect("dropping a range")?;
@@ -316,20 +304,6 @@ impl Inner {
 
     /// Rewrites a range of a tier so that its deletes are gone.
     pub(crate) fn compact(&self, tier: usize, range: &KeyRange) -> Result<()> {
-        self.compact_with(tier, range, BottommostLevelCompaction::Skip)
-    }
-
-    /// `bottom` says whether files of the last level are rewritten that nothing above them overlaps.
-    pub(super) fn compact_with(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
-        let flushed = self.database.raw().flush_cf(self.database.tier(tier));
-        self.database.judge(flushed, "flush a tier before compacting it")?;
-        let (start, end) = keys::bounds(range);
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(bottom);
-        // Writers may wait for a compaction of the fastest tier.
-        options.set_max_subcompactions(if tier == 0 { 2 } else { 1 });
-        self.database.raw().compact_range_cf_opt(self.database.tier(tier), Some(start), Some(end), &options);
-        Ok(())
+        self.database.compact_range(tier, range, BottommostLevelCompaction::Skip)
     }
 }

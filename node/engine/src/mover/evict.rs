@@ -5,11 +5,11 @@
 //! under the cutoff as large sorted files, and compacts the segment once. No table of keys is needed: the sketch is asked for
 //! each record that the hand passes.
 
-use std::cell::RefCell;
 use std::time::Duration;
 
 use super::demote::{Demotion, Lookups};
-use super::{Cancel, MoveReason, Moved, Part};
+use super::segment::{Outcome, demote_segment};
+use super::{Cancel, MoveReason, Moved};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
@@ -34,6 +34,8 @@ const RESAMPLE_SHARE: u64 = 32;
 const FRUITLESS_SHARE: u64 = 50;
 /// An empty write buffer of a small tier takes less than this.
 const EMPTY_BUFFER: u64 = 256 << 10;
+/// A compaction of overwritten records frees space in about so many steps.
+const COMPACTION_STEPS: u32 = 5;
 /// The base level of the slowest tier holds up to so many evictions in a flood.
 const BATCHED_EVICTIONS: u64 = 32;
 
@@ -47,6 +49,8 @@ pub(crate) struct Evictor {
     is_over: bool,
     /// Whether the last eviction found few records to move: the writes replace records, and compaction is what frees space.
     found_little: bool,
+    /// Whether the last level was within the bytes that the tier keeps, before the last eviction.
+    has_no_surplus: bool,
     /// The tier's size when its records were sampled last.
     sampled_at: Option<u64>,
     /// The bytes evicted in this turn of the hand; `None` if eviction began in the middle of the turn.
@@ -75,6 +79,8 @@ struct Plan {
     /// Whether the tier holds more in its last level than it is to keep, and whether it holds much above that level.
     has_surplus: bool,
     has_unsorted: bool,
+    /// Whether the tier is full of overwritten records and has too few cold ones to look for.
+    only_compacts: bool,
 }
 
 /// What a look at the tier came to.
@@ -138,6 +144,7 @@ impl Evictor {
             return Ok(Step::Idle);
         }
         let Some(plan) = self.plan(store, occupancy, is_flooded)? else { return Ok(Step::Idle) };
+        self.has_no_surplus = !plan.has_surplus;
         let _running = store.mover.run();
         let moved = if self.tier == 0 { self.evict_fastest(store, &plan, started) } else { self.evict(store, &plan) }?;
         if self.hand.is_empty() {
@@ -153,7 +160,9 @@ impl Evictor {
             store.refresh_space();
         }
         let occupancy = store.occupancy(self.tier);
-        self.is_over = occupancy.used > if self.is_over { occupancy.low_mark() } else { occupancy.high_mark() };
+        // New versions that arrived during a compaction are no reason for the next one.
+        let goes_on = self.is_over && !(self.found_little && self.hand.is_empty() && self.has_no_surplus);
+        self.is_over = occupancy.used > if goes_on { occupancy.low_mark() } else { occupancy.high_mark() };
         if !self.is_over {
             (self.evicted_in_turn, self.least_cutoff, self.stuck) = (None, 0, None);
         }
@@ -185,12 +194,10 @@ impl Evictor {
     fn pace_compactions(&self, store: &Inner, occupancy: &Occupancy, writers_wait: bool) -> Result<()> {
         let last = store.tiers.len() - 1;
         let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
-        // What stays in the tier is compacted in small steps below a small base level.
-        let base_level = if self.found_little { 0 } else { eviction * 2 };
         if self.tier == 0 {
             let compactions = match writers_wait && self.stuck.is_none() {
-                true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual(base_level),
-                true if !self.found_little => Compactions::Batched(base_level),
+                true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual,
+                true if !self.found_little => Compactions::Batched(eviction * 2),
                 _ => Compactions::Usual,
             };
             store.database.set_compactions(0, compactions)?;
@@ -236,14 +243,19 @@ impl Evictor {
             ((bytes * ratio) as u64, (bytes / residents.share_below(eviction.cutoff)) as u64)
         };
         let segment = segment(&files, &self.hand, passed.min(LARGEST_SEGMENT));
+        let has_surplus = sorted_bytes > occupancy.kept_bytes();
+        let has_unsorted =
+            occupancy.used.saturating_sub(sorted_bytes) > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER);
+        let cold_bytes = (sorted_bytes as f64 * residents.share_below(eviction.cutoff)) as u64;
+        let has_few_cold = self.found_little && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
         Ok(Some(Plan {
             eviction,
             segment: store.leases.free_part(&segment).unwrap_or(segment),
             to: target.map(|(to, _)| to),
             enough: target.map_or(enough, |(_, room)| enough.min(room)),
-            has_surplus: sorted_bytes > occupancy.kept_bytes(),
-            has_unsorted: occupancy.used.saturating_sub(sorted_bytes)
-                > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER),
+            has_surplus,
+            has_unsorted,
+            only_compacts: has_few_cold && has_unsorted && !has_surplus && target.is_some(),
         }))
     }
 
@@ -253,8 +265,9 @@ impl Evictor {
         let moved = self.evict(store, plan);
         store.backpressure.set_leaving(0);
         let now = store.environment.clock.monotonic();
-        if moved.as_ref().is_ok_and(|moved| moved.records > 0) {
-            store.backpressure.evicted_in(now.saturating_sub(started));
+        if moved.as_ref().is_ok_and(|moved| moved.records > 0 || plan.only_compacts) {
+            let steps = if self.found_little { COMPACTION_STEPS } else { 1 };
+            store.backpressure.evicted_in(now.saturating_sub(started) / steps);
             if plan.eviction.takes_all {
                 store.backpressure.note_flood(now);
             }
@@ -270,7 +283,6 @@ impl Evictor {
         // A segment that cannot be moved is left for the next turn: it must not stop the hand.
         self.hand = plan.segment.end().unwrap_or_default().to_vec();
         let lease = self.lease(store, to, &plan.segment)?;
-        let rest = RefCell::new(None);
         // Copies and tombstones need no room below.
         let keep = |key: &[u8], kind: RecordKind| match kind {
             RecordKind::Tombstone => false,
@@ -285,27 +297,33 @@ impl Evictor {
             lookups: if plan.to.is_some() { Lookups::Avoided } else { Lookups::Made },
             pace: store.policy_pace(),
             cancel: &Cancel::default(),
-            progress: &|part: Part<'_>| *rest.borrow_mut() = part.rest.cloned(),
+            progress: &|_| (),
             enough: plan.enough,
         };
-        let (moved, bytes, ended) = store.demote_counted(&lease, &demotion);
+        let streams = plan.to == Some(from + 1);
+        let outcome =
+            (!plan.only_compacts).then(|| demote_segment(store, &lease, &demotion, streams, plan.eviction.takes_all));
+        let Outcome { moved, bytes, rest, is_compacted, error } = outcome.unwrap_or_default();
         drop(lease);
         let mut passed = plan.segment.clone();
-        if let Some(rest) = rest.into_inner().filter(|_| ended.is_ok()) {
+        if let Some(rest) = rest.filter(|_| error.is_none()) {
             passed = passed.until_key(rest.start());
             self.hand = rest.start().to_vec();
         }
         self.sampled_at = None;
         self.evicted_in_turn = self.evicted_in_turn.map(|before| before + bytes);
-        self.found_little = bytes < plan.enough.min(plan.eviction.bytes).min(store.tier_bytes(&passed)?[from]) / 2;
+        let passed_bytes = store.tier_bytes(&passed)?[from] + if is_compacted { bytes } else { 0 };
+        self.found_little = bytes < plan.enough.min(plan.eviction.bytes).min(passed_bytes) / 2;
         if (moved.records > 0 || (plan.has_unsorted && plan.to.is_some())) && store.check_open().is_ok() {
-            store.compact(from, &passed)?;
+            if !is_compacted {
+                store.compact_overwritten(from, &passed)?;
+            }
             store.database.release_replaced_files(from);
             if store.database.has_snapshot_from(sequence) {
                 self.pinned = self.pinned.or(Some((sequence, plan.eviction.cutoff)));
             }
         }
-        ended.map(|()| moved)
+        error.map_or(Ok(moved), Err)
     }
 
     /// A paced move may hold its range for hours. It is revoked if it stops writers, and its caller starts it again.

@@ -3,7 +3,8 @@
 //! Every downward move is the same protocol: under the lease of its range, *copy* to the target (a sorted file that is
 //! ingested, or a logged batch when it is little), then clear the tiers in between, then *drop* above: by version under
 //! the stripes out of the fastest tier, by range under the lease between slower ones. A crash in between leaves copies
-//! that the faster tier shadows. Upward moves copy and leave the source.
+//! that the faster tier shadows. A large eviction drops its records in a compaction instead ([`purge`]). Upward moves copy and
+//! leave the source.
 //!
 //! Four kinds of threads use the protocol: the [`promoter`] copies up what reads admitted, an evictor for each tier ([`evict`])
 //! keeps it within its size, the reclaimer ([`reclaim`]) frees superseded records, and the [`worker`] demotes by age.
@@ -25,11 +26,15 @@ mod order_test;
 mod progress;
 mod promote;
 mod promoter;
+mod purge;
+#[cfg(test)]
+mod purge_test;
 #[cfg(test)]
 mod race_test;
 mod reclaim;
 #[cfg(test)]
 mod round_test;
+mod segment;
 mod stream;
 mod survey;
 mod sweep;

@@ -276,6 +276,6 @@ impl<'a> Reclaimer<'a> {
         if space.under_reserve(tier) && space.free(tier) < self.stored_bytes(tier, range)?.min(COMPACTION_STEP_BYTES) {
             return Ok(());
         }
-        self.store.compact_with(tier, range, bottom)
+        self.store.database.compact_range(tier, range, bottom)
     }
 }

@@ -1,78 +1,132 @@
-//! Demoting a large part of a range as one file: values stream from the source tier into it, and only keys stay in memory.
+//! Evicting a large part of a range into the next tier: values stream into sorted files, and only keys stay in memory.
 //!
-//! The protocol is that of `demote.rs`. One large file costs the target one ingest and one more file in level 0, where chunks
-//! that fit in memory would cost it dozens.
+//! The protocol is that of `demote.rs`: a record leaves only after its copy is durable. One large file costs the target one
+//! ingest and one more file in level 0, where chunks that fit in memory would cost it dozens. [`super::purge`] drops the records.
 
 use std::path::Path;
+use std::sync::Arc;
 
-use rocksdb::SstFileWriter;
+use rocksdb::{Options, SstFileWriter};
 
-use super::Interrupts;
-use super::chunk::{Candidate, Chunk};
+use super::chunk::Candidate;
 use super::copy::add_to_file;
 use super::demote::Demotion;
+use super::{Interrupts, Moved};
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
 use crate::error::{Result, RocksContext};
 use crate::format::{keys, record};
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
+use crate::rocks::RecordSet;
 
 /// The most bytes of records that one file takes or passes over.
 const FILE_BYTES: u64 = 64 << 20;
-/// The memory of a remembered record beside its key.
-const RECORD_MEMORY: u64 = 96;
 /// Records between two checks for an interruption.
 const CHECK_EVERY: usize = 1024;
 
+/// The records of an eviction that may leave their tier.
+#[derive(Debug, Default)]
+pub(super) struct Streamed {
+    pub(super) records: RecordSet,
+    /// Their keys and values, and those of them that had to be written.
+    pub(super) bytes: u64,
+    pub(super) written: u64,
+    /// The part of the leased range that was not reached.
+    pub(super) rest: Option<KeyRange>,
+    /// The sequence number at which the last of them was read.
+    pub(super) read_at: u64,
+}
+
+/// The part of an eviction that went into one file.
+#[derive(Debug, Default)]
+struct Pass {
+    bytes: u64,
+    written: u64,
+    rest: Option<KeyRange>,
+}
+
+impl Streamed {
+    pub(super) const fn moved(&self, records: u64) -> Moved {
+        Moved { records, bytes: self.written }
+    }
+}
+
 impl Inner {
-    /// Copies up to `wanted` bytes from the start of `range` to the next slower tier. Returns the records that may
-    /// leave now, without their values, and the bytes written.
+    /// Copies the records that are to leave the leased range into the next tier. `streamed` holds those whose copies are durable,
+    /// also after an error.
     pub(super) fn stream_down(
         &self,
         lease: &RangeLease,
         demotion: &Demotion<'_>,
+        streamed: &mut Streamed,
+    ) -> Result<()> {
+        streamed.rest = Some(lease.range().clone());
+        while let Some(range) = streamed.rest.clone()
+            && streamed.bytes < demotion.enough
+            && streamed.records.memory_bytes() < self.chunk_bytes
+        {
+            self.check_interrupts(&Interrupts { cancel: demotion.cancel, lease: Some(lease) })?;
+            self.space.admit_move(demotion.to)?;
+            self.close_abandoned()?;
+            let before = streamed.records.len();
+            let pass = self.stream_file(lease, demotion, &range, streamed);
+            let pass = pass.inspect_err(|_| streamed.records.truncate(before))?;
+            streamed.bytes += pass.bytes;
+            streamed.written += pass.written;
+            streamed.rest = pass.rest;
+        }
+        Ok(())
+    }
+
+    /// Writes one file from the start of `range`, and ingests it.
+    fn stream_file(
+        &self,
+        lease: &RangeLease,
+        demotion: &Demotion<'_>,
         range: &KeyRange,
-        wanted: u64,
-    ) -> Result<(Chunk, u64)> {
+        streamed: &mut Streamed,
+    ) -> Result<Pass> {
         let file = self.incoming_file(demotion.to, lease.generation());
-        // A file is paid for when it is complete: at a slow pace it takes about a second.
-        let paced = demotion.pace.map_or(FILE_BYTES, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
-        let streamed = self.stream_to(&file, lease, demotion, range, wanted.min(paced)).and_then(|(chunk, written)| {
-            if written > 0 {
+        let pass = self.write_file(&file, lease, demotion, range, streamed).and_then(|pass| {
+            if pass.written > 0 {
                 let interrupts = Interrupts { cancel: demotion.cancel, lease: Some(lease) };
-                self.throttle(demotion.to, chunk.bytes, demotion.pace, &interrupts)?;
+                self.throttle(demotion.to, pass.bytes, demotion.pace, &interrupts)?;
                 self.environment.pass(CrashPoint::FileWritten)?;
                 self.ingest_synced(lease, demotion.to, vec![file.clone()])?;
             }
-            Ok((chunk, written))
+            Ok(pass)
         });
-        if !matches!(streamed, Ok((_, 1..))) {
+        if !matches!(pass, Ok(Pass { written: 1.., .. })) {
             // Opening the store removes the file if this fails too.
             let _ = std::fs::remove_file(&file);
         }
-        streamed
+        pass
     }
 
-    fn stream_to(
+    fn write_file(
         &self,
         file: &Path,
         lease: &RangeLease,
         demotion: &Demotion<'_>,
         range: &KeyRange,
-        wanted: u64,
-    ) -> Result<(Chunk, u64)> {
+        streamed: &mut Streamed,
+    ) -> Result<Pass> {
         let Demotion { from, to, .. } = *demotion;
-        let options = self.database.tier_options(to);
+        // A file is paid for when it is complete: at a slow pace it takes about a second.
+        let paced = demotion.pace.map_or(FILE_BYTES, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
+        let wanted = paced.min(demotion.enough - streamed.bytes);
+        let options = self.file_options(to);
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
-        let mut chunk = Chunk { records: Vec::new(), covered: range.clone(), rest: None, bytes: 0, keeps_some: false };
-        let (mut iterator, mut buffer) = (self.passing(from, range), Vec::new());
-        let (mut written, mut kept, mut memory, mut passed) = (0, 0, 0, 0);
+        let mut iterator = self.passing(from, range);
+        streamed.read_at = self.database.raw().latest_sequence_number();
+        let (mut pass, mut buffer, mut key_buffer) = (Pass::default(), Vec::new(), Vec::new());
+        let (mut kept, mut passed) = (0, 0);
         while let Some((data_key, value)) = iterator.item() {
             let key = keys::decode(data_key).unwrap_or(data_key);
-            if chunk.bytes >= wanted || kept >= FILE_BYTES || memory >= self.chunk_bytes {
-                (chunk.covered, chunk.rest) = (range.until_key(key), Some(range.from_key(key)));
+            if pass.bytes >= wanted || kept >= FILE_BYTES || streamed.records.memory_bytes() >= self.chunk_bytes {
+                pass.rest = Some(range.from_key(key));
                 break;
             }
             passed += 1;
@@ -82,28 +136,37 @@ impl Inner {
             let found = record::decode(value).map_err(|error| self.corrupt(from, key, error.to_string()))?;
             let bytes = (data_key.len() + found.payload.len()) as u64;
             if (demotion.keep)(key, found.kind) {
-                chunk.keeps_some = true;
                 kept += bytes;
             } else {
                 let (kind, version) = (found.kind, found.version);
-                let candidate = Candidate { data_key: data_key.to_vec(), kind, version, payload: Vec::new() };
+                data_key.clone_into(&mut key_buffer);
+                let candidate = Candidate { data_key: key_buffer, kind, version, payload: Vec::new() };
                 if let Some(copy_as) = self.plan_copy(demotion, &candidate, bytes)? {
                     add_to_file(&mut writer, &candidate, found.payload, copy_as, &mut buffer)?;
-                    written += bytes;
+                    pass.written += bytes;
                 }
-                chunk.bytes += bytes;
-                memory += RECORD_MEMORY + data_key.len() as u64;
-                chunk.records.push(candidate);
+                key_buffer = candidate.data_key;
+                pass.bytes += bytes;
+                streamed.records.push(data_key, kind, version);
             }
             iterator.next();
         }
-        let near = chunk.records.last().map_or_else(|| range.start(), Candidate::user_key);
+        let near = keys::decode(&key_buffer).unwrap_or_else(|| range.start());
         iterator.status().map_err(|error| self.read_error(from, near, error))?;
         drop(iterator);
-        if written > 0 {
+        if pass.written > 0 {
             writer.finish().attempting("sync a file for a slower tier")?;
             self.tiers[to].medium_write(&*self.environment.clock, writer.file_size());
         }
-        Ok((chunk, written))
+        Ok(pass)
+    }
+
+    fn file_options(&self, to: usize) -> Arc<Options> {
+        // A file on top of others in level 0 is rewritten by their compaction.
+        if self.database.is_batching(to) && self.backlog(to).level0_files > 0 {
+            self.database.short_lived_options(to)
+        } else {
+            self.database.tier_options(to)
+        }
     }
 }

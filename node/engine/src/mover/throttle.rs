@@ -10,6 +10,7 @@ use crate::engine::Inner;
 use crate::environment::Clock;
 use crate::error::Result;
 use crate::guard::Guard;
+use crate::rocks::BATCHED_LEVEL0_FILES;
 
 /// What RocksDB still has to do for a tier. The mover waits while it is too much for the tier that data moves to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,8 +30,19 @@ impl Backlog {
     pub(super) const LIMIT: Self =
         Self { level0_files: 24, pending_bytes: 2 << 30, waiting_buffers: 1, delayed_write_rate: 0 };
 
-    const fn is_too_long(self) -> bool {
-        let Self { level0_files, pending_bytes, waiting_buffers, delayed_write_rate } = Self::LIMIT;
+    /// The limit of a tier that batches its compactions. Its level 0 grows while a long compaction runs.
+    const BATCHED_LIMIT: Self =
+        Self { level0_files: 2 * BATCHED_LEVEL0_FILES as u64, pending_bytes: u64::MAX, ..Self::LIMIT };
+
+    /// The delay of a move into a tier that batches. It grows with level 0, so that the limit is approached slowly.
+    fn batched_delay(self) -> Duration {
+        let excess =
+            self.level0_files.min(Self::BATCHED_LIMIT.level0_files).saturating_sub(BATCHED_LEVEL0_FILES.into());
+        DELAY_STEP * (excess * excess) as u32
+    }
+
+    const fn exceeds(self, limit: Self) -> bool {
+        let Self { level0_files, pending_bytes, waiting_buffers, delayed_write_rate } = limit;
         self.level0_files > level0_files
             || self.pending_bytes > pending_bytes
             || self.waiting_buffers > waiting_buffers
@@ -42,6 +54,8 @@ impl Backlog {
 const SLICE: Duration = Duration::from_millis(100);
 /// ... and one for the target whether it can take more.
 const BUSY_SLICE: Duration = Duration::from_millis(20);
+/// The delay is this times the square of the excess files: 10 s for the last file, and two minutes for all of them.
+const DELAY_STEP: Duration = Duration::from_millis(10);
 
 /// Lets so many bytes a second through. It may run into debt by one request, so no request is too large for it.
 #[derive(Debug, Default)]
@@ -163,7 +177,12 @@ impl Inner {
             Some(Pace { rate, budget }) => budget.pass_unless(clock, bytes, rate, interrupted)?,
             None => false,
         };
-        let is_busy = || Guard::TargetBacklog.on() && self.target_is_busy(to);
+        let started = clock.monotonic();
+        let is_delayed = || {
+            self.database.is_batching(to)
+                && clock.monotonic().saturating_sub(started) < self.backlog(to).batched_delay()
+        };
+        let is_busy = || Guard::TargetBacklog.on() && (self.target_is_busy(to) || is_delayed());
         // What only a compaction could relieve, and none does, would be waited for for ever.
         let for_target = wait_while(clock, is_busy, &|| interrupted().and_then(|()| self.check_damage(to)))?;
         Ok(for_budget || for_target)
@@ -182,7 +201,7 @@ impl Inner {
     }
 
     fn target_is_busy(&self, to: usize) -> bool {
-        self.backlog(to).is_too_long()
+        self.backlog(to).exceeds(if self.database.is_batching(to) { Backlog::BATCHED_LIMIT } else { Backlog::LIMIT })
     }
 
     pub(crate) fn backlog(&self, tier: usize) -> Backlog {
@@ -223,14 +242,14 @@ mod tests {
     #[test]
     fn the_mover_waits_for_each_thing_that_its_target_has_too_much_of() {
         let limit = Backlog::LIMIT;
-        assert!(!Backlog::default().is_too_long() && !limit.is_too_long());
+        assert!(!Backlog::default().exceeds(Backlog::LIMIT) && !limit.exceeds(Backlog::LIMIT));
         for more in [
             Backlog { level0_files: limit.level0_files + 1, ..limit },
             Backlog { pending_bytes: limit.pending_bytes + 1, ..limit },
             Backlog { waiting_buffers: limit.waiting_buffers + 1, ..limit },
             Backlog { delayed_write_rate: limit.delayed_write_rate + 1, ..limit },
         ] {
-            assert!(more.is_too_long(), "{more:?}");
+            assert!(more.exceeds(Backlog::LIMIT), "{more:?}");
         }
     }
 
@@ -276,5 +295,11 @@ mod tests {
         assert_eq!(bucket.charge(Duration::ZERO, 8 << 20, 1), Duration::ZERO);
         assert_eq!(bucket.charge(Duration::ZERO, 1, 8 << 20), Duration::from_secs(1));
         assert_eq!(bucket.charge(Duration::from_secs(2), 1, 8 << 20), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_delay_of_a_batching_tier_begins_with_its_compaction_and_is_bounded() {
+        let delay = |level0_files| Backlog { level0_files, ..Backlog::default() }.batched_delay().as_millis();
+        assert_eq!([0, 32, 33, 42, 64, 1000].map(delay), [0, 0, 10, 1000, 10_240, 10_240]);
     }
 }

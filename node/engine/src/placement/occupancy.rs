@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A tier's files may exceed its capacity by this share while compactions run.
-const OVERSHOOT: f64 = 0.03;
+const OVERSHOOT: f64 = 0.06;
 /// The most that the limit is lowered to stay within the overshoot ...
 const LARGEST_MARGIN: f64 = 0.4;
 /// ... and in a tier under this size, which the smallest WAL and files would otherwise leave no room in.
@@ -16,7 +16,7 @@ const PACED_ZONE: f64 = 0.15;
 /// Eviction begins at least this share of the capacity under the limit, whatever the high watermark is.
 const LEAST_HEADROOM: f64 = 0.05;
 /// In a flood of writes the unread records are evicted when they fill this share of the capacity. As much again arrives
-/// meanwhile and is compacted once, which fills the tier.
+/// meanwhile.
 const FLOOD_SHARE: f64 = 0.3;
 /// Hot records may always fill this share of the low watermark.
 const ALWAYS_KEPT: f64 = 0.8;
@@ -59,7 +59,9 @@ impl Occupancy {
 
     /// Eviction begins here ...
     pub(crate) fn high_mark(&self) -> u64 {
-        self.share(self.high_watermark).min(self.limit().saturating_sub(self.share(LEAST_HEADROOM)))
+        // Where compactions lower the limit, writers need more room while one runs.
+        let headroom = self.share(LEAST_HEADROOM) + self.transient.min(self.share(OVERSHOOT / 2.0));
+        self.share(self.high_watermark).min(self.limit().saturating_sub(headroom))
     }
 
     /// ... and ends here.
@@ -142,7 +144,7 @@ mod tests {
             (tier.low_mark(), tier.high_mark(), tier.limit())
         };
         assert_eq!(marks(30), (750, 850, 1000));
-        assert_eq!(marks(180), (705, 800, 850));
-        assert_eq!(marks(5000), (661, 750, 800));
+        assert_eq!(marks(180), (705, 800, 880));
+        assert_eq!(marks(5000), (635, 720, 800));
     }
 }

@@ -13,6 +13,7 @@ use rocksdb::{
 use rustix::process::{Resource, getrlimit};
 
 use super::batching::Compactions;
+use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::listener::{BackgroundEvents, Listener};
@@ -64,10 +65,12 @@ pub(crate) struct Database {
     open: OpenDatabase,
     names: Vec<String>,
     tier_options: Vec<ArcSwap<Options>>,
+    short_lived_options: Vec<ArcSwap<Options>>,
     /// The tiers' sizes at opening, which their files are fitted to.
     sizes: Vec<u64>,
     shapes: Vec<ArcSwap<Shape>>,
     pub(super) compactions: Vec<Mutex<Compactions>>,
+    pub(super) manual: Vec<ManualCompactions>,
     max_wal_bytes: u64,
     options: Options,
     cache: Cache,
@@ -102,14 +105,19 @@ impl Database {
             ColumnFamilyDescriptor::new("default", tuning::meta()),
             ColumnFamilyDescriptor::new(META, tuning::meta()),
         ];
-        let mut tier_options = Vec::new();
+        let (mut tier_options, mut short_lived_options, mut manual) = (Vec::new(), Vec::new(), Vec::new());
         for (index, tier) in tiers.iter().chain(&leaving).enumerate() {
             let shape = Shape::of(&tier.profile, index == 0, tier.size_bytes);
-            let column = tuning::tier(&tier.profile, &shape, &tier.data, &cache)?;
-            families.push(ColumnFamilyDescriptor::new(&tier.column_family, column.clone()));
+            let mut column = tuning::tier(&tier.profile, &shape, &tier.data, &cache)?;
             if index < tiers.len() {
-                tier_options.push(ArcSwap::from_pointee(column));
+                tier_options.push(ArcSwap::from_pointee(column.clone()));
+                let short_lived = tuning::tier(&tier.profile.short_lived(), &shape, &tier.data, &cache)?;
+                short_lived_options.push(ArcSwap::from_pointee(short_lived));
+                let compactions = ManualCompactions::default();
+                compactions.install(&mut column);
+                manual.push(compactions);
             }
+            families.push(ColumnFamilyDescriptor::new(&tier.column_family, column));
         }
         let mut db = DB::open_cf_descriptors(&rocks, &database, families).attempting("open the database")?;
         let (synced, lost) = Synced::open(&mark, &db)?;
@@ -140,7 +148,9 @@ impl Database {
             open: OpenDatabase::of(db, &names)?,
             names,
             tier_options,
+            short_lived_options,
             compactions: sizes.iter().map(|_| Mutex::default()).collect(),
+            manual,
             sizes,
             shapes,
             max_wal_bytes: options.max_wal_bytes,
@@ -191,14 +201,21 @@ impl Database {
         self.tier_options[index].load_full()
     }
 
+    /// As [`tier_options`](Self::tier_options), for files that wait in level 0 for a compaction.
+    pub(crate) fn short_lived_options(&self, index: usize) -> Arc<Options> {
+        self.short_lived_options[index].load_full()
+    }
+
     /// Has a tier, whose files are in `data`, make its next write buffers and files by another profile.
     pub(crate) fn retune(&self, index: usize, profile: &Profile, data: &Path) -> Result<()> {
         let shape = Shape::of(profile, index == 0, self.sizes[index]);
         let of_files = tuning::tier(profile, &shape, data, &self.cache)?;
+        let short_lived = tuning::tier(&profile.short_lived(), &shape, data, &self.cache)?;
         let named = retuning::options(profile, &shape);
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
         self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
         self.tier_options[index].store(Arc::new(of_files));
+        self.short_lived_options[index].store(Arc::new(short_lived));
         self.shapes[index].store(Arc::new(shape));
         Ok(())
     }
@@ -211,8 +228,8 @@ impl Database {
     /// compaction. `leaving` bytes are being evicted and will not be part of that output.
     pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {
         let unsorted = self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level"));
-        // The WAL passes its bound while the flush runs that ends it.
-        2 * self.max_wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
+        // The WAL passes its bound while a flush runs, by the write buffers, which the tier's bytes include.
+        self.max_wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
     }
 
     pub(crate) const fn options(&self) -> &Options {

@@ -6,12 +6,15 @@
 
 mod batching;
 mod checkpoint;
+mod compaction;
 mod damage;
 mod database;
 mod families;
+mod file_compaction;
 mod files;
 mod listener;
 mod obsolete;
+mod record_set;
 mod retuning;
 mod shape;
 mod synced;
@@ -19,9 +22,11 @@ mod table_file;
 mod table_stream;
 mod tuning;
 
-pub(crate) use batching::Compactions;
+pub(crate) use batching::{BATCHED_LEVEL0_FILES, Compactions};
+pub(crate) use compaction::Purge;
 pub(crate) use damage::is_unreadable;
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
 pub(crate) use files::{FileFacts, last_level};
+pub(crate) use record_set::RecordSet;
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

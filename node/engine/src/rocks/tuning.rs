@@ -43,6 +43,8 @@ pub(super) fn affordable(wanted: u32, limit: Option<u64>) -> u32 {
     wanted.min(half).max(LEAST_OPEN_FILES)
 }
 
+const FEW_CORES: usize = 4;
+
 /// Blocks of this size and over are those of spinning disks.
 pub(super) const SPINNING_BLOCK: u64 = 64 << 10;
 
@@ -63,10 +65,14 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32) -> 
         rocks.set_max_background_flushes(threads + 1);
         rocks.set_max_background_compactions(threads + 2);
     }
-    rocks.set_compaction_readahead_size(((options.memory_bytes / 256) as usize).clamp(256 << 10, READAHEAD_BYTES));
+    rocks.set_compaction_readahead_size(((options.memory_bytes / 512) as usize).clamp(256 << 10, READAHEAD_BYTES));
     // Preallocated blocks would count against a tier's size, several MiB for each open file.
     rocks.set_allow_fallocate(false);
     rocks.set_max_subcompactions(1);
+    // Inserting in parallel wakes each writer of a group twice, which costs more than it saves on few cores.
+    rocks.set_allow_concurrent_memtable_write(
+        std::thread::available_parallelism().is_ok_and(|cores| cores.get() > FEW_CORES),
+    );
     rocks.set_max_open_files(i32::try_from(open_files).unwrap_or(i32::MAX));
     // Never mmap: SyncWAL needs it off, and the block cache is the only cache we account for.
     rocks.set_allow_mmap_reads(false);

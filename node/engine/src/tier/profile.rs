@@ -5,6 +5,8 @@ use super::Medium;
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
+/// One false positive in 250 files.
+const SHORT_LIVED_FILTER_BITS: u32 = 12;
 
 /// A compression and its level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +90,18 @@ impl Profile {
     /// With write buffers that a tier of this size can hold: at most a 32nd of it each.
     pub(crate) fn fitted(self, size_bytes: u64) -> Self {
         Self { write_buffer_bytes: self.write_buffer_bytes.min((size_bytes / 32).max(MIB)), ..self }
+    }
+
+    /// For files that wait in level 0 for a compaction: fast to write, and with filters that make up for their number.
+    pub(crate) fn short_lived(&self) -> Self {
+        let fast = |compression| if compression == Compression::None { compression } else { Compression::Lz4 };
+        Self {
+            compression: fast(self.compression),
+            compression_per_level: self.compression_per_level.iter().copied().map(fast).collect(),
+            filter_bits: if self.filter_bits == 0 { 0 } else { self.filter_bits.max(SHORT_LIVED_FILTER_BITS) },
+            ribbon: false,
+            ..self.clone()
+        }
     }
 
     /// The profiles of a store's tiers, scaled down so that caches take at most a third of `memory` and write buffers

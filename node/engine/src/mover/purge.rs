@@ -1,0 +1,123 @@
+//! Dropping the records that an eviction has streamed down, and freeing their space.
+//!
+//! A compaction filter drops them in the compaction that frees the space anyway. A snapshot that is older than their copies
+//! still needs them: then each one is deleted instead, which the snapshot does not see.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rocksdb::WriteBatch;
+
+use super::Moved;
+use super::chunk::Candidate;
+use super::stream::Streamed;
+use crate::engine::Inner;
+use crate::environment::CrashPoint;
+use crate::error::{EngineError, Result, chain};
+use crate::lease::RangeLease;
+use crate::range::KeyRange;
+use crate::rocks::{Purge, RecordSet};
+
+/// While writers wait, a purge waits so many times for older snapshots to end. Most scans are short.
+const SNAPSHOT_WAITS: u32 = 10;
+const SNAPSHOT_WAIT: Duration = Duration::from_millis(5);
+/// Compacting level 0 is enough if it leaves less than this part of the records ...
+const LEFT_SHARE: u64 = 32;
+/// ... and the levels between it and the last one hold less than this part of the tier's size.
+const MIDDLE_SHARE: u64 = 16;
+/// Records that are deleted at a time.
+const DELETED_AT_ONCE: usize = 1024;
+
+/// Where an eviction took its records from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) tier: usize,
+    pub(super) range: &'a KeyRange,
+    /// Whether they are most of the tier's new records, which level 0 holds.
+    pub(super) takes_all: bool,
+}
+
+impl Inner {
+    /// Drops the streamed records that have not been written since. Returns what moved.
+    pub(super) fn purge(&self, lease: &RangeLease, source: Source<'_>, mut streamed: Streamed) -> Result<Moved> {
+        let records = Arc::new(std::mem::take(&mut streamed.records));
+        self.environment.pass(CrashPoint::DropJournaled)?;
+        let removed = if let Some(purge) = self.begin_purge(source.tier, &records) {
+            // A wipe and an install could bring the same versions back, without their copies.
+            let _effect = lease.effect("dropping evicted records")?;
+            self.compact_purged(&purge, source, records.len() as u64, streamed.read_at)?;
+            purge.removed()
+        } else {
+            let deleted = self.delete_each(lease, source.tier, &records)?;
+            self.compact(source.tier, source.range)?;
+            deleted
+        };
+        self.environment.pass(CrashPoint::Dropped)?;
+        self.environment.pass(CrashPoint::MoveDone)?;
+        Ok(streamed.moved(removed))
+    }
+
+    fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>) -> Option<Purge<'_>> {
+        let (clock, copied_at) = (&self.environment.clock, self.database.raw().latest_sequence_number());
+        let waits = if self.backpressure.is_flooded(clock.monotonic()) { SNAPSHOT_WAITS } else { 0 };
+        self.database.begin_purge(tier, records, copied_at).or_else(|| {
+            (0..waits).find_map(|_| {
+                clock.sleep(SNAPSHOT_WAIT);
+                self.database.begin_purge(tier, records, copied_at)
+            })
+        })
+    }
+
+    fn compact_purged(&self, purge: &Purge<'_>, source: Source<'_>, records: u64, read_at: u64) -> Result<()> {
+        let by_files = || {
+            let files = purge.by_files();
+            files.compact_level0(read_at, records > 0 && source.takes_all)?;
+            let size = self.tiers[source.tier].settings().size_bytes;
+            let is_done = source.takes_all
+                && records.saturating_sub(purge.removed()) <= records / LEFT_SHARE
+                && files.middle_bytes()? <= size / MIDDLE_SHARE;
+            if is_done { Ok(()) } else { files.compact_below_level0(source.range) }
+        };
+        // Choosing files fails while an earlier compaction holds one. A compaction of the range waits for that.
+        let failed =
+            |error: &EngineError| tracing::debug!(error = %chain(error), "compacting the range instead of files");
+        if self.database.is_manual(source.tier) && by_files().inspect_err(failed).is_ok() {
+            return Ok(());
+        }
+        purge.compact_range(source.range)
+    }
+
+    /// Drops overwritten records only.
+    pub(super) fn compact_overwritten(&self, tier: usize, range: &KeyRange) -> Result<()> {
+        let now = self.database.raw().latest_sequence_number();
+        match self.database.begin_purge(tier, &Arc::default(), 0).filter(|_| self.database.is_manual(tier)) {
+            Some(purge) => self.compact_purged(&purge, Source { tier, range, takes_all: false }, 0, now),
+            None => self.compact(tier, range),
+        }
+    }
+
+    fn delete_each(&self, lease: &RangeLease, tier: usize, records: &RecordSet) -> Result<u64> {
+        let mut deleted = 0;
+        for start in (0..records.len()).step_by(DELETED_AT_ONCE) {
+            let group: Vec<Candidate> = (start..start + DELETED_AT_ONCE)
+                .map_while(|index| records.get(index))
+                .map(|(key, kind, version)| Candidate { data_key: key.to_vec(), kind, version, payload: Vec::new() })
+                .collect();
+            if tier == 0 {
+                self.drop_by_version(lease, &group, &mut deleted)?;
+            } else {
+                self.drop_each(lease, tier, &group)?;
+                deleted += group.len() as u64;
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// Deletes records from a slower tier, which only the holder of the lease writes.
+    pub(super) fn drop_each(&self, lease: &RangeLease, tier: usize, records: &[Candidate]) -> Result<()> {
+        let mut batch = WriteBatch::default();
+        records.iter().for_each(|record| batch.delete_cf(self.database.tier(tier), &record.data_key));
+        let _effect = lease.effect("dropping records")?;
+        self.database.write(&batch, &self.database.wal, "drop records of a slower tier")
+    }
+}

@@ -1,0 +1,93 @@
+//! A purge drops exactly the records that were copied, and never those that a snapshot still needs.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use super::demote::{Demotion, Lookups};
+use super::purge::Source;
+use super::race_test::open;
+use super::stream::Streamed;
+use super::{Cancel, MoveReason};
+use crate::lease::RangeLease;
+use crate::rocks::Compactions;
+use crate::{Durability, Engine, KeyRange};
+
+const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];
+
+/// Copies all keys but `kept` to the cold tier.
+fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
+    let (inner, mut streamed) = (engine.inner(), Streamed::default());
+    let lease = inner.lease_into(1, &KeyRange::all()).unwrap();
+    let demotion = Demotion {
+        from: 0,
+        to: 1,
+        reason: MoveReason::Watermark,
+        keep: &|key, _| key == b"kept",
+        lookups: Lookups::Avoided,
+        pace: None,
+        cancel: &Cancel::default(),
+        progress: &|_| (),
+        enough: u64::MAX,
+    };
+    inner.stream_down(&lease, &demotion, &mut streamed).unwrap();
+    (lease, streamed)
+}
+
+fn filled(folder: &std::path::Path) -> Engine {
+    let engine = open(folder, 2);
+    for key in KEYS {
+        engine.put(key, b"old", Durability::Wal).unwrap();
+    }
+    engine
+}
+
+fn purge(engine: &Engine, lease: &RangeLease, streamed: Streamed) -> u64 {
+    let source = Source { tier: 0, range: &KeyRange::all(), takes_all: true };
+    engine.inner().purge(lease, source, streamed).unwrap().records
+}
+
+fn first_tiers(engine: &Engine) -> [String; 4] {
+    KEYS.map(|key| engine.explain(key).unwrap().copies[0].tier.clone())
+}
+
+#[test]
+fn a_record_that_is_written_after_its_copy_survives_the_purge() {
+    for (compactions, is_sorted) in
+        [(Compactions::Usual, true), (Compactions::Manual, false), (Compactions::Manual, true)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = filled(folder.path());
+        engine.inner().database.set_compactions(0, compactions).unwrap();
+        if is_sorted {
+            engine.inner().compact(0, &KeyRange::all()).unwrap();
+        }
+        let (lease, streamed) = streamed(&engine);
+        engine.put(b"b", b"new", Durability::Wal).unwrap();
+        purge(&engine, &lease, streamed);
+        assert_eq!(first_tiers(&engine), ["cold", "hot", "cold", "hot"], "{compactions:?}");
+        let values = KEYS.map(|key| engine.get(key).unwrap().unwrap().value.to_vec());
+        assert_eq!(values, [b"old", b"new", b"old", b"old"], "{compactions:?}");
+    }
+}
+
+#[test]
+fn a_snapshot_from_before_the_copies_still_reads_every_purged_record() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path());
+    let snapshot = engine.snapshot().unwrap();
+    let (lease, streamed) = streamed(&engine);
+    assert_eq!(purge(&engine, &lease, streamed), 3);
+    assert_eq!(first_tiers(&engine), ["cold", "cold", "cold", "hot"]);
+    assert_eq!(snapshot.scan(&KeyRange::all(), crate::ScanOptions::default()).map(Result::unwrap).count(), KEYS.len());
+}
+
+#[test]
+fn a_compaction_after_a_purge_has_ended_drops_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path());
+    let (inner, (_lease, streamed)) = (engine.inner(), streamed(&engine));
+    let now = inner.database.raw().latest_sequence_number();
+    drop(inner.database.begin_purge(0, &Arc::new(streamed.records), now).unwrap());
+    inner.compact(0, &KeyRange::all()).unwrap();
+    assert_eq!(first_tiers(&engine), ["hot"; 4]);
+}
