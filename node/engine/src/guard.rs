@@ -70,7 +70,7 @@ pub enum Guard {
     RangeGeneration,
     /// Writers stay out of a range that is wiped or installed.
     RangeFence,
-    /// Rule 6: a wipe leaves the files that an open snapshot still reads.
+    /// Rule 6: a wipe leaves the files, and a purge the records, that an open snapshot still reads.
     SnapshotFiles,
     /// Buffered writes are seen by reads before they are written.
     BufferedReads,

@@ -255,7 +255,11 @@ impl Evictor {
             enough: target.map_or(enough, |(_, room)| enough.min(room)),
             has_surplus,
             has_unsorted,
-            only_compacts: has_few_cold && has_unsorted && !has_surplus && target.is_some(),
+            only_compacts: has_few_cold
+                && has_unsorted
+                && !has_surplus
+                && target.is_some()
+                && store.database.damage(self.tier).is_none(),
         }))
     }
 

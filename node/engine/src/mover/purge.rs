@@ -38,23 +38,29 @@ pub(super) struct Source<'a> {
 }
 
 impl Inner {
-    /// Drops the streamed records that have not been written since. Returns what moved.
-    pub(super) fn purge(&self, lease: &RangeLease, source: Source<'_>, mut streamed: Streamed) -> Result<Moved> {
+    /// Drops the streamed records that have not been written since. Returns what moved, and whether its space is free.
+    ///
+    /// The lease must outlast the compactions: a wipe and an install could bring the same versions back without their copies.
+    pub(super) fn purge(
+        &self,
+        lease: &RangeLease,
+        source: Source<'_>,
+        mut streamed: Streamed,
+    ) -> Result<(Moved, bool)> {
         let records = Arc::new(std::mem::take(&mut streamed.records));
         self.environment.pass(CrashPoint::DropJournaled)?;
-        let removed = if let Some(purge) = self.begin_purge(source.tier, &records) {
-            // A wipe and an install could bring the same versions back, without their copies.
-            let _effect = lease.effect("dropping evicted records")?;
+        drop(lease.effect("dropping evicted records")?);
+        // A compaction that meets a damaged block drops nothing.
+        let is_intact = || self.database.damage(source.tier).is_none();
+        let mut purged = None;
+        if let Some(purge) = is_intact().then(|| self.begin_purge(source.tier, &records)).flatten() {
             self.compact_purged(&purge, source, records.len() as u64, streamed.read_at)?;
-            purge.removed()
-        } else {
-            let deleted = self.delete_each(lease, source.tier, &records)?;
-            self.compact(source.tier, source.range)?;
-            deleted
-        };
+            purged = is_intact().then(|| purge.removed().min(records.len() as u64));
+        }
+        let removed = purged.map_or_else(|| self.delete_each(lease, source.tier, &records), Ok)?;
         self.environment.pass(CrashPoint::Dropped)?;
         self.environment.pass(CrashPoint::MoveDone)?;
-        Ok(streamed.moved(removed))
+        Ok((streamed.moved(removed), purged.is_some()))
     }
 
     fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>) -> Option<Purge<'_>> {
@@ -84,7 +90,9 @@ impl Inner {
         if self.database.is_manual(source.tier) && by_files().inspect_err(failed).is_ok() {
             return Ok(());
         }
-        purge.compact_range(source.range)
+        purge.compact_range(source.range)?;
+        // An automatic compaction may have carried the records past the filter, into files that this one skipped as new.
+        if purge.removed() < records / 2 { purge.compact_range(source.range) } else { Ok(()) }
     }
 
     /// Drops overwritten records only.

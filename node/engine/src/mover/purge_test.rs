@@ -43,7 +43,7 @@ fn filled(folder: &std::path::Path) -> Engine {
 
 fn purge(engine: &Engine, lease: &RangeLease, streamed: Streamed) -> u64 {
     let source = Source { tier: 0, range: &KeyRange::all(), takes_all: true };
-    engine.inner().purge(lease, source, streamed).unwrap().records
+    engine.inner().purge(lease, source, streamed).unwrap().0.records
 }
 
 fn first_tiers(engine: &Engine) -> [String; 4] {

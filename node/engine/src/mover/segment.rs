@@ -59,7 +59,7 @@ fn demote_streamed(store: &Inner, lease: &RangeLease, demotion: &Demotion<'_>, t
     let (mut moved, mut is_compacted) = (streamed.moved(0), false);
     if !streamed.records.is_empty() && store.check_open().is_ok() {
         match store.purge(lease, source, streamed) {
-            Ok(purged) => (moved, is_compacted) = (purged, true),
+            Ok(purged) => (moved, is_compacted) = purged,
             Err(error) => ended = ended.and(Err(error)),
         }
     }

@@ -116,7 +116,7 @@ impl Inner {
         // A file is paid for when it is complete: at a slow pace it takes about a second.
         let paced = demotion.pace.map_or(FILE_BYTES, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
         let wanted = paced.min(demotion.enough - streamed.bytes);
-        let options = self.file_options(to);
+        let options = self.file_options(to)?;
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut iterator = self.passing(from, range);
@@ -161,12 +161,9 @@ impl Inner {
         Ok(pass)
     }
 
-    fn file_options(&self, to: usize) -> Arc<Options> {
-        // A file on top of others in level 0 is rewritten by their compaction.
-        if self.database.is_batching(to) && self.backlog(to).level0_files > 0 {
-            self.database.short_lived_options(to)
-        } else {
-            self.database.tier_options(to)
-        }
+    /// A file that lands in level 0, as the last one did, is rewritten by a compaction soon. Ascending keys land in the last level.
+    fn file_options(&self, to: usize) -> Result<Arc<Options>> {
+        let is_short_lived = self.database.is_batching(to) && self.database.level_of_newest_file(to)? == Some(0);
+        Ok(if is_short_lived { self.database.short_lived_options(to) } else { self.database.tier_options(to) })
     }
 }

@@ -178,10 +178,8 @@ impl Inner {
             None => false,
         };
         let started = clock.monotonic();
-        let is_delayed = || {
-            self.database.is_batching(to)
-                && clock.monotonic().saturating_sub(started) < self.backlog(to).batched_delay()
-        };
+        let is_delayed =
+            || self.takes_batches(to) && clock.monotonic().saturating_sub(started) < self.backlog(to).batched_delay();
         let is_busy = || Guard::TargetBacklog.on() && (self.target_is_busy(to) || is_delayed());
         // What only a compaction could relieve, and none does, would be waited for for ever.
         let for_target = wait_while(clock, is_busy, &|| interrupted().and_then(|()| self.check_damage(to)))?;
@@ -200,8 +198,15 @@ impl Inner {
         self.check_damage(to).is_err() && self.target_is_busy(to)
     }
 
+    /// An evictor that waits cannot switch its target to batching, so a flood counts as well.
+    fn takes_batches(&self, to: usize) -> bool {
+        let is_slowest = to > 0 && to + 1 == self.tiers.len();
+        self.database.is_batching(to)
+            || (is_slowest && self.backpressure.is_flooded(self.environment.clock.monotonic()))
+    }
+
     fn target_is_busy(&self, to: usize) -> bool {
-        self.backlog(to).exceeds(if self.database.is_batching(to) { Backlog::BATCHED_LIMIT } else { Backlog::LIMIT })
+        self.backlog(to).exceeds(if self.takes_batches(to) { Backlog::BATCHED_LIMIT } else { Backlog::LIMIT })
     }
 
     pub(crate) fn backlog(&self, tier: usize) -> Backlog {

@@ -19,6 +19,7 @@ use super::file_compaction::FileCompactions;
 use super::record_set::RecordSet;
 use crate::error::Result;
 use crate::format::{keys, record};
+use crate::guard::Guard;
 use crate::range::KeyRange;
 
 const FILTER_NAME: &CStr = c"thermocline.purge";
@@ -69,7 +70,8 @@ impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, data_key: &[u8], value: &[u8]) -> Decision {
         if let Some(purged) = &self.purged
             && let Some(header) = purged.records.seek(&mut self.cursor, data_key)
-            && record::decode(value).is_ok_and(|found| (found.kind, found.version) == header)
+            && record::decode(value)
+                .is_ok_and(|found| (found.kind, found.version) == header || !Guard::DemoteRecheck.on())
         {
             purged.removed.fetch_add(1, Ordering::Relaxed);
             return Decision::Remove;
@@ -100,7 +102,7 @@ impl Database {
     /// Begins to purge records whose copies every reader has seen since `sequence`. Returns `None` while a snapshot from before
     /// is open or another manual compaction of the tier runs.
     pub(crate) fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>, sequence: u64) -> Option<Purge<'_>> {
-        if self.has_snapshot_from(sequence.saturating_sub(1)) {
+        if Guard::SnapshotFiles.on() && self.has_snapshot_from(sequence.saturating_sub(1)) {
             return None;
         }
         let exclusive = self.manual[tier].running.try_write()?;

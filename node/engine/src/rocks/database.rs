@@ -114,7 +114,10 @@ impl Database {
                 let short_lived = tuning::tier(&tier.profile.short_lived(), &shape, &tier.data, &cache)?;
                 short_lived_options.push(ArcSwap::from_pointee(short_lived));
                 let compactions = ManualCompactions::default();
-                compactions.install(&mut column);
+                // The slowest tier evicts nothing, and a filter would turn off its trivial moves.
+                if index + 1 < tiers.len() {
+                    compactions.install(&mut column);
+                }
                 manual.push(compactions);
             }
             families.push(ColumnFamilyDescriptor::new(&tier.column_family, column));

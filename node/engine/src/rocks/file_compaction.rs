@@ -92,7 +92,7 @@ impl<'a> FileCompactions<'a> {
         let compacted = database.raw().compact_files_cf(database.tier(tier), &options, names, level);
         // RocksDB tells its listeners nothing of this compaction.
         if let Some(job) = compacted.attempting("compact files of a tier")?.job_info {
-            database.events.replaced.note(database.tier_name(tier), job.info());
+            database.events.compacted(database.tier_name(tier), job.info());
         }
         Ok(())
     }

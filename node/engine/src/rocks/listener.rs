@@ -42,6 +42,18 @@ pub(crate) struct BackgroundEvents {
     pub(crate) out_of_space: AtomicU64,
 }
 
+impl BackgroundEvents {
+    /// A compaction has succeeded.
+    pub(super) fn compacted(&self, family: &str, info: &CompactionJobInfo) {
+        self.replaced.note(family, info);
+        self.damage.healed(family, |file| {
+            let among = |mut paths: Box<dyn Iterator<Item = &[u8]> + '_>| paths.any(|p| p.ends_with(file.as_bytes()));
+            // A file that only changes its level was not read.
+            among(Box::new(info.input_files())) && !among(Box::new(info.output_files()))
+        });
+    }
+}
+
 /// The listener handed to RocksDB.
 pub(crate) struct Listener(pub(crate) Arc<BackgroundEvents>);
 
@@ -55,16 +67,8 @@ impl EventListener for Listener {
     fn on_compaction_completed(&self, info: &CompactionJobInfo) {
         let family = info.cf_name().unwrap_or_default();
         let family = String::from_utf8_lossy(&family);
-        if info.status().is_ok() {
-            self.0.replaced.note(&family, info);
-        }
         match info.status() {
-            Ok(()) => self.0.damage.healed(&family, |file| {
-                let among =
-                    |mut paths: Box<dyn Iterator<Item = &[u8]> + '_>| paths.any(|p| p.ends_with(file.as_bytes()));
-                // A file that only changes its level was not read.
-                among(Box::new(info.input_files())) && !among(Box::new(info.output_files()))
-            }),
+            Ok(()) => self.0.compacted(&family, info),
             Err(error) if is_unreadable(&error) && self.0.damage.note(&family, error.as_ref()) => {
                 tracing::error!(%error, "a compaction met damaged blocks; restore that range or replace the device");
             }
