@@ -4,6 +4,8 @@ const MIB: u64 = 1 << 20;
 
 /// The smallest limit that a node stays within. A node starts with less, but load can then exceed the limit.
 pub const MINIMUM_MEMORY_BYTES: u64 = 256 * MIB;
+/// The buffers and the task of an HTTP/2 connection, without its requests.
+const BYTES_PER_CONNECTION: u64 = 64 << 10;
 
 /// Resident size of an idle node: code, thread stacks and the runtime.
 const IDLE_BYTES: u64 = 32 * MIB;
@@ -60,6 +62,12 @@ impl MemoryBudget {
     #[must_use]
     pub const fn request_body_bytes(&self) -> u64 {
         self.requests / COPIES_OF_A_REQUEST
+    }
+
+    /// The client connections that fit into the overhead.
+    #[must_use]
+    pub const fn connections(&self) -> u64 {
+        self.overhead / BYTES_PER_CONNECTION
     }
 
     /// Each share with its name.

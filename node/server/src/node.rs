@@ -3,6 +3,7 @@
 //! Start: bind, check whose folder it is, open the store (recovery ends before traffic begins), listen. Stop: say so
 //! (health, readiness), take no new connections, let what is in flight end within the grace period, close the store.
 
+mod connections;
 mod listener;
 mod serve;
 
@@ -178,7 +179,7 @@ impl Node {
         if let Some(cluster) = node.facade.cluster.clone() {
             cluster.run(&mut node.background, &node.running);
         }
-        node.serve(bound.listen()?, settings.engine_durability())?;
+        node.serve(bound.listen()?, settings.engine_durability(), budget.connections())?;
         Ok(node)
     }
 

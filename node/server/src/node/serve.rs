@@ -13,6 +13,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic_health::server::HealthReporter;
 
+use super::connections::bounded;
 use super::listener::Listeners;
 use super::{Node, NodeError};
 use crate::cluster::{ReplicasService, only_for};
@@ -34,7 +35,12 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 
 impl Node {
-    pub(super) fn serve(&mut self, listeners: Listeners, durability: Durability) -> Result<(), NodeError> {
+    pub(super) fn serve(
+        &mut self,
+        listeners: Listeners,
+        durability: Durability,
+        connections: u64,
+    ) -> Result<(), NodeError> {
         let facade = Arc::clone(&self.facade);
         let plane = Arc::new(DataPlane {
             engine: facade.engine.clone(),
@@ -57,9 +63,10 @@ impl Node {
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);
         let router = server().add_service(kv).add_service(service).add_service(reflection()?);
-        let (incoming, stop) = (TcpIncoming::from(listeners.kv), self.accepting.clone());
+        let incoming = bounded(TcpIncoming::from(listeners.kv).with_nodelay(Some(true)), connections);
+        let stop = self.accepting.clone();
         self.servers.spawn(async move {
-            let served = router.serve_with_incoming_shutdown(incoming.with_nodelay(Some(true)), stop.cancelled_owned());
+            let served = router.serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
             served.await.map_err(|error| ended("listen.kv", &error))
         });
 
