@@ -15,6 +15,7 @@ tests:
       - {series: 'thermocline_disk_usage_ratio{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0.8x60'}
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+0.1x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '7x60'}
+      - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-0"}', values: '7x60'}
       - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '5x60'}
       - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '2x60'}
       - {series: 'thermocline_operator_leader{pod="one"}', values: '1x60'}
@@ -24,6 +25,7 @@ tests:
     alert_rule_test:
       - &quiet {eval_time: 50m, alertname: ThermoclineShardWithoutLeader, exp_alerts: []}
       - {<<: *quiet, alertname: ThermoclineWritesRefused}
+      - {<<: *quiet, alertname: ThermoclineTiersFull}
       - {<<: *quiet, alertname: ThermoclineTierDamaged}
       - {<<: *quiet, alertname: ThermoclineNodesMissing}
       - {<<: *quiet, alertname: ThermoclineStoreNotReady}
@@ -49,6 +51,8 @@ tests:
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+30x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '0+60x60'}
       - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '0x40 6x20'}
+      - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-0"}', values: '0+9x60'}
+      - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-1"}', values: '0+9x60'}
       - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '12x60'}
       - {series: 'thermocline_operator_leader{pod="two"}', values: '0x60'}
       - {series: 'thermocline_operator_reconciles_total{namespace="b",outcome="ok"}', values: '0+6x60'}
@@ -64,6 +68,11 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, tier: hot, severity: critical}
             exp_annotations: {summary: 'a/main-0: the device of tier hot is full, and writes may be refused', runbook_url: docs/runbooks.md#thermoclinewritesrefused}
+      - eval_time: 50m
+        alertname: ThermoclineTiersFull
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-1, severity: critical}
+            exp_annotations: {summary: 'a/main-1: writes are refused because the tiers are full', runbook_url: docs/runbooks.md#thermoclinetiersfull}
       - eval_time: 50m
         alertname: ThermoclineTierDamaged
         exp_alerts:

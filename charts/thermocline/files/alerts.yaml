@@ -20,6 +20,13 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of tier {{ $labels.tier }} is full, and writes may be refused'
           runbook_url: docs/runbooks.md#thermoclinewritesrefused
 
+      - alert: ThermoclineTiersFull
+        expr: increase(thermocline_writes_refused_total[5m]) > 0 unless on (namespace, cluster, node) thermocline_tier_under_reserve == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: writes are refused because the tiers are full'
+          runbook_url: docs/runbooks.md#thermoclinetiersfull
+
       - alert: ThermoclineTierDamaged
         expr: max by (namespace, cluster, node, tier) (thermocline_tier_damaged) == 1
         labels: {severity: critical}

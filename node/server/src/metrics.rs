@@ -67,7 +67,7 @@ definitions! {
     WRITES = Counter "thermocline_writes_total" [] "Keys written.";
     DELETES = Counter "thermocline_deletes_total" [] "Keys deleted.";
     SCANS = Counter "thermocline_scans_total" [] "Scans begun.";
-    REFUSED = Counter "thermocline_writes_refused_total" [] "Writes refused for want of space on a device.";
+    REFUSED = Counter "thermocline_writes_refused_total" [] "Writes refused because a device or all tiers are full.";
     READ_DURATION = Histogram "thermocline_read_duration_seconds" [] "Latency of reads in the engine that the row cache did not answer.";
     WRITE_DURATION = Histogram "thermocline_write_duration_seconds" [] "Latency of writes in the engine.";
     STALL = Counter "thermocline_stall_seconds_total" [] "Time in which writers were held up by the storage engine; should stay 0.";
