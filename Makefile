@@ -23,7 +23,7 @@ help: ## List the targets
 bootstrap: ## Install the packages that build and tests miss (Debian, Ubuntu), or say which
 	@scripts/bootstrap --tests
 
-run: ## Build optimised, start a local cluster, import real data, watch it tier (about 3 minutes after the build)
+run: ## Build optimised, start a local cluster, import real data, watch it tier (about 6 minutes after the build)
 	@scripts/bootstrap --data
 	@$(RELEASE) --bin thermoctl --bin thermocline-node
 	@$(TARGET)/release/thermoctl demo $(ARGS)
@@ -112,7 +112,7 @@ image: ## Our programs as a container image in target/image.tar, without Docker;
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@PROGRAMS=$(TARGET)/release scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
 
-bench: bootstrap ## The figures of the README, in the release profile (ARGS="--rounds 3 all")
+bench: bootstrap ## The engine against plain RocksDB, in the release profile (ARGS="--rounds 3 all")
 	@$(RELEASE)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches $(or $(ARGS),all)
 

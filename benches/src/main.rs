@@ -49,7 +49,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// The figures of the README.
+    /// Puts, reads, batches and multi-gets against plain RocksDB.
     Figures {
         /// Only these, for finding what a change does to one of them.
         #[arg(long, value_delimiter = ',')]

@@ -58,7 +58,7 @@ pub struct DemoArguments {
     #[arg(long, value_name = "FILE")]
     pub data: Option<PathBuf>,
     /// How long the load runs before a node is lost; it goes on until that node is replaced
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 150, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
     /// Replays the load [default: chosen, and printed]
     #[arg(long)]

@@ -32,13 +32,14 @@ const READS: f64 = 0.95;
 const HOT_ONE_IN: usize = 10;
 /// ... and the hot records get this share of the operations.
 const HOT_OPERATIONS: f64 = 0.95;
-const WORKERS: u64 = 32;
+/// Enough that concurrent reads of a shard share their leadership checks.
+const WORKERS: u64 = 192;
 /// The first phase is short, because promotion begins with the load.
 const FIRST_PHASE: Duration = Duration::from_secs(3);
 const PHASE: Duration = Duration::from_secs(5);
 /// The time for balancing before the load begins.
 const BALANCING: Duration = Duration::from_secs(30);
-/// The time for balancing after the loss; the demonstration is to end within three minutes.
+/// The time for balancing after the loss.
 const AFTER_LOSS: Duration = Duration::from_secs(15);
 const TICK: Duration = Duration::from_secs(1);
 
