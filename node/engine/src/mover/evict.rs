@@ -51,6 +51,8 @@ pub(crate) struct Evictor {
     found_little: bool,
     /// Whether the last level was within the bytes that the tier keeps, before the last eviction.
     has_no_surplus: bool,
+    /// Whether automatic compactions have been off since before the last eviction.
+    was_manual: bool,
     /// The tier's size when its records were sampled last.
     sampled_at: Option<u64>,
     /// The bytes evicted in this turn of the hand; `None` if eviction began in the middle of the turn.
@@ -191,7 +193,7 @@ impl Evictor {
 
     /// While writers wait, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
     /// collects several evictions for one compaction, as far as it has the room.
-    fn pace_compactions(&self, store: &Inner, occupancy: &Occupancy, writers_wait: bool) -> Result<()> {
+    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, writers_wait: bool) -> Result<()> {
         let last = store.tiers.len() - 1;
         let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
         if self.tier == 0 {
@@ -200,6 +202,7 @@ impl Evictor {
                 true if !self.found_little => Compactions::Batched(eviction * 2),
                 _ => Compactions::Usual,
             };
+            self.was_manual &= compactions == Compactions::Manual;
             store.database.set_compactions(0, compactions)?;
         }
         if self.tier + 1 < last {
@@ -265,7 +268,11 @@ impl Evictor {
 
     /// Writers pace themselves by the size and the duration of these evictions.
     fn evict_fastest(&mut self, store: &Inner, plan: &Plan, started: Duration) -> Result<Moved> {
-        store.backpressure.set_leaving(if self.found_little { 0 } else { plan.eviction.bytes.min(LARGEST_SEGMENT) });
+        // An automatic compaction rewrites the records that are leaving too, and one may outlast the switch to manual ones.
+        let is_manual = store.database.is_manual(0);
+        let is_alone = std::mem::replace(&mut self.was_manual, is_manual) && is_manual;
+        let leaving = if is_alone && !self.found_little { plan.eviction.bytes.min(LARGEST_SEGMENT) } else { 0 };
+        store.backpressure.set_leaving(leaving);
         let moved = self.evict(store, plan);
         store.backpressure.set_leaving(0);
         let now = store.environment.clock.monotonic();

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A tier's files may exceed its capacity by this share while compactions run.
 const OVERSHOOT: f64 = 0.06;
 /// The most that the limit is lowered to stay within the overshoot ...
-const LARGEST_MARGIN: f64 = 0.4;
+const LARGEST_MARGIN: f64 = 0.5;
 /// ... and in a tier under this size, which the smallest WAL and files would otherwise leave no room in.
 const SMALL_TIER: u64 = 48 << 20;
 const SMALL_TIER_MARGIN: f64 = 0.2;

@@ -232,7 +232,9 @@ impl Database {
     pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {
         let unsorted = self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level"));
         // The WAL passes its bound while a flush runs, by the write buffers, which the tier's bytes include.
-        self.max_wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
+        // Writers also go on in the moment between a large purge and the deletion of its input.
+        let wal_bytes = if leaving > 0 { 2 * self.max_wal_bytes } else { self.max_wal_bytes };
+        wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
     }
 
     pub(crate) const fn options(&self) -> &Options {
