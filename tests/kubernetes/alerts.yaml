@@ -62,12 +62,12 @@ tests:
         alertname: ThermoclineShardWithoutLeader
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: critical}
-            exp_annotations: {summary: 'a/demo: 2 shards have no leader and take no writes', runbook_url: docs/runbooks.md#thermoclineshardwithoutleader}
+            exp_annotations: {summary: 'a/demo: 2 shards have no leader and accept no writes', runbook_url: docs/runbooks.md#thermoclineshardwithoutleader}
       - eval_time: 50m
         alertname: ThermoclineWritesRefused
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, tier: hot, severity: critical}
-            exp_annotations: {summary: 'a/main-0: the device of tier hot is full, and writes may be refused', runbook_url: docs/runbooks.md#thermoclinewritesrefused}
+            exp_annotations: {summary: 'a/main-0: the device of tier hot is under its free space reserve, so writes may be refused', runbook_url: docs/runbooks.md#thermoclinewritesrefused}
       - eval_time: 50m
         alertname: ThermoclineTiersFull
         exp_alerts:
@@ -77,54 +77,54 @@ tests:
         alertname: ThermoclineTierDamaged
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, tier: hot, severity: critical}
-            exp_annotations: {summary: 'a/main-0: files of tier hot cannot be read', runbook_url: docs/runbooks.md#thermoclinetierdamaged}
+            exp_annotations: {summary: 'a/main-0: tier hot has unreadable files', runbook_url: docs/runbooks.md#thermoclinetierdamaged}
       - eval_time: 50m
         alertname: ThermoclineNodesMissing
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
-            exp_annotations: {summary: 'a/demo: 1 nodes do not serve', runbook_url: docs/runbooks.md#thermoclinenodesmissing}
+            exp_annotations: {summary: 'a/demo: 1 nodes are not serving', runbook_url: docs/runbooks.md#thermoclinenodesmissing}
       - eval_time: 50m
         alertname: ThermoclineStoreNotReady
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
-            exp_annotations: {summary: a/demo has not been as declared for half an hour, runbook_url: docs/runbooks.md#thermoclinestorenotready}
+            exp_annotations: {summary: a/demo has not been Ready for 30 minutes, runbook_url: docs/runbooks.md#thermoclinestorenotready}
       - eval_time: 50m
         alertname: ThermoclineReplicaFailed
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
-            exp_annotations: {summary: 'a/main-0: 1 replicas do not run, so that their shards have a copy less', runbook_url: docs/runbooks.md#thermoclinereplicafailed}
+            exp_annotations: {summary: 'a/main-0: 1 replicas have failed, so their shards are under-replicated', runbook_url: docs/runbooks.md#thermoclinereplicafailed}
       - eval_time: 50m
         alertname: ThermoclineDiskFillsUp
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, tier: hot, severity: warning}
-            exp_annotations: {summary: 'a/main-0: the device of tier hot is 86% full, and will be wholly within a day', runbook_url: docs/runbooks.md#thermoclinediskfillsup}
+            exp_annotations: {summary: 'a/main-0: the device of tier hot is 86% full and is predicted to fill up within 24 hours', runbook_url: docs/runbooks.md#thermoclinediskfillsup}
       - eval_time: 50m
         alertname: ThermoclineWritersHeldUp
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
-            exp_annotations: {summary: 'a/main-0: writers wait for the disk 50% of the time', runbook_url: docs/runbooks.md#thermoclinewritersheldup}
+            exp_annotations: {summary: 'a/main-0: RocksDB stalls writes 50% of the time', runbook_url: docs/runbooks.md#thermoclinewritersheldup}
       - eval_time: 50m
         alertname: ThermoclineOverloaded
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
-            exp_annotations: {summary: 'a/main-0 refuses 1 requests a second, because too many wait', runbook_url: docs/runbooks.md#thermoclineoverloaded}
+            exp_annotations: {summary: 'a/main-0 refuses 1 requests per second because its admission queue is full', runbook_url: docs/runbooks.md#thermoclineoverloaded}
       - eval_time: 50m
         alertname: ThermoclineMigrationsFail
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
-            exp_annotations: {summary: 'a/demo: 6 migrations have failed within an hour', runbook_url: docs/runbooks.md#thermoclinemigrationsfail}
+            exp_annotations: {summary: 'a/demo: 6 Migrations failed in the last hour', runbook_url: docs/runbooks.md#thermoclinemigrationsfail}
       - eval_time: 50m
         alertname: ThermoclineOperatorAway
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'No operator acts, so that lost nodes are not replaced and changes are not followed', runbook_url: docs/runbooks.md#thermoclineoperatoraway}
+            exp_annotations: {summary: 'No operator is the leader, so lost nodes are not replaced and spec changes are not applied', runbook_url: docs/runbooks.md#thermoclineoperatoraway}
       - eval_time: 50m
         alertname: ThermoclineOperatorFails
         exp_alerts:
           - exp_labels: {namespace: b, severity: warning}
-            exp_annotations: {summary: 30 rounds of the operator have failed within a quarter of an hour, runbook_url: docs/runbooks.md#thermoclineoperatorfails}
+            exp_annotations: {summary: 30 operator reconciliations failed in the last 15 minutes, runbook_url: docs/runbooks.md#thermoclineoperatorfails}
       - eval_time: 50m
         alertname: ThermoclineMovesLoop
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
-            exp_annotations: {summary: 'a/demo: 12 moves of the last day brought a shard back to where it had been', runbook_url: docs/runbooks.md#thermoclinemovesloop}
+            exp_annotations: {summary: 'a/demo: 12 shard moves in the last 24 hours returned a replica to a node that it had left', runbook_url: docs/runbooks.md#thermoclinemovesloop}

@@ -1,6 +1,6 @@
-# What a person should be told, for Prometheus itself (`rule_files`) and for its operator (monitoring.rules.enabled in the chart).
-# docs/runbooks.md has a section for each: what it means, how to look, what to do. Labels: namespace, cluster, node, tier.
-# Paths of runbooks are in this project; `monitoring.rules.source` of the chart puts an address before them.
+# Alerting rules, for Prometheus (`rule_files`) and for the Prometheus Operator (the chart's `monitoring.rules.enabled`).
+# docs/runbooks.md has a section for each alert. The rules use the labels namespace, cluster, node and tier.
+# Runbook URLs are paths in the repository. The chart prefixes them with `monitoring.rules.source`.
 groups:
   - name: thermocline
     rules:
@@ -9,7 +9,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shards have no leader and take no writes'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shards have no leader and accept no writes'
           runbook_url: docs/runbooks.md#thermoclineshardwithoutleader
 
       - alert: ThermoclineWritesRefused
@@ -17,7 +17,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of tier {{ $labels.tier }} is full, and writes may be refused'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of tier {{ $labels.tier }} is under its free space reserve, so writes may be refused'
           runbook_url: docs/runbooks.md#thermoclinewritesrefused
 
       - alert: ThermoclineTiersFull
@@ -31,7 +31,7 @@ groups:
         expr: max by (namespace, cluster, node, tier) (thermocline_tier_damaged) == 1
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }}: files of tier {{ $labels.tier }} cannot be read'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: tier {{ $labels.tier }} has unreadable files'
           runbook_url: docs/runbooks.md#thermoclinetierdamaged
 
       - alert: ThermoclineNodesMissing
@@ -39,7 +39,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} nodes do not serve'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} nodes are not serving'
           runbook_url: docs/runbooks.md#thermoclinenodesmissing
 
       - alert: ThermoclineStoreNotReady
@@ -47,7 +47,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has not been as declared for half an hour'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has not been Ready for 30 minutes'
           runbook_url: docs/runbooks.md#thermoclinestorenotready
 
       - alert: ThermoclineReplicaFailed
@@ -55,16 +55,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }}: {{ $value }} replicas do not run, so that their shards have a copy less'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: {{ $value }} replicas have failed, so their shards are under-replicated'
           runbook_url: docs/runbooks.md#thermoclinereplicafailed
 
       - alert: ThermoclineDiskFillsUp
-        # Over three quarters, and at the pace of the last six hours full within a day.
+        # Over 75 % full, and full within 24 hours at the growth rate of the last 6 hours.
         expr: thermocline_disk_usage_ratio > 0.75 and predict_linear(thermocline_disk_usage_ratio[6h], 24 * 3600) > 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of tier {{ $labels.tier }} is {{ $value | humanizePercentage }} full, and will be wholly within a day'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of tier {{ $labels.tier }} is {{ $value | humanizePercentage }} full and is predicted to fill up within 24 hours'
           runbook_url: docs/runbooks.md#thermoclinediskfillsup
 
       - alert: ThermoclineWritersHeldUp
@@ -72,7 +72,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }}: writers wait for the disk {{ $value | humanizePercentage }} of the time'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: RocksDB stalls writes {{ $value | humanizePercentage }} of the time'
           runbook_url: docs/runbooks.md#thermoclinewritersheldup
 
       - alert: ThermoclineOverloaded
@@ -80,14 +80,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.node }} refuses {{ $value | humanize }} requests a second, because too many wait'
+          summary: '{{ $labels.namespace }}/{{ $labels.node }} refuses {{ $value | humanize }} requests per second because its admission queue is full'
           runbook_url: docs/runbooks.md#thermoclineoverloaded
 
       - alert: ThermoclineMigrationsFail
         expr: max by (namespace, cluster) (delta(thermocline_cluster_migrations{phase="Failed"}[1h])) > 2
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} migrations have failed within an hour'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} Migrations failed in the last hour'
           runbook_url: docs/runbooks.md#thermoclinemigrationsfail
 
       - alert: ThermoclineMovesLoop
@@ -95,16 +95,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} moves of the last day brought a shard back to where it had been'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shard moves in the last 24 hours returned a replica to a node that it had left'
           runbook_url: docs/runbooks.md#thermoclinemovesloop
 
       - alert: ThermoclineOperatorAway
-        # Stores go on without it. What they do not get is a node in the place of one that is lost.
+        # Clusters keep serving without an operator, but lost nodes are not replaced.
         expr: absent(thermocline_operator_leader == 1)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No operator acts, so that lost nodes are not replaced and changes are not followed
+          summary: No operator is the leader, so lost nodes are not replaced and spec changes are not applied
           runbook_url: docs/runbooks.md#thermoclineoperatoraway
 
       - alert: ThermoclineOperatorFails
@@ -112,5 +112,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ printf "%.0f" $value }} rounds of the operator have failed within a quarter of an hour'
+          summary: '{{ printf "%.0f" $value }} operator reconciliations failed in the last 15 minutes'
           runbook_url: docs/runbooks.md#thermoclineoperatorfails
