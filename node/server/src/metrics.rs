@@ -52,79 +52,79 @@ macro_rules! definitions {
 }
 
 definitions! {
-    BUILD = Gauge "thermocline_build_info" ["version"] "Always 1; the label is the version of the node.";
-    UPTIME = Gauge "thermocline_uptime_seconds" [] "Since the node began to serve.";
-    HEALTH = Gauge "thermocline_health" ["state"] "1 for the state the node is in (serving, read_only, not_serving, draining), 0 for the others; alert on not_serving.";
+    BUILD = Gauge "thermocline_build_info" ["version"] "Always 1. The label is the version of the node.";
+    UPTIME = Gauge "thermocline_uptime_seconds" [] "Time since the node started serving.";
+    HEALTH = Gauge "thermocline_health" ["state"] "1 for the node's current state (serving, read_only, not_serving or draining), 0 for the others. Alert on not_serving.";
 
-    REQUESTS = Counter "thermocline_requests_total" ["rpc", "code"] "Calls of the data plane that ended, by gRPC code.";
-    REQUEST_DURATION = Histogram "thermocline_request_duration_seconds" ["rpc"] "How long calls of the data plane took, waiting for admission included.";
-    REQUESTS_IN_FLIGHT = Gauge "thermocline_requests_in_flight" [] "Calls of the data plane under way.";
-    ADMISSION_RUNNING = Gauge "thermocline_admission_running" ["pool"] "Calls that run in the engine.";
-    ADMISSION_WAITING = Gauge "thermocline_admission_waiting" ["pool"] "Calls that wait for their turn; a queue that stays long means overload.";
-    ADMISSION_REFUSED = Counter "thermocline_admission_refused_total" ["pool"] "Calls refused because too many were waiting.";
+    REQUESTS = Counter "thermocline_requests_total" ["rpc", "code"] "Completed data plane requests, by RPC and gRPC status code.";
+    REQUEST_DURATION = Histogram "thermocline_request_duration_seconds" ["rpc"] "Latency of data plane requests, including the time in the admission queue.";
+    REQUESTS_IN_FLIGHT = Gauge "thermocline_requests_in_flight" [] "Data plane requests in flight.";
+    ADMISSION_RUNNING = Gauge "thermocline_admission_running" ["pool"] "Admitted requests that are running in the engine, by admission pool (requests or scans).";
+    ADMISSION_WAITING = Gauge "thermocline_admission_waiting" ["pool"] "Requests in the admission queue. A persistently long queue indicates overload.";
+    ADMISSION_REFUSED = Counter "thermocline_admission_refused_total" ["pool"] "Requests refused because the admission queue was full.";
 
     READS = Counter "thermocline_reads_total" [] "Keys read, from the row cache or a tier.";
     WRITES = Counter "thermocline_writes_total" [] "Keys written.";
     DELETES = Counter "thermocline_deletes_total" [] "Keys deleted.";
-    SCANS = Counter "thermocline_scans_total" [] "Scans begun.";
+    SCANS = Counter "thermocline_scans_total" [] "Scans started.";
     REFUSED = Counter "thermocline_writes_refused_total" [] "Writes refused because a device or all tiers are full.";
-    READ_DURATION = Histogram "thermocline_read_duration_seconds" [] "Latency of reads in the engine that the row cache did not answer.";
-    WRITE_DURATION = Histogram "thermocline_write_duration_seconds" [] "Latency of writes in the engine.";
-    STALL = Counter "thermocline_stall_seconds_total" [] "Time in which writers were held up by the storage engine; should stay 0.";
-    STALL_EVENTS = Counter "thermocline_stalls_total" [] "Times a tier asked writers to slow down or stop.";
+    READ_DURATION = Histogram "thermocline_read_duration_seconds" [] "Latency of engine reads that missed the row cache.";
+    WRITE_DURATION = Histogram "thermocline_write_duration_seconds" [] "Latency of engine writes.";
+    STALL = Counter "thermocline_stall_seconds_total" [] "Time that writes spent in RocksDB write stalls. It should stay at 0.";
+    STALL_EVENTS = Counter "thermocline_stalls_total" [] "Times that a tier entered a RocksDB write stall condition (delayed or stopped).";
     WAL_BYTES = Counter "thermocline_wal_written_bytes_total" [] "Bytes written to the write-ahead log.";
-    CORRUPT_COMPACTIONS = Counter "thermocline_corrupt_compactions_total" [] "Compactions that met damaged blocks; any is a reason to replace the device.";
+    CORRUPT_COMPACTIONS = Counter "thermocline_corrupt_compactions_total" [] "Compactions that found corrupt blocks. Any increase is a reason to replace the device.";
 
-    ROW_CACHE_HITS = Counter "thermocline_row_cache_hits_total" [] "Reads that the row cache answered.";
-    ROW_CACHE_MISSES = Counter "thermocline_row_cache_misses_total" [] "Reads that the row cache did not answer.";
+    ROW_CACHE_HITS = Counter "thermocline_row_cache_hits_total" [] "Reads served from the row cache.";
+    ROW_CACHE_MISSES = Counter "thermocline_row_cache_misses_total" [] "Reads that missed the row cache.";
     ROW_CACHE_BYTES = Gauge "thermocline_row_cache_bytes" [] "Bytes in the row cache.";
-    ROW_CACHE_CAPACITY = Gauge "thermocline_row_cache_capacity_bytes" [] "Bytes the row cache may hold.";
+    ROW_CACHE_CAPACITY = Gauge "thermocline_row_cache_capacity_bytes" [] "Capacity of the row cache.";
     BLOCK_CACHE_HITS = Counter "thermocline_block_cache_hits_total" [] "Blocks found in the block cache.";
-    BLOCK_CACHE_MISSES = Counter "thermocline_block_cache_misses_total" [] "Blocks read from a device.";
+    BLOCK_CACHE_MISSES = Counter "thermocline_block_cache_misses_total" [] "Blocks that missed the block cache and were read from a device.";
     BLOCK_CACHE_BYTES = Gauge "thermocline_block_cache_bytes" [] "Bytes in the block cache.";
-    BLOCK_CACHE_CAPACITY = Gauge "thermocline_block_cache_capacity_bytes" [] "Bytes the block cache may hold.";
-    FILTER_HITS = Counter "thermocline_filter_hits_total" [] "Reads that a filter answered with not here.";
-    FILTER_MISSES = Counter "thermocline_filter_misses_total" [] "Reads that a filter let through for nothing.";
-    PREFETCHED = Counter "thermocline_prefetched_bytes_total" [] "Bytes fetched ahead.";
-    PREFETCH_USED = Counter "thermocline_prefetch_used_bytes_total" [] "Bytes fetched ahead that were then read.";
-    PREFETCH_ENABLED = Gauge "thermocline_prefetch_enabled" [] "1 while fetching ahead pays; it switches itself off under 60 % use.";
-    HEAT_BYTES = Gauge "thermocline_heat_tracker_bytes" [] "Memory of the heat tracker.";
+    BLOCK_CACHE_CAPACITY = Gauge "thermocline_block_cache_capacity_bytes" [] "Capacity of the block cache.";
+    FILTER_HITS = Counter "thermocline_filter_hits_total" [] "File lookups that a Bloom or Ribbon filter avoided (true negatives).";
+    FILTER_MISSES = Counter "thermocline_filter_misses_total" [] "File lookups that passed a Bloom or Ribbon filter but found no key (false positives).";
+    PREFETCHED = Counter "thermocline_prefetched_bytes_total" [] "Bytes prefetched.";
+    PREFETCH_USED = Counter "thermocline_prefetch_used_bytes_total" [] "Prefetched bytes that were later read.";
+    PREFETCH_ENABLED = Gauge "thermocline_prefetch_enabled" [] "1 while prefetching is enabled. The engine disables it when under 60 % of the prefetched bytes are read.";
+    HEAT_BYTES = Gauge "thermocline_heat_tracker_bytes" [] "Memory used by heat tracking, including the read counts that decide placement.";
 
-    TIER_SIZE = Gauge "thermocline_tier_size_bytes" ["tier"] "Bytes in files of the tier.";
-    TIER_CAPACITY = Gauge "thermocline_tier_capacity_bytes" ["tier"] "What the tier may hold: the smaller of its size and its file system's.";
-    TIER_LOGICAL = Gauge "thermocline_tier_logical_bytes" ["tier"] "Keys and values in the tier before compression, estimated.";
-    TIER_KEYS = Gauge "thermocline_tier_keys" ["tier"] "Keys in the tier, estimated.";
-    TIER_READS = Counter "thermocline_tier_reads_total" ["tier"] "Reads the tier answered.";
-    TIER_READ_DURATION = Histogram "thermocline_tier_read_duration_seconds" ["tier"] "Latency of the reads the tier answered.";
-    TIER_COMPRESSION = Gauge "thermocline_tier_compression_ratio" ["tier"] "Logical over stored bytes; 0 while there are no files.";
-    TIER_DAMAGED = Gauge "thermocline_tier_damaged" ["tier"] "1 while compactions of the tier meet files that they cannot read; alert, it fills up.";
-    TIER_LEVEL0_FILES = Gauge "thermocline_tier_level_zero_files" ["tier"] "Files in level 0 of the tier; moves into it wait while there are too many.";
-    TIER_PENDING_COMPACTION = Gauge "thermocline_tier_pending_compaction_bytes" ["tier"] "Bytes of the tier that wait for compaction.";
-    TIER_WAITING_BUFFERS = Gauge "thermocline_tier_waiting_write_buffers" ["tier"] "Write buffers of the tier that wait for their flush.";
-    TIER_DELAYED_WRITES = Gauge "thermocline_tier_delayed_write_rate_bytes" ["tier"] "Bytes a second to which RocksDB holds writers, as the tier reports it; 0: it does not.";
-    TIER_UNDER_RESERVE = Gauge "thermocline_tier_under_reserve" ["tier"] "1 while the tier's device is under its reserve.";
-    TIER_DISK_USAGE = Gauge "thermocline_disk_usage_ratio" ["tier"] "Share of the tier's file system in use, by anyone.";
+    TIER_SIZE = Gauge "thermocline_tier_size_bytes" ["tier"] "Size of the tier's live SST files and memtables.";
+    TIER_CAPACITY = Gauge "thermocline_tier_capacity_bytes" ["tier"] "Capacity of the tier: the smaller of its configured size and the space that its file system has for it.";
+    TIER_LOGICAL = Gauge "thermocline_tier_logical_bytes" ["tier"] "Estimated size of the tier's keys and values before compression.";
+    TIER_KEYS = Gauge "thermocline_tier_keys" ["tier"] "Estimated number of keys in the tier.";
+    TIER_READS = Counter "thermocline_tier_reads_total" ["tier"] "Reads served by the tier.";
+    TIER_READ_DURATION = Histogram "thermocline_tier_read_duration_seconds" ["tier"] "Latency of the reads served by the tier.";
+    TIER_COMPRESSION = Gauge "thermocline_tier_compression_ratio" ["tier"] "Uncompressed size of the tier's SST files divided by their size on disk. 0 while the tier has no files.";
+    TIER_DAMAGED = Gauge "thermocline_tier_damaged" ["tier"] "1 while the tier's compactions fail on unreadable files. Alert on it, because the tier then fills up.";
+    TIER_LEVEL0_FILES = Gauge "thermocline_tier_level_zero_files" ["tier"] "SST files in level 0 of the tier. Tier moves into the tier pause while there are too many.";
+    TIER_PENDING_COMPACTION = Gauge "thermocline_tier_pending_compaction_bytes" ["tier"] "Pending compaction bytes of the tier, as estimated by RocksDB.";
+    TIER_WAITING_BUFFERS = Gauge "thermocline_tier_waiting_write_buffers" ["tier"] "Immutable memtables of the tier that are waiting for a flush.";
+    TIER_DELAYED_WRITES = Gauge "thermocline_tier_delayed_write_rate_bytes" ["tier"] "RocksDB's delayed write rate in bytes per second, as reported by the tier. 0 while writes are not delayed.";
+    TIER_UNDER_RESERVE = Gauge "thermocline_tier_under_reserve" ["tier"] "1 while the free space on the tier's device is under its reserve.";
+    TIER_DISK_USAGE = Gauge "thermocline_disk_usage_ratio" ["tier"] "Used fraction of the tier's file system, including files that do not belong to the tier.";
 
-    MOVES = Counter "thermocline_moves_total" ["from", "to", "reason"] "Moves between tiers.";
+    MOVES = Counter "thermocline_moves_total" ["from", "to", "reason"] "Tier moves, by source tier, target tier and reason (promote, demote, watermark, prefetch, manual or drain).";
     MOVED_RECORDS = Counter "thermocline_moved_records_total" ["from", "to", "reason"] "Records moved between tiers.";
     MOVED_BYTES = Counter "thermocline_moved_bytes_total" ["from", "to", "reason"] "Bytes moved between tiers.";
-    MOVES_RUNNING = Gauge "thermocline_moves_running" [] "Moves between tiers under way.";
-    THROTTLED = Counter "thermocline_move_throttled_seconds_total" [] "Time in which moves waited for their budget or their target.";
-    POLICY_GENERATION = Gauge "thermocline_policy_generation" [] "Generation of the policy in force.";
+    MOVES_RUNNING = Gauge "thermocline_moves_running" [] "Tier moves in progress.";
+    THROTTLED = Counter "thermocline_move_throttled_seconds_total" [] "Time that tier moves spent waiting for their rate limit or for the target tier's backlog.";
+    POLICY_GENERATION = Gauge "thermocline_policy_generation" [] "Generation of the tiering policy that the node has applied.";
 
-    REPLICAS = Gauge "thermocline_replicas" ["role"] "Replicas on the node that run, by what they are now: leader, follower, learner, witness.";
-    REPLICAS_FAILED = Gauge "thermocline_replicas_failed" [] "Replicas on the node that do not run; each is opened anew now and then.";
-    REPLICAS_LEADERLESS = Gauge "thermocline_replicas_leaderless" [] "Replicas on the node that know of nobody who leads; alert where it lasts, their shards take no writes.";
-    REPLICA_LAG = Gauge "thermocline_replica_lag_entries" [] "Entries that the member furthest behind lacks, of the shards led here.";
-    REPLICAS_UNHEARD = Gauge "thermocline_replicas_unheard" [] "Members of shards led here that have not answered this leader yet.";
-    REPLICA_JOBS = Gauge "thermocline_replica_jobs_running" [] "Changes of the members of shards led here that are under way.";
-    REPLICA_COPY_LEFT = Gauge "thermocline_replica_copy_left_bytes" [] "Bytes still to be copied to new replicas of shards led here.";
+    REPLICAS = Gauge "thermocline_replicas" ["role"] "Running replicas on the node, by current role (leader, follower, learner or witness).";
+    REPLICAS_FAILED = Gauge "thermocline_replicas_failed" [] "Failed replicas on the node. The node periodically tries to reopen each one.";
+    REPLICAS_LEADERLESS = Gauge "thermocline_replicas_leaderless" [] "Replicas on the node that have no known leader. Alert if it stays above 0, because their shards accept no writes.";
+    REPLICA_LAG = Gauge "thermocline_replica_lag_entries" [] "Largest replication lag of any member, in Raft log entries, over the shards that this node leads.";
+    REPLICAS_UNHEARD = Gauge "thermocline_replicas_unheard" [] "Members that have not yet responded to their leader, over the shards that this node leads.";
+    REPLICA_JOBS = Gauge "thermocline_replica_jobs_running" [] "Membership changes and merges in progress, over the shards that this node leads.";
+    REPLICA_COPY_LEFT = Gauge "thermocline_replica_copy_left_bytes" [] "Snapshot bytes still to be sent to new replicas, over the shards that this node leads.";
 
-    CPU_USAGE = Gauge "thermocline_cpu_usage_ratio" [] "CPU time of the node as a share of what it may use.";
+    CPU_USAGE = Gauge "thermocline_cpu_usage_ratio" [] "CPU usage of the node, as a fraction of its CPU limit.";
     MEMORY = Gauge "thermocline_memory_bytes" [] "Resident memory of the node.";
-    MEMORY_LIMIT = Gauge "thermocline_memory_limit_bytes" [] "Memory the node may use.";
-    MEMORY_BUDGET = Gauge "thermocline_memory_budget_bytes" ["part"] "Share of the memory limit given to each part of the node.";
-    IO_USAGE = Gauge "thermocline_io_usage_ratio" [] "Share of the time in which the busiest device was busy.";
+    MEMORY_LIMIT = Gauge "thermocline_memory_limit_bytes" [] "Memory limit of the node.";
+    MEMORY_BUDGET = Gauge "thermocline_memory_budget_bytes" ["part"] "Bytes of the memory limit that are budgeted for each part of the node.";
+    IO_USAGE = Gauge "thermocline_io_usage_ratio" [] "I/O utilization of the busiest device: the fraction of time that it was busy.";
 }
 
 #[cfg(test)]
@@ -140,6 +140,31 @@ mod tests {
             assert_eq!(name.ends_with("_total"), definition.kind == Kind::Counter, "{name}");
             assert!(definition.help.ends_with('.'), "{name}");
             assert!(!definition.labels.iter().any(|label| ["key", "shard"].contains(label)), "{name}");
+        }
+    }
+
+    fn reference_row(definition: &Definition) -> String {
+        let Definition { name, help, kind, labels } = definition;
+        let kind = format!("{kind:?}").to_lowercase();
+        let labels: Vec<String> = labels.iter().map(|label| format!("`{label}`")).collect();
+        format!("| `{name}` | {kind} | {} | {help} |", labels.join(", "))
+    }
+
+    /// The operator's test of the same name owns the other table of the page.
+    #[test]
+    fn the_metrics_reference_is_up_to_date() {
+        let rows: Vec<String> = ALL.iter().map(reference_row).collect();
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (start, end) = ("<!-- BEGIN GENERATED: node -->", "<!-- END GENERATED: node -->");
+        let (before, rest) = page.split_once(start).unwrap();
+        let (_, after) = rest.split_once(end).unwrap();
+        let header = "| Metric | Type | Labels | Help |\n|---|---|---|---|";
+        let generated = format!("{before}{start}\n\n{header}\n{}\n\n{end}{after}", rows.join("\n"));
+        if std::env::var_os("THERMOCLINE_UPDATE_GENERATED").is_some() {
+            std::fs::write(path, generated).unwrap();
+        } else {
+            assert!(page == generated, "docs/metrics.md is outdated: rerun with THERMOCLINE_UPDATE_GENERATED=1");
         }
     }
 }

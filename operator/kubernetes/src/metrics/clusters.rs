@@ -56,7 +56,7 @@ impl ClusterFigures {
         })
     }
 
-    fn of(objects: impl Fn() -> Objects + Send + Sync + 'static) -> prometheus::Result<Self> {
+    pub(super) fn of(objects: impl Fn() -> Objects + Send + Sync + 'static) -> prometheus::Result<Self> {
         Ok(Self { objects: Box::new(objects), descriptions: Gauges::new()?.all().map(|figure| figure.description) })
     }
 }
@@ -66,24 +66,32 @@ impl Gauges {
         let gauge =
             |name: &str, help: &str, more: &[&'static str]| Figure::new(name, help, &[&CLUSTER[..], more].concat());
         Ok(Self {
-            ready: gauge("thermocline_cluster_ready", "1 while the cluster is as declared, else 0.", &[])?,
-            nodes: gauge("thermocline_cluster_nodes", "Nodes that its pools want, and those that serve.", &["state"])?,
+            ready: gauge(
+                "thermocline_cluster_ready",
+                "1 while the StorageCluster's Ready condition is true for its current generation, else 0.",
+                &[],
+            )?,
+            nodes: gauge(
+                "thermocline_cluster_nodes",
+                "Nodes of the cluster, by state: wanted (declared by its pools) or serving (Ready).",
+                &["state"],
+            )?,
             prices: gauge(
                 "thermocline_tier_price_per_gibibyte_month",
-                "What a GiB of the tier costs a month, as declared; place 0 is the fastest tier.",
+                "Configured monthly price of one GiB in the tier. The label place orders the tiers; 0 is the fastest.",
                 &["tier", "place"],
             )?,
             imbalance: gauge(
                 "thermocline_cluster_imbalance_ratio",
-                "The most that a node deviates from the mean of its pool; absent while that asks for nothing.",
+                "Largest relative deviation of a node from its pool's mean, by bytes or CPU. Absent until measured.",
                 &[],
             )?,
             moves_back: gauge(
                 "thermocline_cluster_moves_back",
-                "Moves of the last day that brought a shard back to a node that it had left within that day.",
+                "Shard moves in the last 24 hours that returned a replica to a node that it had left in that time.",
                 &[],
             )?,
-            migrations: gauge("thermocline_cluster_migrations", "Migrations that there are, by phase.", &["phase"])?,
+            migrations: gauge("thermocline_cluster_migrations", "Existing Migration objects, by phase.", &["phase"])?,
         })
     }
 

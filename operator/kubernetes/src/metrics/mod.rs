@@ -46,32 +46,34 @@ impl Metrics {
         let gauge = |name, help| registered(&registry, IntGauge::new(name, help)?);
         let counters = |name, help, label| registered(&registry, IntCounterVec::new(Opts::new(name, help), &[label])?);
         let seconds =
-            HistogramOpts::new("thermocline_operator_reconcile_seconds", "How long a look at a cluster takes.");
+            HistogramOpts::new("thermocline_operator_reconcile_seconds", "Duration of a cluster's reconciliation.");
         let seconds = Histogram::with_opts(seconds.buckets(vec![0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0]))?;
-        let migrated =
-            IntCounter::new("thermocline_operator_migrated_bytes_total", "Bytes that Migrations have moved.")?;
+        let migrated = IntCounter::new("thermocline_operator_migrated_bytes_total", "Bytes moved by Migrations.")?;
         let metrics = Self {
-            leader: gauge("thermocline_operator_leader", "1 while this operator acts, 0 while another one does.")?,
-            clusters: gauge("thermocline_operator_clusters", "Clusters that this operator looks after.")?,
-            queue_depth: gauge("thermocline_operator_queue_depth", "Clusters whose look is due and has not ended.")?,
+            leader: gauge("thermocline_operator_leader", "1 while this operator is the leader, 0 on a standby.")?,
+            clusters: gauge("thermocline_operator_clusters", "Clusters that this operator manages.")?,
+            queue_depth: gauge(
+                "thermocline_operator_queue_depth",
+                "Clusters with a queued or running reconciliation.",
+            )?,
             rounds: counters(
                 "thermocline_operator_reconciles_total",
-                "Looks at a cluster, by what came of them.",
+                "Reconciliations, by outcome (ok or error).",
                 "outcome",
             )?,
             api_requests: counters(
                 "thermocline_operator_api_requests_total",
-                "Requests to the API server, by the status of the answer.",
+                "Requests to the Kubernetes API server, by HTTP status code.",
                 "code",
             )?,
             migrations: counters(
                 "thermocline_operator_migrations_total",
-                "Migrations that have ended, by how.",
+                "Finished Migrations, by final phase (Completed, Cancelled, Expired or Failed).",
                 "phase",
             )?,
             refusals: counters(
                 "thermocline_operator_refusals_total",
-                "Refusals of the planner that were told as events.",
+                "Warning events for moves that the planner refused, by event reason.",
                 "reason",
             )?,
             migrated: registered(&registry, migrated)?,
@@ -147,5 +149,63 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         written.array_windows().for_each(|[before, now]| metrics.moved(before, now));
         assert_eq!((metrics.migrated.get(), metrics.migrations.with_label_values(&["Completed"]).get()), (100, 1));
+    }
+
+    /// Reads the collector itself, because a registry omits the families that have no sample yet.
+    fn reference_rows(collector: &dyn Collector) -> Vec<String> {
+        let families = collector.collect();
+        let mut rows = Vec::new();
+        for description in collector.desc() {
+            let (name, help) = (&description.fq_name, &description.help);
+            let family = families.iter().find(|family| family.name() == name.as_str()).unwrap();
+            let kind = format!("{:?}", family.get_field_type()).to_lowercase();
+            let labels: Vec<String> = description.variable_labels.iter().map(|label| format!("`{label}`")).collect();
+            rows.push(format!("| `{name}` | {kind} | {} | {help} |", labels.join(", ")));
+        }
+        rows
+    }
+
+    /// The node's test of the same name owns the other table of the page.
+    #[test]
+    fn the_metrics_reference_is_up_to_date() {
+        let per_cluster = ClusterFigures::of(clusters::Objects::default).unwrap();
+        // No `..` in this pattern: a new metric must not compile until it is listed here.
+        let Metrics {
+            registry: _,
+            leader,
+            clusters,
+            queue_depth,
+            migrations,
+            migrated,
+            refusals,
+            rounds,
+            seconds,
+            api_requests,
+        } = Metrics::new().unwrap();
+        let collectors: [&dyn Collector; 10] = [
+            &leader,
+            &clusters,
+            &queue_depth,
+            &rounds,
+            &seconds,
+            &api_requests,
+            &migrations,
+            &migrated,
+            &refusals,
+            &per_cluster,
+        ];
+        let rows: Vec<String> = collectors.into_iter().flat_map(reference_rows).collect();
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (start, end) = ("<!-- BEGIN GENERATED: operator -->", "<!-- END GENERATED: operator -->");
+        let (before, rest) = page.split_once(start).unwrap();
+        let (_, after) = rest.split_once(end).unwrap();
+        let header = "| Metric | Type | Labels | Help |\n|---|---|---|---|";
+        let generated = format!("{before}{start}\n\n{header}\n{}\n\n{end}{after}", rows.join("\n"));
+        if std::env::var_os("THERMOCLINE_UPDATE_GENERATED").is_some() {
+            std::fs::write(path, generated).unwrap();
+        } else {
+            assert!(page == generated, "docs/metrics.md is outdated: rerun with THERMOCLINE_UPDATE_GENERATED=1");
+        }
     }
 }
