@@ -1,5 +1,5 @@
-//! Design rule 5 asks, before the format is frozen: does a stalled cold tier hold up writes to the fast one when it is a
-//! column family of the same database, and when it is a database of its own? ADR 0006 decides by this figure.
+//! Does a stalled cold tier stall writes to the fast tier when it is a column family of the same database, and when it
+//! is a separate database? ADR 0006 rests on this result.
 //!
 //! Plain RocksDB, no engine: four set-ups, the same puts to the fast side, a writer that pushes the cold side into its
 //! stall triggers (compaction and flush of it held to 1 MB/s by a rate limiter).

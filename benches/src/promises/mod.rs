@@ -1,4 +1,4 @@
-//! What replication promises (design, section 8), measured on four processes on this machine, under writes: how long
+//! What replication promises, measured on four processes on this machine, under writes: how long
 //! nobody is answered when a leader is killed, when the lead is handed over, when a replica moves, when a node is drained, when
 //! every node restarts in turn; what a move at full rate costs those who write meanwhile; how long lost copies take to come back.
 
