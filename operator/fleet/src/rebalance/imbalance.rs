@@ -3,6 +3,8 @@
 use thermocline_planner::{DISK_FLOOR, FleetState, Moment, NodeId, Returns, deviation, imbalance};
 use thermocline_proto::v1;
 
+use super::LevelDisks;
+
 /// How balanced a fleet is, and at what price.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Balance {
@@ -18,6 +20,15 @@ impl Balance {
     pub fn of(fleet: &FleetState, now: Moment) -> Self {
         let scores = fleet.pools().iter().map(|pool| imbalance(fleet, pool).score());
         Self { imbalance_percent: scores.fold(0.0, f64::max), moves_back: Returns::of_last_day(fleet, now).count() }
+    }
+
+    /// As [`of`](Self::of), without the disk imbalance that compaction explains.
+    pub(crate) fn settled(fleet: &FleetState, disks: &LevelDisks, now: Moment) -> Self {
+        let scores = fleet.pools().iter().map(|pool| {
+            let measured = imbalance(fleet, pool);
+            disks.settled_percent(pool).unwrap_or(measured.disk.percent).max(measured.load.percent)
+        });
+        Self { imbalance_percent: scores.fold(0.0, f64::max), ..Self::of(fleet, now) }
     }
 }
 

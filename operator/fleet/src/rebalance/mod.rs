@@ -12,6 +12,7 @@ mod policies;
 mod state;
 #[cfg(test)]
 mod test_fleet;
+mod troughs;
 
 pub use averages::LoadAverage;
 pub use busy::BusyShards;

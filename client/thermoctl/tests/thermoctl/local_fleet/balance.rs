@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use thermocline_client::{Batch, Client};
 use thermocline_fleet::rebalance::disk_imbalance;
+use thermocline_proto::v1::NodeStatus;
 
 use super::replicated::statuses;
 use super::support::*;
@@ -125,6 +126,17 @@ async fn until_balanced(fleet: &Fleet) -> f64 {
     }
 }
 
+/// Keeps the status of each node in which its disks held the least.
+fn keep_lowest(lowest: &mut [NodeStatus], now: Vec<NodeStatus>) {
+    let used = |status: &NodeStatus| status.tiers.iter().map(|tier| tier.used_bytes).sum::<u64>();
+    for status in now {
+        if let Some(kept) = lowest.iter_mut().find(|kept| kept.node_id == status.node_id && used(kept) > used(&status))
+        {
+            *kept = status;
+        }
+    }
+}
+
 fn count(moves: &BTreeMap<u64, Vec<Moved>>) -> usize {
     moves.values().map(Vec::len).sum()
 }
@@ -197,17 +209,20 @@ async fn what_is_all_on_one_node_is_spread_without_a_hand_and_then_stays_where_i
     println!("balanced after {:?} and {before} moves", begun.elapsed());
 
     let quiet_since = Instant::now();
+    let mut lowest = statuses(&client).await;
     while quiet_since.elapsed() < quiet() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let now = moves(&fleet);
         assert_eq!(count(&now), before, "nothing moves under a steady load: {now:?}");
+        keep_lowest(&mut lowest, statuses(&client).await);
     }
     // Under the load: without it nodes are alike.
     let score = until_balanced(&fleet).await;
     stop.store(true, Ordering::SeqCst);
     assert!(used.await.unwrap() > 1000, "a load that is none shows nothing");
-    let imbalance = disk_imbalance(&statuses(&client).await);
-    println!("imbalance {score} % under the load, {imbalance:.0} % by bytes");
+    // Overwritten records make each node's usage a sawtooth, whose trough is its live data.
+    let imbalance = disk_imbalance(&lowest);
+    println!("imbalance {score} % under the load, {imbalance:.0} % by bytes after compactions");
     assert!(imbalance <= BALANCED_PERCENT, "{imbalance}");
 
     // What is hot goes from one end of the keys to the other and back, faster than a move would pay.

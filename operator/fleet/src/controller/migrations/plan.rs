@@ -49,12 +49,12 @@ impl<H: Home> Controller<H> {
                 return;
             }
         };
-        self.migrations.balance = Some(Balance::of(&fleet, scene.moment()));
+        let policies = rebalance::policies(scene.desired);
+        let wavering = self.migrations.level.wavering(&fleet, &policies, scene.moment());
+        self.migrations.balance = Some(Balance::settled(&fleet, &self.migrations.level, scene.moment()));
         if scene.desired.paused {
             return;
         }
-        let policies = rebalance::policies(scene.desired);
-        let wavering = self.migrations.level.wavering(&fleet, &policies, scene.moment());
         let plan = thermocline_planner::plan(&fleet.with_wavering(wavering), &policies, scene.moment());
         self.tell_refusals(&plan, scene).await;
         let Some(cluster) = cluster else { return };
