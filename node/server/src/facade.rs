@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::AdmissionPool;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::health::{HealthBoard, NodeHealth};
 use crate::memory;
 use crate::metrics::snapshot::{self, Facts};
@@ -91,7 +91,9 @@ impl Facade {
         let text = tokio::task::spawn_blocking(move || {
             let facts = facade.facts();
             let budget = memory::divide(facts.load.memory_limit_bytes, facade.cluster.is_some());
-            Ok::<_, prometheus::Error>(snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?)
+            let features = Feature::SUPPORTED.iter().map(|feature| (feature.name(), facade.has_enabled(*feature)));
+            let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
+            Ok::<_, prometheus::Error>(text + &snapshot::render_features(features)?)
         });
         Ok(text.await??)
     }
@@ -101,6 +103,11 @@ impl Facade {
         let facade = Arc::clone(self);
         let status = tokio::task::spawn_blocking(move || facade.read_status());
         Ok(status.await?)
+    }
+
+    /// A standalone node has no other node to wait for.
+    fn has_enabled(&self, feature: Feature) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| cluster.book.require(feature).is_ok())
     }
 
     fn read_status(&self) -> v1::NodeStatus {

@@ -10,8 +10,12 @@ use serde::{Deserialize, Serialize};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::{NodeId, Role};
 
+use super::features::{self, Feature, FeatureNames, NotEnabled};
+
 /// The file, in the root folder.
 const FILE: &str = "cluster.json";
+/// The format of the file. A file without a version has version 1.
+const VERSION: u32 = 1;
 /// Nodes that are remembered, at most. A cluster has fewer; more are told by somebody who is mistaken.
 const MOST_NODES: usize = 10_000;
 
@@ -71,6 +75,8 @@ pub struct NodeEntry {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Kept {
+    #[serde(default)]
+    version: Option<u32>,
     cluster: String,
     node: u64,
     #[serde(default)]
@@ -80,6 +86,20 @@ struct Kept {
     meta: Vec<(u64, u64, bool)>,
     #[serde(default)]
     meta_changed_at: u64,
+    /// The features that the cluster has enabled.
+    #[serde(default)]
+    features: FeatureNames,
+}
+
+impl Kept {
+    /// Why this build must not run on the node's data.
+    fn unsupported(&self) -> Option<String> {
+        if let Some(version) = self.version.filter(|version| *version != VERSION) {
+            return Some(format!("it has format version {version}, and this build reads version {VERSION}"));
+        }
+        let lacking = features::lacking(&features::supported(), &self.features)?;
+        Some(format!("the cluster has enabled features that this build does not support: {lacking}"))
+    }
 }
 
 /// The book of one node.
@@ -98,7 +118,14 @@ fn read(path: PathBuf, cluster: &str) -> Result<Option<Kept>, BookError> {
         Err(source) => return Err(BookError::Io { attempt: "read", path, source }),
     };
     match serde_json::from_slice::<Kept>(&bytes) {
-        Ok(kept) if kept.cluster == cluster => Ok(Some(kept)),
+        Ok(kept) if kept.cluster == cluster => match kept.unsupported() {
+            None => Ok(Some(kept)),
+            Some(reason) => {
+                let source =
+                    std::io::Error::new(std::io::ErrorKind::Unsupported, format!("{reason}; run a newer build"));
+                Err(BookError::Io { attempt: "use", path, source })
+            }
+        },
         Ok(kept) => Err(BookError::Foreign { path, found: kept.cluster, expected: cluster.to_owned() }),
         Err(source) => Err(BookError::Damaged { path, source }),
     }
@@ -112,7 +139,7 @@ impl Book {
     pub fn open(root: &Path, cluster: &str, number: u64) -> Result<Self, BookError> {
         let path = root.join(FILE);
         let new = || Kept { cluster: cluster.to_owned(), node: number, ..Kept::default() };
-        let kept = read(path.clone(), cluster)?.unwrap_or_else(new);
+        let kept = Kept { version: Some(VERSION), ..read(path.clone(), cluster)?.unwrap_or_else(new) };
         write(&path, &kept)?;
         Ok(Self { path, kept: RwLock::new(kept), writing: Mutex::default() })
     }
@@ -182,6 +209,29 @@ impl Book {
         if changed && let Err(error) = self.keep() {
             // What is in memory is enough until the next start, and then others tell it again.
             tracing::warn!(error = crate::telemetry::chain(&error), "the addresses of the cluster were not kept");
+        }
+    }
+
+    /// Checks that the cluster has enabled a feature.
+    ///
+    /// # Errors
+    /// When this node does not know that it is enabled.
+    pub fn require(&self, feature: Feature) -> Result<(), NotEnabled> {
+        if self.kept.read().features.contains(feature.name()) { Ok(()) } else { Err(NotEnabled(feature)) }
+    }
+
+    /// The features that this node knows to be enabled.
+    pub(super) fn features(&self) -> FeatureNames {
+        self.kept.read().features.clone()
+    }
+
+    /// Adds features that the meta group has recorded as enabled.
+    pub(super) fn learn_features(&self, enabled: &FeatureNames) {
+        let Some(new) = features::lacking(&self.features(), enabled) else { return };
+        self.kept.write().features.extend(enabled.iter().cloned());
+        tracing::info!(features = new, "features are enabled");
+        if let Err(error) = self.keep() {
+            tracing::warn!(error = crate::telemetry::chain(&error), "cannot store the enabled features");
         }
     }
 
@@ -269,6 +319,18 @@ mod tests {
         });
         drop(book);
         assert_eq!(Book::open(folder.path(), "c", 7).unwrap().nodes().len(), 32);
+    }
+
+    #[test]
+    fn a_file_without_a_version_opens_and_a_feature_is_refused_until_it_is_enabled() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(FILE), r#"{"cluster": "c", "node": 7}"#).unwrap();
+        let book = Book::open(folder.path(), "c", 99).unwrap();
+        let refused = tonic::Status::from(book.require(Feature::PlacementHints).unwrap_err());
+        assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
+        assert!(refused.message().contains("placement-hints is not enabled"), "{refused:?}");
+        book.learn_features(&features::supported());
+        assert_eq!(book.require(Feature::PlacementHints), Ok(()));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::book::Book;
+use super::features::FeatureNames;
 use super::lines::Lines;
 
 /// How long one call may take, and how often it is made.
@@ -48,6 +49,11 @@ pub enum DirectoryError {
 /// Where the next number is.
 fn counter() -> Bytes {
     [FIRST_OWN_KEY, b"next"].concat().into()
+}
+
+/// The key of the enabled features.
+fn features_key() -> Bytes {
+    [FIRST_OWN_KEY, b"features"].concat().into()
 }
 
 /// Where the shard is that begins at a key.
@@ -91,6 +97,32 @@ impl Directory {
     /// When the meta group does not answer.
     pub async fn begin(&self, first: u64) -> Result<(), DirectoryError> {
         self.put_if(counter(), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await.map(drop)
+    }
+
+    /// The features that the cluster has enabled.
+    pub(super) async fn features(&self) -> Result<FeatureNames, DirectoryError> {
+        self.enable_features(&FeatureNames::new()).await
+    }
+
+    /// Adds to the enabled features, and returns all of them.
+    pub(super) async fn enable_features(&self, agreed: &FeatureNames) -> Result<FeatureNames, DirectoryError> {
+        for _ in 0..RACES {
+            let found = self.get(features_key()).await?;
+            let expected =
+                found.as_ref().map_or(Expected::Absent(true), |found| Expected::VersionEquals(found.version));
+            let list = wire::FeatureList::decode(found.map(|found| found.value).unwrap_or_default());
+            let list = list.map_err(|_| DirectoryError::Damaged("the enabled features"))?;
+            let enabled: FeatureNames = list.names.into_iter().collect();
+            if enabled.is_superset(agreed) {
+                return Ok(enabled);
+            }
+            let enabled = &enabled | agreed;
+            let list = wire::FeatureList { names: enabled.iter().cloned().collect() };
+            if self.put_if(features_key(), list.encode_to_vec().into(), expected).await? {
+                return Ok(enabled);
+            }
+        }
+        Err(DirectoryError::Raced)
     }
 
     /// Writes down where a shard is, unless something newer is there.

@@ -14,7 +14,7 @@ use thermocline_shard::{NodeId, ReplicaId, Role};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Cluster;
+use super::{Cluster, Feature};
 use crate::telemetry::chain;
 
 /// Between two pages of a node, whatever their shards.
@@ -46,7 +46,9 @@ pub async fn send_hints(cluster: Arc<Cluster>, stop: CancellationToken) {
     let forever = async {
         loop {
             tokio::time::sleep(PAUSE).await;
-            send_next_page(&cluster, &mut walks).await;
+            if cluster.book.require(Feature::PlacementHints).is_ok() {
+                send_next_page(&cluster, &mut walks).await;
+            }
         }
     };
     stop.run_until_cancelled(forever).await;

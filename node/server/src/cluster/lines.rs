@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{CLUSTER_METADATA, NODE_METADATA};
@@ -96,6 +97,21 @@ impl Lines {
         let stamp = Stamp { cluster: self.cluster.clone(), node };
         let client = ReplicasClient::with_interceptor(self.channel(address)?, stamp);
         Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The feature negotiation of a node, and of no other that has its address by now.
+    pub(super) fn features(
+        &self,
+        node: NodeId,
+    ) -> Result<FeaturesClient<InterceptedService<Channel, Stamp>>, LineError> {
+        let entry = self.book.node(node).ok_or(LineError::Unknown(node))?;
+        let stamp = Stamp { cluster: self.cluster.clone(), node: Some(node) };
+        Ok(FeaturesClient::with_interceptor(self.channel(&entry.peer)?, stamp))
+    }
+
+    /// The book that the addresses come from.
+    pub(super) fn book(&self) -> &Book {
+        &self.book
     }
 
     /// The data plane of a node.

@@ -2,13 +2,14 @@
 //!
 //! `book` (who is where), `lines` (connections), `greeting` (finding each other), `wire`, `appending`, `sending`, `window`, `limit`, `copies`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
-//! `sweeping` (replicas that were let go), `warming` and `hinting` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
+//! `features` (what every node supports), `sweeping` (replicas that were let go), `warming` and `hinting` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
 
 mod appending;
 mod arriving;
 mod book;
 mod copies;
 mod directory;
+mod features;
 mod figures;
 mod greeting;
 mod hinting;
@@ -42,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 pub use book::{Book, BookError, NodeEntry};
 pub use copies::{Copied, Copies};
 pub use directory::{Directory, DirectoryError};
+pub use features::{Feature, FeaturesService, NotEnabled};
 pub use figures::{Figures, Named, SplitKey};
 pub use lines::Lines;
 pub use routing::Router;
@@ -208,6 +210,9 @@ impl Cluster {
         tasks.spawn(upkeep.clone().go_on("heat", move || warming::warm(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("hints", move || hinting::send_hints(Arc::clone(&cluster), token.clone())));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        let negotiate = move || features::negotiation::negotiate(Arc::clone(&cluster), token.clone());
+        tasks.spawn(upkeep.clone().go_on("features", negotiate));
     }
 
     /// Why the logs of the replicas take nothing more: none of them can vote or write until the node is started again.

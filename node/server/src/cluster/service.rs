@@ -20,6 +20,7 @@ use super::NodeHost;
 use super::appending;
 use super::arriving;
 use super::book::{Book, entry};
+use super::features::Feature;
 use crate::telemetry::chain;
 
 /// How long a hash is waited for before whoever asked asks again.
@@ -327,6 +328,7 @@ impl Replicas for ReplicasService {
         request: Request<wire::FollowPlacementRequest>,
     ) -> Answer<wire::FollowPlacementResponse> {
         let wire::FollowPlacementRequest { to, hints } = request.into_inner();
+        self.book.require(Feature::PlacementHints)?;
         self.resident(to)?;
         let (engine, turn) = (self.engine.clone(), Arc::clone(&self.following).lock_owned().await);
         // The turn lasts as long as the work, also where the leader stops waiting.

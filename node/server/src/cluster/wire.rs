@@ -19,6 +19,7 @@ use tonic::{Code, Response, Status};
 
 use super::appending::Appending;
 use super::copies::Copies;
+use super::features;
 use super::limit::{Account, Limit};
 use super::lines::{Lines, PeerClient};
 use super::sending;
@@ -63,6 +64,16 @@ impl Wire {
             Ok(Err(status)) => Err(unreachable(status.to_string())),
             Err(_) => Err(TransportError::Silent { to, after: within }),
         }
+    }
+
+    /// Refuses a node that lacks an enabled feature: its replica would stop at the first log command that needs it.
+    async fn check_features(&self, node: NodeId) -> Result<(), AskError> {
+        let supported = features::supported_by(&self.lines, node).await;
+        let supported = supported.map_err(|status| AskError::Unreachable { node, reason: status.to_string() })?;
+        features::lacking(&supported, &self.lines.book().features()).map_or(Ok(()), |lacking| {
+            let reason = format!("{node} lacks features that the cluster has enabled ({lacking}); upgrade it first");
+            Err(AskError::Refused { node, reason })
+        })
     }
 
     async fn ask<Q, A, Answer>(&self, node: NodeId, within: Duration, ask: Q) -> Result<A, AskError>
@@ -174,6 +185,7 @@ impl Asks for Wire {
         role: Role,
         range: KeyRange,
     ) -> Result<(), AskError> {
+        self.check_features(on).await?;
         let request = wire::CreateReplicaRequest {
             replica: replica.0,
             shard: shard.0,

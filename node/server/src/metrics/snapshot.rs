@@ -58,6 +58,17 @@ pub(crate) fn render_budget(budget: &MemoryBudget) -> Result<String, prometheus:
     TextEncoder::new().encode_to_string(&out.families)
 }
 
+/// Each feature by name and whether it is enabled, in the same format.
+pub(crate) fn render_features<'a>(
+    features: impl Iterator<Item = (&'a str, bool)>,
+) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    for (name, is_enabled) in features {
+        out.set(&table::FEATURE_ENABLED, &[name], flag(is_enabled));
+    }
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
 #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only
 fn collect(facts: &Facts) -> Vec<MetricFamily> {
     let stats = &facts.stats;

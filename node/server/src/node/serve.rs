@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thermocline_engine::Durability;
 use thermocline_proto::DESCRIPTOR_SET;
+use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::kv_server::KvServer;
@@ -16,7 +17,7 @@ use tonic_health::server::HealthReporter;
 use super::connections::bounded;
 use super::listener::Listeners;
 use super::{Node, NodeError};
-use crate::cluster::{ReplicasService, only_for};
+use crate::cluster::{FeaturesService, ReplicasService, only_for};
 use crate::service::admin::AdminService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ShardPlane};
 use crate::service::limits::MAX_MESSAGE_BYTES;
@@ -83,10 +84,12 @@ impl Node {
             let service =
                 ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book));
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let service = InterceptedService::new(service, only_for(cluster.id.clone(), cluster.host.node()));
+            let only_ours = only_for(cluster.id.clone(), cluster.host.node());
+            let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
+            let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let (incoming, stop) = (TcpIncoming::from(listener), self.running.clone());
-            let router = peer_server().add_service(service);
+            let router = peer_server().add_service(service).add_service(features);
             self.servers.spawn(async move {
                 let served =
                     router.serve_with_incoming_shutdown(incoming.with_nodelay(Some(true)), stop.cancelled_owned());

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods)] // processes live in real time
 
 mod cluster;
+mod features;
 mod reading;
 mod tiering;
 

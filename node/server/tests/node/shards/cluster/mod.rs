@@ -99,7 +99,11 @@ impl TestCluster {
         cluster
     }
 
-    fn process(&self, node: usize) -> &NodeProcess {
+    pub fn folder(&self, node: usize) -> &Folder {
+        &self.nodes[node].folder
+    }
+
+    pub fn process(&self, node: usize) -> &NodeProcess {
         self.nodes[node].process.as_ref().unwrap()
     }
 

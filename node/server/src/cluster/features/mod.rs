@@ -1,0 +1,62 @@
+//! Feature negotiation for rolling upgrades.
+//!
+//! A replica stops at a log command that it does not know, so a node must not use anything new while an older node is in the cluster.
+//! Each node reports the features that it supports ([`FeaturesService`]). The leader of the meta group records a feature as enabled
+//! once every member supports it, and every node copies that record into its [`Book`](super::Book) (`negotiation`). Code that needs
+//! a feature calls [`Book::require`](super::Book::require) first. A feature is never disabled.
+
+mod agreement;
+pub(super) mod negotiation;
+mod service;
+
+use std::collections::BTreeSet;
+
+pub use service::FeaturesService;
+pub(super) use service::supported_by;
+
+/// A behavior that not every released build has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// Leaders send their followers the hot keys of their faster tiers.
+    PlacementHints,
+}
+
+impl Feature {
+    /// The features that this build supports.
+    pub const SUPPORTED: &[Self] = &[Self::PlacementHints];
+
+    /// The feature's name on the wire, on disk and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::PlacementHints => "placement-hints",
+        }
+    }
+}
+
+/// Features by name. Other builds know names that this one does not.
+pub(super) type FeatureNames = BTreeSet<String>;
+
+/// The names of [`Feature::SUPPORTED`].
+pub(super) fn supported() -> FeatureNames {
+    Feature::SUPPORTED.iter().map(|feature| feature.name().to_owned()).collect()
+}
+
+/// The features of `needed` that `supported` lacks, separated by commas; `None` if it lacks none.
+pub(super) fn lacking(supported: &FeatureNames, needed: &FeatureNames) -> Option<String> {
+    let lacking: Vec<&str> = needed.difference(supported).map(String::as_str).collect();
+    (!lacking.is_empty()).then(|| lacking.join(", "))
+}
+
+/// A request needs a feature that the cluster has not enabled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the feature {} is not enabled yet; it is enabled once every node is upgraded and reachable", .0.name())]
+#[non_exhaustive]
+pub struct NotEnabled(pub Feature);
+
+impl From<NotEnabled> for tonic::Status {
+    fn from(error: NotEnabled) -> Self {
+        Self::failed_precondition(error.to_string())
+    }
+}
