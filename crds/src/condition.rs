@@ -12,19 +12,19 @@ use crate::reasons::Reason;
 documented! {
     /// What a condition is about.
     pub enum ConditionType {
-        /// The object does what it is for.
+        /// The object is working as specified.
         Ready,
-        /// Reads and writes are served (True while at least one node serves).
+        /// At least one node serves reads and writes.
         Available,
-        /// Something is being brought to what is declared.
+        /// The controller is working toward the desired state.
         Progressing,
-        /// Something needs attention although service may go on.
+        /// Something needs attention, although requests may still be served.
         Degraded,
-        /// A device of the tier reports errors.
+        /// A device of the tier reports errors or is under its reserve.
         MediaDegraded,
-        /// A policy is the one that governs its pools.
+        /// The policy governs its pools.
         InForce,
-        /// A migration has reached its goal.
+        /// The migration has finished successfully.
         Complete,
     }
 }

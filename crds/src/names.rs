@@ -11,7 +11,7 @@ use kube::core::Rule;
 /// A text that is not a name of its kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is not a name of a {kind}: it must have 1 to {most} characters, lower-case letters, digits and '-', the first a letter, the last no '-'"
+    "{text:?} is not a valid {kind} name: it must have 1 to {most} characters (lowercase letters, digits and '-'), start with a letter and not end with '-'"
 )]
 pub struct NameError {
     text: String,
@@ -38,7 +38,7 @@ pub fn pattern(most: usize) -> String {
 pub(crate) fn name_rule(most: usize) -> Rule {
     Rule::new(format!("self.metadata.name.matches('{}')", pattern(most))).message(
         format!(
-            "metadata.name must have 1 to {most} characters, lower-case letters, digits and '-', the first a letter, the last no '-'"
+            "metadata.name must have 1 to {most} characters (lowercase letters, digits and '-'), start with a letter and not end with '-'"
         )
         .as_str(),
     )

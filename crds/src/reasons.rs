@@ -7,65 +7,67 @@ use crate::documented::documented;
 documented! {
     /// Why a condition is as it is. The text form is the variant's name.
     pub enum Reason {
-        /// Everything the object asks for is in place.
+        /// The observed state matches the spec.
         AsDeclared,
-        /// Nodes are being started or given new configuration.
+        /// Nodes are being started or reconfigured.
         Reconciling,
-        /// Some nodes do not answer; the message names them.
+        /// Some nodes are unreachable or not ready. The message names them.
         NodesNotReady,
-        /// Nodes serve, but a version, a volume's size or their spread is not the declared one; the message says which.
+        /// The nodes serve, but their version, volume size or spread differs from the spec. The message says which.
         NotAsDeclared,
-        /// No node answers.
+        /// No node responds.
         NoNodeReady,
-        /// A process keeps ending; the message says with which exit status and where its log is.
+        /// A node's process exits repeatedly. The message gives the exit status and the location of the log.
         CrashLooping,
-        /// A process refuses what it is started with and starting it again changes nothing; the message is its own and says what
-        /// to correct.
+        /// A node's process rejects its startup configuration, so a restart does not help. The message is the node's
+        /// own error and says what to correct.
         Refused,
-        /// A process cannot be started at all; the message says why.
+        /// A node's process cannot be started. The message gives the cause.
         CannotStart,
-        /// A device is under its reserve: reads go on, writes are refused until space returns; the message says where to free it.
+        /// A device has less free space than its reserve. Reads continue, and writes are rejected until space is freed.
+        /// The message says where to free it.
         OutOfSpace,
-        /// Damaged files keep the fastest tier from being compacted and it is full: reads go on, writes are refused; the message is
-        /// the node's and names the tier.
+        /// The fastest tier is full because corrupt files block its compaction. Reads continue, and writes are
+        /// rejected. The message is the node's own error and names the tier.
         TierDamaged,
-        /// A process was stopped on request.
+        /// A node's process was stopped on request.
         Stopped,
-        /// A node gives away what it holds; the message says how many replicas are left.
+        /// A node is being drained. The message gives the number of remaining replicas.
         Draining,
-        /// Reconciliation is switched off by `spec.pause`.
+        /// Reconciliation is suspended by `spec.pause`.
         Paused,
-        /// Something the object names does not exist yet; the message says what.
+        /// A referenced object does not exist. The message names it.
         ReferenceNotFound,
-        /// The object was accepted by the schema but cannot be followed; the message says why and what is allowed.
+        /// The spec passed schema validation but cannot be applied. The message gives the cause and the allowed values.
         InvalidSpec,
-        /// Another object governs the same thing; the message names it.
+        /// Another object governs the same pools or resources. The message names it.
         Conflict,
-        /// The nodes follow this policy.
+        /// The nodes apply this policy.
         InForce,
-        /// A tier is over its high watermark and data moves down.
+        /// A tier is over its high watermark, and its data is being evicted.
         OverWatermark,
-        /// A device reports errors; the message says which node and tier.
+        /// A device reports errors or is under its reserve. The message names the node and the tier.
         MediaErrors,
-        /// A move is waiting for its nodes.
+        /// The migration is waiting to start, or no pool references the tier.
         Waiting,
-        /// A move is under way.
+        /// The migration is running.
         Moving,
-        /// A move is held by `desired: Pause`.
+        /// The migration is paused by `desired: Pause`.
         PausedByRequest,
-        /// A move was proposed and waits for `approved: true`; the message says until when.
+        /// The migration was proposed and waits for `approved: true`. The message gives the deadline.
         NeedsApproval,
-        /// What was copied is compared with what it was copied from.
+        /// The copied data is being compared with its source.
         Verifying,
-        /// A move was never begun: nobody approved it in time, or what it was for is no longer so; the message says which.
+        /// The migration never started, because it was not approved in time or its reason no longer applies. The
+        /// message says which.
         Expired,
-        /// A move ended with everything in place.
+        /// The migration finished successfully.
         Completed,
-        /// A move was cancelled by `desired: Cancel`.
+        /// The migration was cancelled by `desired: Cancel`.
         Cancelled,
-        /// A move ended without reaching its goal; the message says why.
+        /// The migration failed. The message gives the cause.
         Failed,
-        /// The state could not be found out.
+        /// The state could not be determined.
         Unknown,
     }
 }

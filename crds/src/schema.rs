@@ -75,5 +75,5 @@ pub(crate) fn at_most(most: &str) -> Rule {
 /// The field keeps the value it was created with.
 pub(crate) fn immutable(field: &str) -> Rule {
     Rule::new("self == oldSelf")
-        .message(format!("{field} cannot be changed: delete the object and create it anew, or create another").as_str())
+        .message(format!("{field} cannot be changed: delete and re-create the object, or create a new one").as_str())
 }

@@ -9,7 +9,7 @@ use std::str::FromStr;
 pub const PATTERN: &str = "^([01][0-9]|2[0-3]):[0-5][0-9]$";
 
 /// What an accepted time of the day looks like, for error messages.
-pub const ALLOWED: &str = "a time of the day from 00:00 to 23:59, in quotes";
+pub const ALLOWED: &str = "a time of day from 00:00 to 23:59, in quotes";
 
 /// A minute of the day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,7 +17,7 @@ pub struct TimeOfDay(u16);
 
 /// A text that is not a time of the day.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a time of the day: it must be {ALLOWED}")]
+#[error("{text:?} is not a time of day: it must be {ALLOWED}")]
 pub struct TimeOfDayError {
     text: String,
 }

@@ -25,7 +25,7 @@ pub struct TimeSpan(Duration);
 
 /// A text that is not a length of time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a length of time: it must be {ALLOWED}")]
+#[error("{text:?} is not a duration: it must be {ALLOWED}")]
 pub struct TimeSpanError {
     text: String,
 }

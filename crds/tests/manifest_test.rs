@@ -55,7 +55,7 @@ fn a_torn_document_tells_its_line_and_hides_nothing_that_came_before() {
     let complaints = validate::manifest(&text).unwrap_err();
     assert_eq!(complaints[0].document, Some(1));
     let last = complaints.last().unwrap();
-    assert!(last.message.contains("not readable as YAML"), "{last}");
+    assert!(last.message.contains("invalid YAML"), "{last}");
     assert!(last.line >= Some(20), "{last}");
 }
 

@@ -1,4 +1,4 @@
-//! `crdgen [--check] [FOLDER]`: writes the CustomResourceDefinitions, or says which committed file differs.
+//! `crdgen [--check] [DIRECTORY]`: writes the CustomResourceDefinitions, or says which committed file differs.
 //!
 //! The folder is `charts/thermocline/files/crds` under the current one unless given; without it `docs/api.md` is written or compared too. Exit status: 0 done or no difference,
 //! 1 a difference (each named on standard error) or a file that cannot be accessed, 2 a wrong argument.
@@ -18,7 +18,7 @@ fn main() -> ExitCode {
         match argument.as_str() {
             "--check" => check = true,
             flag if flag.starts_with('-') || folder.is_some() => {
-                eprintln!("crdgen: unexpected argument {flag:?}; usage: crdgen [--check] [FOLDER]");
+                eprintln!("crdgen: unexpected argument {flag:?}; usage: crdgen [--check] [DIRECTORY]");
                 return ExitCode::from(2);
             }
             path => folder = Some(PathBuf::from(path)),
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
         Ok(differing) if differing.is_empty() => ExitCode::SUCCESS,
         Ok(differing) => {
             for path in differing {
-                eprintln!("crdgen: {} is not what the types say; run crdgen and commit the result", path.display());
+                eprintln!("crdgen: {} is out of date; run crdgen and commit the result", path.display());
             }
             ExitCode::FAILURE
         }

@@ -14,55 +14,59 @@ use crate::schema::{at_least, at_most, byte_size};
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!has(self.compressionLevel) || !has(self.compression) || self.compression == 'Zstd'")
-    .message("compressionLevel is for compression: Zstd; leave it out with None or LZ4"))]
+    .message("compressionLevel requires Zstd compression: omit it with None or LZ4"))]
 #[x_kube(validation = Rule::new("!has(self.compressionDictionary) || !has(self.compression) || self.compression == 'Zstd'")
-    .message("compressionDictionary is for compression: Zstd; leave it out with None or LZ4"))]
+    .message("compressionDictionary requires Zstd compression: omit it with None or LZ4"))]
 pub struct EngineProfile {
-    /// Share of the node's block cache, at least `1Mi`; shares are scaled down with the memory that the node may use.
+    /// The tier's share of the node's block cache, at least `1Mi`. Shares are scaled down to fit the node's memory
+    /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least("1Mi"))]
     pub cache: Option<String>,
-    /// Size of a write buffer, such as `128Mi`; from `64Ki` to `64Gi`.
+    /// Size of one write buffer (memtable), such as `128Mi`, from `64Ki` to `64Gi`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least("64Ki"))]
     #[x_kube(validation = at_most("64Gi"))]
     pub write_buffer: Option<String>,
-    /// Kind of the filter: Ribbon takes 30 % less memory than Bloom and three times as long to build.
+    /// Filter type of the SST files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<Filter>,
     /// Bits per key of the filter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 30))]
     pub filter_bits: Option<i32>,
-    /// Compression of every level that `compressionPerLevel` does not name.
+    /// Compression algorithm of the LSM levels that `compressionPerLevel` does not list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<Compression>,
-    /// Level of Zstd: higher is smaller and slower.
+    /// Zstd compression level. Higher levels give smaller files and are slower. Not allowed with `compression: None` or
+    /// `LZ4`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 19))]
     pub compression_level: Option<i32>,
-    /// Size of the Zstd dictionary, such as `16Ki`; at most `1Mi`.
+    /// Size of the Zstd dictionary, such as `16Ki`, and at most `1Mi`. Not allowed with `compression: None` or `LZ4`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_most("1Mi"))]
     pub compression_dictionary: Option<String>,
-    /// Compression of single levels of the tree, over `compression`.
+    /// Compression algorithms of individual LSM levels, which override `compression`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["level".into()]))]
     pub compression_per_level: Vec<LevelCompression>,
-    /// Size of a data block: a power of two from `1Ki` to `256Ki`. Small blocks for fast media, large ones for slow ones.
+    /// Size of a data block: a power of two from `1Ki` to `256Ki`. Use small blocks on fast media and large blocks on
+    /// slow media.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = "^(1|2|4|8|16|32|64|128|256)Ki$"))]
     pub block_size: Option<String>,
-    /// Table files kept open.
+    /// Maximum number of SST files that are kept open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 16, max = 1_000_000))]
     pub open_files: Option<i32>,
 }
 
-/// The filter that tells which table files cannot have a key.
+/// Filter type of the SST files. A `Ribbon` filter uses 30 % less memory than a `Bloom` filter and takes three times as
+/// long to build.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filter {
     /// Fast to build.
@@ -82,7 +86,7 @@ impl Filter {
     }
 }
 
-/// How blocks are compressed.
+/// Compression algorithm of the data blocks.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// Not at all.
@@ -106,14 +110,14 @@ impl Compression {
     }
 }
 
-/// Compression of one level.
+/// Compression of one LSM level.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct LevelCompression {
-    /// The level, 0 to 6.
+    /// Number of the LSM level.
     #[schemars(range(min = 0, max = 6))]
     pub level: i32,
-    /// How its blocks are compressed.
+    /// Compression algorithm of the level's data blocks.
     pub compression: Compression,
 }
 

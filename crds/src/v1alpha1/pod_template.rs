@@ -27,9 +27,10 @@ pub fn parse(template: &Value) -> Result<PodTemplateSpec, FieldError> {
     let kept = serde_json::to_value(&parsed).map_err(|error| refuse(error.to_string()))?;
     match lost(template, &kept) {
         None => Ok(parsed),
-        Some(path) => {
-            Err(FieldError { field: format!("{FIELD}{path}"), message: "Kubernetes has no such field".to_owned() })
-        }
+        Some(path) => Err(FieldError {
+            field: format!("{FIELD}{path}"),
+            message: "unknown field in a PodTemplateSpec".to_owned(),
+        }),
     }
 }
 

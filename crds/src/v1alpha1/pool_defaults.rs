@@ -12,10 +12,11 @@ use crate::quantity::ByteSize;
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PoolDefaults {
-    /// What every node may use.
+    /// Default compute resources of each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// On Kubernetes: as `podTemplate` of a StoragePool, which is laid over this one.
+    /// Default pod template, in the format of a StoragePool's `podTemplate`. The pool's template is merged over it.
+    /// Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "pod_template::schema")]
     pub pod_template: Option<serde_json::Value>,

@@ -9,7 +9,7 @@ use super::{FieldError, PoolDefaults, ValidatedDefaults};
 use crate::names::{ClusterName, name_rule};
 use crate::schema::count;
 
-/// What a person declares of a cluster.
+/// Desired state of the cluster.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "thermocline.dev",
@@ -21,7 +21,7 @@ use crate::schema::count;
     namespaced,
     status = "StorageClusterStatus",
     derive = "PartialEq",
-    doc = "A cluster of storage nodes. Its pools, tiers and policies name it.",
+    doc = "A replicated, tiered key-value cluster. Its StoragePools, StorageTiers and MigrationPolicies reference it by name.",
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Nodes", type_ = "string", json_path = ".status.nodes"),
     printcolumn(name = "Version", type_ = "string", json_path = ".spec.version"),
@@ -30,35 +30,40 @@ use crate::schema::count;
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = name_rule(ClusterName::MAX),
     validation = Rule::new("!has(self.spec) || self.spec.deletionPolicy != 'Delete' || (has(self.spec.deletionConfirmation) && self.spec.deletionConfirmation == self.metadata.name)")
-        .message("with deletionPolicy Delete all data goes with the cluster: deletionConfirmation must be the cluster's name")
+        .message("deletionPolicy Delete deletes all data with the cluster: deletionConfirmation must be the cluster's name")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClusterSpec {
-    /// The version of Thermocline that the nodes run, such as `0.1.0`.
+    /// Thermocline version that the nodes run, such as `0.1.0`.
     #[schemars(regex(pattern = r"^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$"))]
     pub version: String,
-    /// The container image of the nodes, where it is not the one that the operator knows for `version`.
+    /// Container image of the nodes. Defaults to the operator's node image for `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// While true nothing is started, stopped or reconfigured; nodes that run go on serving.
+    /// Suspends reconciliation: no node is started, stopped or reconfigured. Running nodes keep serving.
     #[serde(default)]
     pub pause: bool,
-    /// What a write that names no durability waits for.
+    /// Default durability of writes. It has no effect in a cluster, which acknowledges every write only after a
+    /// majority of the shard's voters have synced it to their Raft logs. Durability levels apply only to standalone
+    /// nodes and the embedded engine.
     #[serde(default)]
     pub durability: Durability,
-    /// The ports on which every node listens, each on its own address.
+    /// Ports on which each node listens, on its own address. The four ports must differ.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http")
         .message("listeners must have different ports: kv, admin, http and peer"))]
     pub listeners: Listeners,
-    /// What every pool has, unless it says otherwise. A change restarts one node after the other.
+    /// Default settings for all pools of the cluster. A pool's own settings take precedence. A change causes a rolling
+    /// restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<PoolDefaults>,
-    /// On Kubernetes: what becomes of the volumes when this object is deleted. A change holds once they have it as their owner, or have none.
+    /// Policy for the PVCs when the StorageCluster is deleted. `Retain` keeps them for a new cluster of the same name.
+    /// `Delete` deletes them. A change takes effect once the operator has updated the owner references of the PVCs.
+    /// Kubernetes only.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// With `deletionPolicy: Delete`, the name of this cluster: whoever writes it means this one.
+    /// Name of this cluster, as confirmation of `deletionPolicy: Delete`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 40))]
     pub deletion_confirmation: Option<String>,
@@ -101,19 +106,19 @@ pub enum Durability {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Listeners {
-    /// gRPC `thermocline.v1.Kv`, health and reflection.
+    /// Port of the gRPC service `thermocline.v1.Kv`, and of gRPC health checks and reflection.
     #[serde(default = "default_kv")]
     #[schemars(range(min = 1024, max = 65535))]
     pub kv: i32,
-    /// gRPC `thermocline.v1.Admin`.
+    /// Port of the gRPC service `thermocline.v1.Admin`.
     #[serde(default = "default_admin")]
     #[schemars(range(min = 1024, max = 65535))]
     pub admin: i32,
-    /// HTTP: `/metrics`, `/healthz`, `/readyz`.
+    /// Port of the HTTP endpoints `/metrics`, `/healthz` and `/readyz`.
     #[serde(default = "default_http")]
     #[schemars(range(min = 1024, max = 65535))]
     pub http: i32,
-    /// gRPC of the replicas, for the other nodes.
+    /// Port of the gRPC replication traffic between nodes.
     #[serde(default = "default_peer")]
     #[schemars(range(min = 1024, max = 65535))]
     pub peer: i32,
@@ -141,38 +146,38 @@ impl Default for Listeners {
     }
 }
 
-/// What is so of a cluster.
+/// Most recently observed state of the cluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClusterStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The id that the data carries; a cluster of the same name made later has another.
+    /// Unique ID of the cluster, stored with its data. A later cluster of the same name has a different ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The node on which the cluster began or is to begin; written once, before that node is told.
+    /// Node that bootstraps the cluster. Written once, before that node is told to bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun_on: Option<String>,
-    /// Nodes that serve, of all: `3/3`.
+    /// Number of serving nodes out of all nodes, such as `3/3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<String>,
-    /// Where clients connect: `address:port` of every node's key-value service.
+    /// Client endpoints: the `address:port` of each node's key-value service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<String>,
-    /// Pools of this cluster.
+    /// Number of pools in the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub pools: Option<i64>,
-    /// The most that a node deviates from the mean of its pool, in percent of it, by bytes or by processor time.
+    /// Largest deviation of a node from its pool's mean, by bytes or by CPU time, in percent of that mean.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub imbalance_percent: Option<i64>,
-    /// Moves of the last day that brought a shard back to a node that it had left within that day.
+    /// Number of shard moves in the last day that returned a replica to a node that it had left within that day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub moves_back: Option<i64>,
-    /// Ready, Available, Progressing and Degraded.
+    /// Conditions of the cluster: Ready, Available, Progressing and Degraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

@@ -9,7 +9,7 @@ use super::{FieldError, field};
 use crate::names::{ClusterName, NodeName, PoolName, name_rule};
 use crate::schema::{cluster_name, count, immutable, pool_name};
 
-/// What is declared of a node.
+/// Desired state of the node.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[kube(
     group = "thermocline.dev",
@@ -23,7 +23,7 @@ use crate::schema::{cluster_name, count, immutable, pool_name};
     derive = "PartialEq",
     selectable = ".spec.cluster",
     selectable = ".spec.pool",
-    doc = "One node of a pool. Made from its pool; not written by hand.",
+    doc = "One node of a pool. The controller creates and deletes StorageNodes. Users can set spec.offline to drain and replace a node.",
     printcolumn(name = "Pool", type_ = "string", json_path = ".spec.pool"),
     printcolumn(name = "State", type_ = "string", json_path = ".status.state"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
@@ -35,16 +35,16 @@ use crate::schema::{cluster_name, count, immutable, pool_name};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct StorageNodeSpec {
-    /// The cluster it belongs to. Cannot be changed.
+    /// Name of the StorageCluster that the node belongs to. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// The pool it belongs to. Cannot be changed.
+    /// Name of the StoragePool that the node belongs to. Immutable.
     #[schemars(schema_with = "pool_name")]
     #[x_kube(validation = immutable("pool"))]
     pub pool: String,
-    /// Whether the node is to give away everything and go. Another one, under a new name, takes its place unless its pool has become
-    /// smaller. Taken back before it has gone, it stays.
+    /// Drains and removes the node. A node with a new name replaces it, unless the pool was scaled down. Setting the
+    /// field back to false before the node is removed cancels the drain.
     #[serde(default)]
     pub offline: bool,
 }
@@ -67,66 +67,67 @@ pub enum NodeState {
     Draining,
 }
 
-/// One tier on a node.
+/// Usage of one tier on the node.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeTierStatus {
-    /// The tier.
+    /// Name of the StorageTier.
     pub name: String,
-    /// What it may hold.
+    /// Capacity of the tier on this node, in bytes.
     #[schemars(schema_with = "count")]
     pub capacity_bytes: i64,
-    /// What it holds.
+    /// Space used by the tier on this node, in bytes.
     #[schemars(schema_with = "count")]
     pub used_bytes: i64,
-    /// Its keys, estimated.
+    /// Estimated number of keys in the tier on this node.
     #[schemars(schema_with = "count")]
     pub keys: i64,
 }
 
-/// What is so of a node.
+/// Most recently observed state of the node.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageNodeStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// What it is doing.
+    /// Lifecycle state of the node.
     #[serde(default)]
     pub state: NodeState,
-    /// `address:port` of its key-value service.
+    /// Endpoint (`address:port`) of the node's key-value service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kv_address: Option<String>,
-    /// `address:port` of its admin service.
+    /// Endpoint (`address:port`) of the node's admin service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_address: Option<String>,
-    /// `address:port` of its metrics and health.
+    /// Endpoint (`address:port`) of the node's metrics and health checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_address: Option<String>,
-    /// Times its process was started again after it ended by itself.
+    /// Number of restarts after the node's process exited unexpectedly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub restarts: Option<i64>,
-    /// Replicas of shards that are on it.
+    /// Number of shard replicas on the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub replicas: Option<i64>,
-    /// The version that it runs.
+    /// Thermocline version that the node runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The generation of the policy that it follows, as it says; it grows with every change of what governs its pool.
+    /// Generation of the migration policy that the node reports as applied. It increases with each change to the policy
+    /// that governs the node's pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub policy_generation: Option<i64>,
-    /// The generation of the settings of its tiers that it follows, as it says.
+    /// Generation of the tier settings that the node reports as applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub tiers_generation: Option<i64>,
-    /// Its tiers, fastest first.
+    /// Usage of the node's tiers, fastest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub tiers: Vec<NodeTierStatus>,
-    /// Ready, Progressing and Degraded.
+    /// Conditions of the node: Ready, Progressing and Degraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

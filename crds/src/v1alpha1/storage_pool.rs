@@ -18,7 +18,7 @@ const LEAST_SHARD_SIZE: &str = "1Mi";
 /// A node with less could not hold the write buffers and caches of its tiers.
 const LEAST_MEMORY: &str = "64Mi";
 
-/// What a person declares of a pool.
+/// Desired state of the pool.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "thermocline.dev",
@@ -32,7 +32,7 @@ const LEAST_MEMORY: &str = "64Mi";
     scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"),
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "A group of like nodes of one cluster. The nodes of all its pools hold the cluster's shards together, each shard on several of them. Those of a pool that is deleted give what they hold to the others, and go; those of the last pool stop, and their disks stay. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.",
+    doc = "A group of identically configured nodes of one cluster. All pools of a cluster share its shards. Deleting a pool drains its nodes into the other pools and removes them. The nodes of the last pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
@@ -40,35 +40,36 @@ const LEAST_MEMORY: &str = "64Mi";
     validation = name_rule(PoolName::MAX)
 )]
 #[x_kube(validation = Rule::new("self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)")
-    .message("there are too few nodes for the replication: no two replicas of a shard are on one node. With data 2 (the default) or 3 there must be 3 replicas or more, with data 5 at least 5, with data 1 one is enough"))]
+    .message("too few nodes for the replication factor: replicas must be at least 3 for replication.data 2 (the default) or 3, at least 5 for data 5, and at least 1 for data 1, because each voter of a shard needs its own node"))]
 #[serde(rename_all = "camelCase")]
 pub struct StoragePoolSpec {
-    /// The cluster it belongs to. Cannot be changed.
+    /// Name of the StorageCluster that the pool belongs to. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// Nodes of the pool. It can be changed: new nodes are given replicas, and the last ones are emptied before they go.
+    /// Number of nodes in the pool. After a scale-up, the new nodes receive shard replicas. In a scale-down, the last
+    /// nodes are drained before they are removed.
     #[serde(default = "default_replicas")]
     #[schemars(range(max = 32))]
     pub replicas: i32,
-    /// How often data is kept; by default twice, with a witness. It can be changed. Of several pools the one that asks for the
-    /// most copies decides.
+    /// Replication settings of the shards, which can be changed in a running cluster. The highest replication factor of
+    /// any pool applies to the whole cluster.
     #[serde(default)]
     pub replication: Replication,
-    /// The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added or taken away; on
-    /// Kubernetes nodes that hold records in it are replaced for that, and the local fleet refuses it.
+    /// Tiers of each node, in any order: their ranks order them. Tiers can be added and removed. On Kubernetes,
+    /// removing a tier replaces the nodes that hold records in it. A local cluster rejects the removal of such a tier.
     #[schemars(length(min = 1, max = 4))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub tiers: Vec<PoolTier>,
-    /// What every node may use.
+    /// Compute resources of each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// On Kubernetes: where new pods may go. One that has volumes goes where they are.
+    /// Topology spread of new pods. A pod that already has volumes is scheduled where they are. Kubernetes only.
     #[serde(default)]
     pub spread: Spread,
-    /// On Kubernetes: what the pods have beside what their nodes need, as a PodTemplateSpec: labels, annotations, `nodeSelector`, `tolerations`,
-    /// `affinity`, `priorityClassName`, containers beside the node's. Lists are merged by name; the node's container is `node`. A change
-    /// restarts one node after the other.
+    /// PodTemplateSpec that is merged into the pods of the nodes, for labels, annotations, `nodeSelector`,
+    /// `tolerations`, `affinity`, `priorityClassName` or sidecar containers. Lists are merged by name, and the node's
+    /// container is named `node`. A change causes a rolling restart. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "pod_template::schema")]
     pub pod_template: Option<serde_json::Value>,
@@ -82,18 +83,19 @@ const fn default_replicas() -> i32 {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.data in [1, 2, 3, 5]")
-    .message("data must be 1, 2, 3 or 5: with 4 no more failures are survived than with 3"))]
+    .message("data must be 1, 2, 3 or 5: 4 replicas tolerate no more failures than 3"))]
 #[x_kube(validation = Rule::new("!has(self.witness) || self.witness == (self.data == 2)")
-    .message("2 data replicas have a witness, so that one of them can be lost, and 1, 3 and 5 have none; leave witness out"))]
+    .message("2 data replicas need a witness to tolerate a failure, and 1, 3 and 5 have none: omit witness"))]
 pub struct Replication {
-    /// Replicas that hold the data: 1, 2, 3 or 5.
+    /// Number of data replicas of each shard: 1, 2, 3 or 5.
     #[serde(default = "default_data")]
     pub data: i32,
-    /// Whether one more votes and holds the end of the log alone. It follows from `data` and can be left out: 2 have one.
+    /// Whether each shard also has a witness, a voter that stores only the tail of the Raft log. The field can be
+    /// omitted, because it must be true for `data: 2` and false otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<bool>,
-    /// What a shard should hold, at least `1Mi`; by default 4Gi. One over twice of it is split, whatever a policy's mode:
-    /// nothing leaves its node by that.
+    /// Target size of a shard, at least `1Mi`. Defaults to `4Gi`. A shard over twice this size is split in every policy
+    /// mode, because a split moves no data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_SHARD_SIZE))]
@@ -110,19 +112,19 @@ impl Default for Replication {
     }
 }
 
-/// A tier of every node of the pool.
+/// Reference to a StorageTier, with overrides for this pool.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PoolTier {
-    /// The name of a StorageTier of the same cluster.
+    /// Name of a StorageTier of the same cluster.
     #[schemars(schema_with = "tier_name")]
     pub name: String,
-    /// What the tier may hold on a node of this pool; by default the tier's own size.
+    /// Capacity of the tier on each node of this pool, at least `8Mi`. Defaults to the StorageTier's `size`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_SIZE))]
     pub size: Option<String>,
-    /// The StorageClass of its volumes in this pool; by default the tier's own.
+    /// StorageClass of the tier's PVCs in this pool. Defaults to the StorageTier's `storageClassName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -132,10 +134,14 @@ pub struct PoolTier {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
-    /// Over zones, by the label `topology.kubernetes.io/zone` of the machines.
+    /// Spread over zones, by the `topology.kubernetes.io/zone` label of the Kubernetes nodes. With `Required`, a pod
+    /// waits for a zone that has no more of the cluster's pods than the others. With `Preferred`, it may be scheduled
+    /// elsewhere.
     #[serde(default = "preferred")]
     pub zones: Evenly,
-    /// Over machines. Two nodes on one are lost together.
+    /// Spread over Kubernetes nodes, because pods on the same Kubernetes node fail together. With `Required`, a pod
+    /// waits for a Kubernetes node that has no more of the cluster's pods than the others. With `Preferred`, it may be
+    /// scheduled elsewhere.
     #[serde(default = "required")]
     pub machines: Evenly,
 }
@@ -167,7 +173,7 @@ pub enum Evenly {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// Upper limits.
+    /// Resource limits of each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<ResourceLimits>,
 }
@@ -183,29 +189,30 @@ impl Resources {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLimits {
-    /// Memory, at least `64Mi`; caches and write buffers are scaled to it. By default the limit of its control group, or the machine's.
+    /// Memory limit of each node, at least `64Mi`. Caches and write buffers are scaled to fit it. Defaults to the
+    /// node's cgroup limit, or to the host's memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_MEMORY))]
     pub memory: Option<String>,
 }
 
-/// What is so of a pool.
+/// Most recently observed state of the pool.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StoragePoolStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Nodes that exist.
+    /// Number of existing nodes in the pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub replicas: Option<i64>,
-    /// Nodes that serve.
+    /// Number of serving nodes in the pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub ready_replicas: Option<i64>,
-    /// Ready, Available, Progressing and Degraded.
+    /// Conditions of the pool: Ready, Available, Progressing and Degraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
@@ -271,12 +278,15 @@ impl TryFrom<(&Replication, usize)> for ValidatedReplication {
         let known = usize::try_from(data).ok().filter(|data| [1, 2, 3, 5].contains(data));
         let data = known.ok_or_else(|| refuse(format!("data is {data}: it must be 1, 2, 3 or 5")))?;
         if witness.is_some_and(|witness| witness != (data == 2)) {
-            return Err(refuse("2 data replicas have a witness; 1, 3 and 5 have none".to_owned()));
+            return Err(refuse("2 data replicas need a witness, and 1, 3 and 5 have none".to_owned()));
         }
         let size = |text: &String| sized("spec.replication.shardSize", text, LEAST_SHARD_SIZE, None);
         let valid = Self { data, witness: data == 2, shard_size: shard_size.as_ref().map(size).transpose()? };
         if nodes < valid.voters() {
-            return Err(refuse(format!("it needs {} nodes, and spec.replicas is {nodes}", valid.voters())));
+            return Err(refuse(format!(
+                "the replication factor needs {} nodes, but spec.replicas is {nodes}",
+                valid.voters()
+            )));
         }
         Ok(valid)
     }
@@ -290,7 +300,7 @@ impl TryFrom<&StoragePool> for ValidatedPool {
         let replicas =
             usize::try_from(spec.replicas).ok().filter(|count| (1..=32).contains(count)).ok_or_else(|| FieldError {
                 field: "spec.replicas".to_owned(),
-                message: format!("{} is not a number of nodes: it must be 1 to 32", spec.replicas),
+                message: format!("{} is not a valid number of nodes: it must be 1 to 32", spec.replicas),
             })?;
         let mut tiers = Vec::new();
         for (index, tier) in spec.tiers.iter().enumerate() {

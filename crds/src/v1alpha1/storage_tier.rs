@@ -15,7 +15,7 @@ use crate::time_span::TimeSpan;
 /// A smaller tier could not hold its write buffers and one compaction.
 pub(super) const LEAST_SIZE: &str = "8Mi";
 
-/// What a person declares of a tier.
+/// Desired state of the tier.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "thermocline.dev",
@@ -28,7 +28,7 @@ pub(super) const LEAST_SIZE: &str = "8Mi";
     status = "StorageTierStatus",
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "A tier of a cluster: a medium, its place in the order of speed, its size on every node and how the engine uses it.",
+    doc = "A class of storage on the nodes of a cluster: its medium, rank, capacity per node and RocksDB settings.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Rank", type_ = "integer", json_path = ".spec.rank"),
     printcolumn(name = "Medium", type_ = "string", json_path = ".spec.medium"),
@@ -41,51 +41,55 @@ pub(super) const LEAST_SIZE: &str = "8Mi";
     validation = name_rule(TierName::MAX)
 )]
 #[x_kube(validation = Rule::new("!has(self.reserve) || !isQuantity(self.reserve) || !isQuantity(self.size) || quantity(self.reserve).compareTo(quantity(self.size)) < 0")
-    .message("reserve leaves nothing of the tier: it must be less than size"))]
+    .message("reserve must be less than size"))]
 #[serde(rename_all = "camelCase")]
 pub struct StorageTierSpec {
-    /// The cluster it belongs to. Cannot be changed.
+    /// Name of the StorageCluster that the tier belongs to. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// Its place in the order: smaller is faster. Leave gaps (0, 10, 20) so that a tier fits in between. Cannot be changed.
+    /// Position of the tier in the order of speed. The lowest rank is the fastest tier. Leave gaps (0, 10, 20) so that
+    /// a tier can be inserted later. Immutable.
     #[schemars(range(min = 0, max = 1000))]
     #[x_kube(validation = immutable("rank"))]
     pub rank: i32,
-    /// What it is made of; gives the defaults of `profile` and of `costPerGiBMonth`.
+    /// Storage medium of the tier. It determines the defaults of `profile` and `costPerGiBMonth`.
     pub medium: Medium,
-    /// Hard limit of the tier on each node, such as `1Gi` and at least `8Mi`; a pool can override it, and the file system's size
-    /// bounds it too. Writers are slowed near the limit. Puts are refused only when every tier is full.
+    /// Capacity of the tier on each node, such as `1Gi`, and at least `8Mi`. It is a hard limit, further capped by the
+    /// size of the file system. A pool can override it. Writes are throttled near the limit, and puts are rejected only
+    /// when every tier is full.
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_SIZE))]
     pub size: String,
-    /// The StorageClass of the volumes that the tier is on; by default the one that the Kubernetes cluster has.
+    /// StorageClass of the tier's PVCs. Defaults to the Kubernetes cluster's default StorageClass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// Kept free on the device: under it the tier takes nothing more, and the fastest one no writes. By default 5 % of the size, at most 1 GiB.
+    /// Free space to keep on the tier's device. With less free space, the tier accepts no more data, and the fastest
+    /// tier rejects writes. Defaults to 5 % of `size`, up to 1 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     pub reserve: Option<String>,
-    /// Fill levels that bound promotion and start eviction.
+    /// Fill levels that limit promotion and trigger eviction. `lowPercent` must be less than `highPercent`.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.lowPercent < self.highPercent")
         .message("watermarks.lowPercent must be less than watermarks.highPercent"))]
     pub watermarks: Watermarks,
-    /// Emulates a slower medium: reads and writes of this tier are held to so many bytes a second, such as `60Mi`
-    /// and at least `4Ki`.
+    /// I/O rate limit that emulates a slower medium, in bytes per second, such as `60Mi`, and at least `4Ki`. It
+    /// applies to the tier's reads and writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least("4Ki"))]
     pub throttle: Option<String>,
-    /// What the tier is meant to reach; reports compare with it.
+    /// Performance objective of the tier. A missed objective is reported in the message of the Ready condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<Objective>,
-    /// What a GiB costs a month, in any currency; used to compare. By default 0.30 for NVMe, 0.10 for SSD, 0.02 for HDD.
+    /// Cost of one GiB per month, in any currency, for cost comparisons. Defaults to 0.30 for NVMe, 0.10 for SSD and
+    /// 0.02 for HDD.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "costPerGiBMonth")]
     #[schemars(range(min = 0.0, max = 1_000_000.0))]
     pub cost_per_gib_month: Option<f64>,
-    /// Fields of the engine profile that differ from the medium's defaults.
+    /// RocksDB settings that override the defaults of the medium.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<EngineProfile>,
 }
@@ -130,11 +134,13 @@ impl Medium {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Watermarks {
-    /// Over this percentage of the size, the coldest records move one tier down at once; at most 99.
+    /// High watermark, in percent of the tier's capacity. Above it, the coldest records are evicted to the next slower
+    /// tier at once.
     #[serde(default = "default_high")]
     #[schemars(range(max = 99))]
     pub high_percent: i32,
-    /// Each tier but the slowest holds the hottest data that fits under this percentage, and eviction ends there; at least 1.
+    /// Low watermark, in percent of the tier's capacity. Eviction stops at this level. Each tier except the slowest
+    /// holds the hottest data that fits under it.
     #[serde(default = "default_low")]
     #[schemars(range(min = 1))]
     pub low_percent: i32,
@@ -158,51 +164,51 @@ impl Default for Watermarks {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Objective {
-    /// Of a hundred reads that the tier serves, 99 take no longer, such as `5ms`.
+    /// Target p99 latency of the reads that the tier serves, such as `5ms`.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "readP99")]
     #[schemars(schema_with = "time_span")]
     pub read_p99: Option<String>,
 }
 
-/// A tier in one pool.
+/// Usage of the tier in one pool.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct TierInPool {
-    /// The pool.
+    /// Name of the StoragePool.
     pub pool: String,
-    /// What it may hold on all nodes of the pool.
+    /// Capacity of the tier on all nodes of the pool, in bytes.
     #[schemars(schema_with = "count")]
     pub capacity_bytes: i64,
-    /// What it holds.
+    /// Space used by the tier on all nodes of the pool, in bytes.
     #[schemars(schema_with = "count")]
     pub used_bytes: i64,
-    /// Its keys, estimated.
+    /// Estimated number of keys in the tier on all nodes of the pool.
     #[schemars(schema_with = "count")]
     pub keys: i64,
     /// Percentage of the pool's tier reads that this tier served in the last minute with reads. Row cache hits are not counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_share_percent: Option<f64>,
-    /// What 99 of a hundred of its reads do not exceed, in microseconds.
+    /// Highest p99 read latency of the tier among the pool's nodes, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub read_p99_microseconds: Option<i64>,
-    /// What its bytes cost a month.
+    /// Monthly cost of the used space, at `costPerGiBMonth`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_per_month: Option<f64>,
 }
 
-/// What is so of a tier.
+/// Most recently observed state of the tier.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageTierStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The tier in each pool that names it.
+    /// Usage of the tier in each pool that references it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["pool".into()]))]
     pub pools: Vec<TierInPool>,
-    /// Ready and MediaDegraded.
+    /// Conditions of the tier: Ready and MediaDegraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
@@ -284,7 +290,7 @@ impl TryFrom<&StorageTier> for ValidatedTier {
         if reserve.is_some_and(|reserve| reserve >= size) {
             return Err(FieldError {
                 field: "spec.reserve".to_owned(),
-                message: format!("leaves nothing of the tier: it must be less than its size, {size}"),
+                message: format!("must be less than the tier's size, {size}"),
             });
         }
         Ok(Self {

@@ -3,11 +3,11 @@
 
 use super::path::{FieldPath, Step};
 
-const NOT_YET: &str = "which this version does not have";
+const NOT_YET: &str = "which this version does not support";
 
 /// Kind, field, what it is for, what to do instead.
 const FIELDS: [(&str, &str, &str, &str); 1] =
-    [("StorageCluster", "spec.tls", "sets up encryption of connections", "keep the listeners on a trusted network")];
+    [("StorageCluster", "spec.tls", "configures encryption in transit", "keep the listeners on a trusted network")];
 
 /// What to know of a field that a later version will have.
 pub(super) fn field(kind: &str, path: &FieldPath) -> Option<String> {

@@ -28,20 +28,20 @@ const KNOWN: [&str; 15] = [
 pub(super) fn check(object: &Value) -> Vec<Violation> {
     let path = FieldPath::of(["metadata"]);
     let Some(metadata) = object.get("metadata").and_then(Value::as_object) else {
-        return vec![Violation::new(path, "is required: it must hold at least the name".to_owned())];
+        return vec![Violation::new(path, "is required: it must contain at least the name".to_owned())];
     };
     let mut found = Vec::new();
     for field in metadata.keys().filter(|field| !KNOWN.contains(&field.as_str())) {
         found.push(Violation::new(
             path.field(field),
-            "unknown field: write name, namespace, labels or annotations".to_owned(),
+            "unknown field: use name, namespace, labels or annotations".to_owned(),
         ));
     }
     if !metadata.get("name").is_some_and(Value::is_string) {
-        found.push(Violation::new(path.field("name"), "is required: it must be text".to_owned()));
+        found.push(Violation::new(path.field("name"), "is required: it must be a string".to_owned()));
     }
     if metadata.get("namespace").is_some_and(|namespace| !namespace.is_string()) {
-        found.push(Violation::new(path.field("namespace"), "must be text".to_owned()));
+        found.push(Violation::new(path.field("namespace"), "must be a string".to_owned()));
     }
     for field in ["labels", "annotations"] {
         match metadata.get(field) {
@@ -50,11 +50,11 @@ pub(super) fn check(object: &Value) -> Vec<Violation> {
                 for name in entries.iter().filter(|(_, value)| !value.is_string()).map(|(name, _)| name) {
                     found.push(Violation::new(
                         path.field(field).field(name),
-                        "must be text: put quotes around it".to_owned(),
+                        "must be a string: put quotes around it".to_owned(),
                     ));
                 }
             }
-            Some(_) => found.push(Violation::new(path.field(field), "must be an object of texts".to_owned())),
+            Some(_) => found.push(Violation::new(path.field(field), "must be a map of strings".to_owned())),
         }
     }
     found

@@ -23,13 +23,13 @@ use crate::v1alpha1::{API_VERSION, VERSION};
 #[derive(Debug, thiserror::Error)]
 pub enum RulebookError {
     /// It has no schema of our version.
-    #[error("the definition of {kind} has no schema of version {VERSION}")]
+    #[error("the CRD of {kind} has no schema for version {VERSION}")]
     NoSchema {
         /// The kind.
         kind: String,
     },
     /// It uses a keyword that is not implemented.
-    #[error("the schema of {kind} uses {keyword} at {path}, which is not evaluated")]
+    #[error("the schema of {kind} uses {keyword} at {path}, which the validator does not support")]
     Unsupported {
         /// The kind.
         kind: String,
@@ -216,7 +216,7 @@ impl Rulebook {
                 (_, Some(property)) => structure.check(property, value, &root.field(name)),
                 (_, None) => structure.found.push(Violation::new(
                     root.field(name),
-                    "unknown field: allowed are apiVersion, kind, metadata and spec".to_owned(),
+                    "unknown field: allowed fields are apiVersion, kind, metadata and spec".to_owned(),
                 )),
             }
         }

@@ -131,7 +131,7 @@ impl Structure<'_> {
                     let allowed: Vec<&str> =
                         schema.properties.iter().flat_map(BTreeMap::keys).map(String::as_str).collect();
                     let what = later::field(self.kind, &path).unwrap_or_else(|| "unknown field".to_owned());
-                    self.refuse(&path, format!("{what}: allowed are {}", allowed.join(", ")));
+                    self.refuse(&path, format!("{what}: allowed fields are {}", allowed.join(", ")));
                 }
             }
         }
@@ -151,9 +151,9 @@ impl Structure<'_> {
             if elements.iter().take(index).any(|other| same(&other)) {
                 let keys = schema.x_kubernetes_list_map_keys.iter().flatten().cloned().collect::<Vec<_>>().join(", ");
                 let what = if keys.is_empty() {
-                    "stands twice: write it once".to_owned()
+                    "duplicate entry: list each value once".to_owned()
                 } else {
-                    format!("{keys} stands twice: write each once")
+                    format!("duplicate {keys}: list each {keys} once")
                 };
                 self.refuse(&path.index(index), what);
             }
@@ -204,7 +204,9 @@ pub(super) fn identity(schema: &JSONSchemaProps, element: &Value) -> Option<Vec<
 /// A pattern in words, where it is one of ours.
 fn allowed_by(pattern: &str) -> String {
     let name = |most: &str| {
-        format!("it must be a name: 1 to {most} characters, lower-case letters, digits and '-', the first a letter")
+        format!(
+            "it must be a name of 1 to {most} characters (lowercase letters, digits and '-') that starts with a letter and does not end with '-'"
+        )
     };
     match pattern {
         crate::quantity::PATTERN => format!("it must be {}", crate::quantity::ALLOWED),
@@ -230,9 +232,9 @@ fn described(type_: &str) -> &str {
     match type_ {
         "object" => "an object",
         "array" => "a list",
-        "string" => "text (put quotes around a number)",
+        "string" => "a string (put quotes around a number)",
         "boolean" => "true or false",
-        "integer" => "a whole number",
+        "integer" => "an integer",
         "number" => "a number",
         other => other,
     }
@@ -241,9 +243,9 @@ fn described(type_: &str) -> &str {
 const fn found(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
-        Value::Bool(_) => "true or false",
+        Value::Bool(_) => "a boolean",
         Value::Number(_) => "a number",
-        Value::String(_) => "text",
+        Value::String(_) => "a string",
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
     }

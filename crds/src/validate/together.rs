@@ -101,7 +101,7 @@ impl<'a> Judge<'a> {
                 self.refuse(
                     object,
                     FieldPath::of(["metadata", "name"]),
-                    "stands twice: every object of a kind needs its own name".to_owned(),
+                    "duplicate name: names must be unique within a kind".to_owned(),
                 );
             }
         }
@@ -124,8 +124,10 @@ impl<'a> Judge<'a> {
             if let Some(other) = ranks.insert((&tier.spec.cluster, tier.spec.rank), object.name())
                 && other != object.name()
             {
-                let message =
-                    format!("{} is the rank of {other} already: every tier of a cluster needs its own", tier.spec.rank);
+                let message = format!(
+                    "{} is already the rank of {other}: every tier of a cluster needs a unique rank",
+                    tier.spec.rank
+                );
                 self.refuse(object, FieldPath::of(["spec", "rank"]), message);
             }
         }
@@ -141,7 +143,7 @@ impl<'a> Judge<'a> {
             if let (Some(size), Some(reserve)) = (size, reserve)
                 && size <= reserve
             {
-                let message = format!("{size} leaves nothing after the tier's reserve of {reserve}: it must be more");
+                let message = format!("{size} must be greater than the tier's reserve of {reserve}");
                 self.refuse(object, path.field("size"), message);
             }
         }
@@ -151,7 +153,7 @@ impl<'a> Judge<'a> {
     fn named_tier(&mut self, object: &Object, tier: &str, path: FieldPath) {
         let known = self.names_of(Kind::StorageTier, Some(object.cluster()));
         if !known.contains(&tier) {
-            let message = format!("no StorageTier {tier:?} of cluster {:?}: {}", object.cluster(), existing(&known));
+            let message = format!("no StorageTier {tier:?} in cluster {:?}: {}", object.cluster(), existing(&known));
             self.refuse_if_whole(object, path, message);
         }
     }
@@ -160,7 +162,7 @@ impl<'a> Judge<'a> {
     fn named_pool(&mut self, object: &Object, pool: &str, path: FieldPath) {
         let known = self.names_of(Kind::StoragePool, Some(object.cluster()));
         if !known.contains(&pool) {
-            let message = format!("no StoragePool {pool:?} of cluster {:?}: {}", object.cluster(), existing(&known));
+            let message = format!("no StoragePool {pool:?} in cluster {:?}: {}", object.cluster(), existing(&known));
             self.refuse_if_whole(object, path, message);
         }
     }
@@ -172,12 +174,13 @@ impl<'a> Judge<'a> {
         let of_cluster = self.tiers.values().filter(|tier| tier.spec.cluster == object.cluster());
         let slowest = of_cluster.max_by_key(|tier| tier.spec.rank).and_then(|tier| tier.metadata.name.as_deref());
         if slowest == Some(tier) {
-            let message = format!("{tier} is the slowest tier and takes the rest: name only the faster ones");
+            let message =
+                format!("{tier} is the slowest tier and holds all remaining data: list only the faster tiers");
             self.refuse_if_whole(object, path, message);
         }
     }
 }
 
 fn existing(known: &[&str]) -> String {
-    if known.is_empty() { "there is none yet".to_owned() } else { format!("there is {}", known.join(", ")) }
+    if known.is_empty() { "none exists yet".to_owned() } else { format!("found only {}", known.join(", ")) }
 }

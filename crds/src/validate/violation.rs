@@ -34,7 +34,7 @@ impl Violation {
     /// A text that is not YAML.
     pub(super) fn of_syntax(document: usize, error: &serde_yaml::Error) -> Self {
         let line = error.location().map(|location| location.line());
-        Self { document: Some(document), line, ..Self::of_text(format!("not readable as YAML: {error}")) }
+        Self { document: Some(document), line, ..Self::of_text(format!("invalid YAML: {error}")) }
     }
 }
 

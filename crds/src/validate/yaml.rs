@@ -29,7 +29,7 @@ fn convert(value: serde_yaml::Value, path: &FieldPath) -> Result<Value, Violatio
                 let serde_yaml::Value::String(key) = key else {
                     return Err(Violation::new(
                         path.clone(),
-                        "field names must be text: put quotes around numbers and true or false".to_owned(),
+                        "field names must be strings: put quotes around numbers and booleans".to_owned(),
                     ));
                 };
                 let value = convert(value, &path.field(&key))?;

@@ -11,31 +11,31 @@ use serde::{Deserialize, Serialize};
 #[x_kube(validation = Rule::new("[has(self.prefix), has(self.prefixBase64), has(self.start) || has(self.startBase64) || has(self.end) || has(self.endBase64)].filter(form, form).size() == 1")
     .message("range must be exactly one of prefix, prefixBase64, or start and end (at least one of them; an empty prefix means every key)"))]
 #[x_kube(validation = Rule::new("!(has(self.start) && has(self.startBase64)) && !(has(self.end) && has(self.endBase64))")
-    .message("a bound of the range must be given as text or in Base64, not both"))]
+    .message("each bound of the range must be given as text or in Base64, not both"))]
 #[x_kube(validation = Rule::new("!has(self.start) || !has(self.end) || self.start < self.end")
     .message("start must be before end"))]
 pub struct KeyRange {
-    /// Every key that begins so; empty means every key.
+    /// Prefix of the keys in the range. An empty prefix selects all keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub prefix: Option<String>,
-    /// As `prefix`, in Base64.
+    /// Base64 form of `prefix`, for binary keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "base64_bytes")]
     pub prefix_base64: Option<String>,
-    /// The first key, inclusive; from the beginning if absent.
+    /// First key of the range (inclusive). Defaults to the start of the key space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 4096))]
     pub start: Option<String>,
-    /// As `start`, in Base64.
+    /// Base64 form of `start`, for binary keys. Mutually exclusive with `start`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "base64_bytes")]
     pub start_base64: Option<String>,
-    /// The end, exclusive; to the end if absent.
+    /// End key of the range (exclusive), which must sort after the first key. Defaults to the end of the key space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 4096))]
     pub end: Option<String>,
-    /// As `end`, in Base64.
+    /// Base64 form of `end`, for binary keys. Mutually exclusive with `end`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "base64_bytes")]
     pub end_base64: Option<String>,

@@ -23,7 +23,7 @@ pub const MADE_BY_LABEL: &str = "thermocline.dev/made-by";
 /// The value of [`MADE_BY_LABEL`].
 pub const PLANNER: &str = "planner";
 
-/// What is to move.
+/// Desired state of the migration.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[kube(
     group = "thermocline.dev",
@@ -36,7 +36,7 @@ pub const PLANNER: &str = "planner";
     status = "MigrationStatus",
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "One move: of a range of keys between media, or of a shard between nodes. Deleting one that runs cancels it.",
+    doc = "One tier move of a key range, or one change to a shard, requested by a user or planned by the planner. Deleting a running Migration cancels it.",
     printcolumn(name = "Kind", type_ = "string", json_path = ".spec.kind"),
     printcolumn(name = "Shard", type_ = "integer", json_path = ".spec.shard"),
     printcolumn(name = "From", type_ = "string", json_path = ".spec.from"),
@@ -51,94 +51,101 @@ pub const PLANNER: &str = "planner";
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = by_kind("(self.kind == 'ChangeTier') == has(self.range)")
-    .message("range must be given for ChangeTier and for no other kind: the others name a shard"))]
+    .message("range is required for ChangeTier and forbidden for other kinds, which take a shard"))]
 #[x_kube(validation = by_kind("(self.kind == 'ChangeTier') == has(self.toTier)")
-    .message("toTier must be given for ChangeTier and for no other kind"))]
+    .message("toTier is required for ChangeTier and forbidden for other kinds"))]
 #[x_kube(validation = by_kind("(self.kind != 'ChangeTier') == has(self.shard)")
-    .message("shard must be given for every kind but ChangeTier, which moves a range"))]
+    .message("shard is required for every kind except ChangeTier, which takes a range instead"))]
 #[x_kube(validation = by_kind("self.kind == 'TransferLeader' || (self.kind in ['MoveReplica', 'RemoveReplica']) == has(self.from)")
-    .message("from must be given for MoveReplica and RemoveReplica, and may be for TransferLeader; no other kind has it"))]
+    .message("from is required for MoveReplica and RemoveReplica, optional for TransferLeader and forbidden for other kinds"))]
 #[x_kube(validation = by_kind("(self.kind in ['MoveReplica', 'AddReplica', 'TransferLeader']) == has(self.to)")
-    .message("to must be given for MoveReplica, AddReplica and TransferLeader and for no other kind"))]
+    .message("to is required for MoveReplica, AddReplica and TransferLeader, and forbidden for other kinds"))]
 #[x_kube(validation = by_kind("self.kind == 'AddReplica' || !has(self.role)")
-    .message("role is for AddReplica alone: a replica that moves keeps its role"))]
+    .message("role is allowed only for AddReplica: a moved replica keeps its role"))]
 #[x_kube(validation = by_kind("self.kind == 'SplitShard' || !(has(self.at) || has(self.atBase64))")
-    .message("at and atBase64 are for SplitShard alone"))]
+    .message("at and atBase64 are allowed only for SplitShard"))]
 #[x_kube(validation = Rule::new("!(has(self.at) && has(self.atBase64))")
-    .message("the key must be given as text (at) or in Base64 (atBase64), not both"))]
+    .message("the split key must be given as text (at) or in Base64 (atBase64), not both"))]
 #[x_kube(validation = by_kind("!(self.kind in ['SplitShard', 'MergeShards']) || !has(self.shard) || self.shard != 0")
-    .message("shard 0 keeps the index of shards and can be neither split nor merged: choose another"))]
+    .message("shard 0 is the meta shard and cannot be split or merged: choose another shard"))]
 #[x_kube(validation = by_kind("self.kind in ['ChangeTier', 'MoveReplica', 'AddReplica'] || !has(self.bytesPerSecond)")
-    .message("bytesPerSecond is for kinds that copy data: ChangeTier, MoveReplica and AddReplica"))]
+    .message("bytesPerSecond is allowed only for kinds that copy data: ChangeTier, MoveReplica and AddReplica"))]
 #[x_kube(validation = Rule::new("has(self.from) == has(oldSelf.from) && has(self.role) == has(oldSelf.role) && has(self.at) == has(oldSelf.at) && has(self.atBase64) == has(oldSelf.atBase64)")
-    .message("from, role, at and atBase64 cannot be added or taken away: create another Migration"))]
+    .message("from, role, at and atBase64 cannot be added or removed: create a new Migration"))]
 pub struct MigrationSpec {
-    /// The cluster whose data moves. Cannot be changed.
+    /// Name of the StorageCluster whose data moves. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// What kind of move. Cannot be changed.
+    /// Type of the migration. ChangeTier moves a key range between tiers, and the other kinds change a shard.
+    /// MergeShards merges the shard with the next one, which must be on the same nodes. Immutable.
     #[x_kube(validation = immutable("kind"))]
     pub kind: MigrationKind,
-    /// Of ChangeTier: which keys move. Cannot be changed.
+    /// Key range of a ChangeTier migration. Specify exactly one of: `prefix`, `prefixBase64`, or a start key, an end
+    /// key or both. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = immutable("range"))]
     pub range: Option<KeyRange>,
-    /// Of ChangeTier: the tier that they move to. Cannot be changed.
+    /// Name of the target StorageTier of a ChangeTier migration. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "tier_name")]
     #[x_kube(validation = immutable("toTier"))]
     pub to_tier: Option<String>,
-    /// Of every other kind: the number of the shard. Cannot be changed.
+    /// ID of the shard to change. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     #[x_kube(validation = immutable("shard"))]
     pub shard: Option<i64>,
-    /// The node whose replica goes; of TransferLeader the node that leads, whichever that is if absent. Cannot be changed.
+    /// Name of the node whose replica is moved or removed. For TransferLeader, the expected current leader; if omitted,
+    /// any node may be the leader. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "node_name")]
     #[x_kube(validation = immutable("from"))]
     pub from: Option<String>,
-    /// The node that gets a replica; of TransferLeader the node that is to lead. Cannot be changed.
+    /// Name of the node that receives the replica. For TransferLeader, the new leader. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "node_name")]
     #[x_kube(validation = immutable("to"))]
     pub to: Option<String>,
-    /// Of AddReplica: what the new replica does; Data if absent. Cannot be changed.
+    /// Role of the replica that AddReplica creates. Defaults to `Data`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = immutable("role"))]
     pub role: Option<ReplicaRole>,
-    /// Of SplitShard: the first key of the new shard; a key in the middle if absent. Cannot be changed.
+    /// Split key of a SplitShard migration, which becomes the first key of the new shard. Defaults to a key near the
+    /// middle of the shard. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 4096))]
     #[x_kube(validation = immutable("at"))]
     pub at: Option<String>,
-    /// As `at`, in Base64.
+    /// Base64 form of `at`, for binary keys. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "base64_bytes")]
     #[x_kube(validation = immutable("atBase64"))]
     pub at_base64: Option<String>,
-    /// How urgent it is: what is more urgent begins first. Cannot be changed.
+    /// Scheduling priority. Migrations with a higher priority start first. Immutable.
     #[serde(default)]
     #[x_kube(validation = immutable("priority"))]
     pub priority: MigrationPriority,
-    /// Why. What a person asks for is Manual, and begins as soon as it can; for other reasons it begins only while they hold.
-    /// Cannot be changed.
+    /// Reason for the migration. Users set Manual, which starts as soon as possible. With any other reason, the
+    /// migration starts only while that reason still applies. Immutable.
     #[serde(default)]
     #[x_kube(validation = immutable("reason"))]
     pub reason: MigrationReason,
-    /// Of what the planner proposes: whether it may begin. What a person asks for needs no approval. It cannot be taken back.
+    /// Approval of a migration that the planner proposed. Migrations that users create need no approval. An approval
+    /// cannot be revoked.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self || !oldSelf")
-        .message("approved cannot be taken back: set desired to Cancel to end the move"))]
+        .message("approved cannot be revoked: set desired to Cancel to stop the migration"))]
     pub approved: bool,
-    /// Whether it is to run, wait or end. Cancel is final. Between nodes it is refused once the members of the shard have
-    /// changed: what the move then has left to do is done.
+    /// Requested run state: `Run`, `Pause` or `Cancel`. Cancellation is final. A cancelled tier move leaves moved data
+    /// in place, and a cancelled shard move is rolled back. Once the shard's membership has changed, a shard move can
+    /// no longer be cancelled and runs to completion.
     #[serde(default)]
     #[x_kube(validation = Rule::new("oldSelf != 'Cancel' || self == 'Cancel'")
-        .message("desired cannot leave Cancel: create another Migration to move it after all"))]
+        .message("desired cannot be changed after Cancel: create a new Migration instead"))]
     pub desired: Desired,
-    /// Bytes a second on every node, at least `1Ki`, under the policy's budget; that budget alone if absent.
+    /// Rate limit on each node, in bytes per second, at least `1Ki`. The policy's budget applies as well, and is the
+    /// only limit if this field is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least("1Ki"))]
@@ -164,7 +171,8 @@ pub enum MigrationKind {
     MergeShards,
 }
 
-/// What a replica does.
+/// Role of the replica that AddReplica creates: `Data` (the default) stores records and votes, `Witness` only votes,
+/// and `Reader` is a non-voting read replica. Immutable.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplicaRole {
     /// It stores the shard.

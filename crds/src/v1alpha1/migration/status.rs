@@ -55,18 +55,18 @@ impl MigrationPhase {
     }
 }
 
-/// A figure before a move and after it.
+/// Predicted change of one metric.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Effect {
-    /// Which figure, such as DiskPercent.
+    /// Name of the metric, such as DiskPercent.
     pub figure: String,
-    /// Of which node; of the shard if absent.
+    /// Node that the metric describes. Absent for a metric of the shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// What it was when the move was planned.
+    /// Value when the migration was planned.
     pub before: f64,
-    /// What it is to be after it.
+    /// Predicted value after the migration.
     pub after: f64,
 }
 
@@ -74,30 +74,31 @@ pub struct Effect {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Forecast {
-    /// Bytes that it moves.
+    /// Predicted number of bytes to move.
     #[schemars(schema_with = "count")]
     pub bytes: i64,
-    /// Milliseconds that it takes.
+    /// Predicted duration, in milliseconds.
     #[schemars(schema_with = "count")]
     pub milliseconds: i64,
-    /// What it is to change.
+    /// Predicted changes of node and shard metrics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub effects: Vec<Effect>,
 }
 
-/// An expected effect and what came of it.
+/// Predicted and measured value of one metric.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EffectOutcome {
-    /// Which figure.
+    /// Name of the metric, such as DiskPercent.
     pub figure: String,
-    /// Of which node; of the shard if absent.
+    /// Node that the metric describes. Absent for a metric of the shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// What was forecast.
+    /// Predicted value after the migration.
     pub predicted: f64,
-    /// What was measured; absent where it cannot be told any more. CpuPercent and IoPercent are averages, and come a minute after the end.
+    /// Measured value after the migration. Absent if it can no longer be measured. CpuPercent and IoPercent are
+    /// averages, and are added a minute after the migration ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actual: Option<f64>,
 }
@@ -106,13 +107,13 @@ pub struct EffectOutcome {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationResult {
-    /// Bytes that it moved.
+    /// Number of bytes moved.
     #[schemars(schema_with = "count")]
     pub bytes: i64,
-    /// Milliseconds that it took.
+    /// Duration of the migration, in milliseconds.
     #[schemars(schema_with = "count")]
     pub milliseconds: i64,
-    /// Predicted against actual.
+    /// Predicted and measured values of the metrics in the forecast.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub effects: Vec<EffectOutcome>,
@@ -122,55 +123,56 @@ pub struct MigrationResult {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Planned {
-    /// How often its range had changed.
+    /// Epoch of the shard, a counter that grows when its key range changes.
     #[schemars(schema_with = "count")]
     pub epoch: i64,
-    /// The entry of its log that its members were last changed by.
+    /// Raft log index of the shard's last membership change.
     #[schemars(schema_with = "count")]
     pub members_changed_at: i64,
-    /// The replica that goes, where one goes.
+    /// ID of the replica that the migration removes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub replica: Option<i64>,
 }
 
-/// What is so of a move.
+/// Most recently observed state of the migration.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// How far it is.
+    /// Current phase of the migration.
     #[serde(default)]
     pub phase: MigrationPhase,
-    /// Of a hundred parts, how many are done; never over 100.
+    /// Progress in percent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub progress: Option<i32>,
-    /// Bytes moved.
+    /// Number of bytes moved so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub bytes_moved: Option<i64>,
-    /// How it ended, in words.
+    /// Human-readable description of how the migration ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
-    /// What the shard was like when the move was planned.
+    /// State of the shard when the migration was planned. The migration starts only if this state is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub planned: Option<Planned>,
-    /// What the planner expects of it.
+    /// The planner's forecast of the migration's size, duration and effects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<Box<Forecast>>,
-    /// What came of the forecast.
+    /// Measured size, duration and effects, for comparison with `forecast`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<MigrationResult>>,
-    /// When it began.
+    /// Time at which the migration started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// When it ended.
+    /// Time at which the migration ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
-    /// Progressing, Complete, and Ready: it is what `desired` asks for.
+    /// Conditions of the migration: Progressing, Complete and Ready. Ready is true when the migration is in the state
+    /// that `desired` requests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

@@ -110,7 +110,7 @@ impl TryFrom<&MigrationSpec> for Move {
         let to = || field("spec.to", required("spec.to", spec.to.as_deref())?);
         let shard = || {
             let number = *required("spec.shard", spec.shard.as_ref())?;
-            u64::try_from(number).map_err(|_| wrong("spec.shard", format!("{number} is no number of a shard")))
+            u64::try_from(number).map_err(|_| wrong("spec.shard", format!("{number} is not a valid shard ID")))
         };
         Ok(match spec.kind {
             MigrationKind::ChangeTier => {

@@ -11,23 +11,26 @@ use crate::v1alpha1::{FieldError, field, sized};
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Budget {
-    /// Bytes a second, such as `64Mi`, at least `1Ki`: of moves between media on every node together, and of each move between
-    /// nodes. Lost copies are made anew as fast as the nodes allow.
+    /// Rate limit in bytes per second, such as `64Mi`, and at least `1Ki`. It applies to all tier moves of a node
+    /// together, and to each shard move separately. Repairs of lost replicas are exempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_rate")]
     pub bytes_per_second: Option<String>,
-    /// Bytes, such as `100Gi`, that moves between nodes take within a day; any number by default. Lost copies and nodes that are
-    /// emptied do not count.
+    /// Maximum number of bytes that shard moves transfer per day, such as `100Gi`. Unlimited by default. Repairs of
+    /// lost replicas and drains do not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "byte_size")]
     pub bytes_per_day: Option<String>,
-    /// Replicas that come to a node at a time, and that leave it. Lost copies have as many places of their own.
+    /// Maximum number of concurrent shard moves into a node, and also out of a node. Repairs of lost replicas have a
+    /// separate limit of the same size.
     #[schemars(range(min = 1))]
     pub moves_per_node: i32,
-    /// Replicas of the cluster that move between nodes at a time. Lost copies have as many places of their own.
+    /// Maximum number of concurrent shard moves in the cluster. Repairs of lost replicas have a separate limit of the
+    /// same size.
     #[schemars(range(min = 1))]
     pub moves_per_cluster: i32,
-    /// How often a shard is moved, or another node leads it, within a day. Lost copies and nodes that are emptied do not count.
+    /// Maximum number of moves and leadership transfers of one shard per day. Repairs of lost replicas and drains do
+    /// not count.
     #[schemars(range(min = 1))]
     pub moves_per_shard: i32,
 }

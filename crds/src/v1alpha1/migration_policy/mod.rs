@@ -20,7 +20,7 @@ use crate::names::{ClusterName, PolicyName, PoolName, TierName, name_rule, patte
 use crate::schema::{cluster_name, immutable, pool_names, time_span};
 use crate::time_span::TimeSpan;
 
-/// What a person declares of a policy.
+/// Desired state of the policy.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "thermocline.dev",
@@ -33,7 +33,7 @@ use crate::time_span::TimeSpan;
     status = "MigrationPolicyStatus",
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Where pools have different policies, each tiers by its own, and the one with the most cautious mode governs all moves between nodes. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.",
+    doc = "The rules for tier moves and shard moves. If several policies match a pool, one that lists the pool takes precedence, then the oldest; the others report Conflict. If pools have different policies, each pool's tier moves follow its own policy, and the policy with the most restrictive mode governs all shard moves. Without a policy, a cluster uses the default tiering and only proposes shard moves.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Tiering", type_ = "string", json_path = ".spec.tiering"),
@@ -44,26 +44,28 @@ use crate::time_span::TimeSpan;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationPolicySpec {
-    /// The cluster whose data it moves. Cannot be changed.
+    /// Name of the StorageCluster that the policy applies to. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// The pools it is for; all of the cluster if empty.
+    /// Names of the StoragePools that the policy applies to. If empty, it applies to all pools of the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "pool_names")]
     pub pools: Vec<String>,
-    /// Who says that a move between nodes begins; without a policy Propose. Copies that are
-    /// missing (moves of priority Critical) are made anew at once, whatever it says.
+    /// Approval mode of the planner's migrations. `Auto` starts them without approval. `Propose` creates Migrations
+    /// that wait for `approved: true` and expire after an hour. `Paused` plans none. Repairs of lost replicas (priority
+    /// Critical), drains, splits and Migrations that users create run without approval in every mode.
     #[serde(default)]
     pub mode: Mode,
-    /// Whether records move between tiers. `Paused` stops promotion, eviction, demotion by age and the planner's tier changes,
-    /// so the fastest tier fills with writes.
+    /// Mode of tier moves. `Auto` runs them. `Paused` stops promotion, eviction, demotion by age and the planner's tier
+    /// moves, so the fastest tier fills with writes.
     #[serde(default)]
     pub tiering: Tiering,
-    /// Lower bounds on the read rate of a tier's records, by tier name. The slowest tier takes the rest and must not be named.
-    /// If absent, capacity alone decides promotion: each tier holds the hottest data that fits, and a record that a slower tier
-    /// serves a few times is copied up at once. Demotion by age then uses 1000 reads a day and one within the hour for the fastest
-    /// tier, and 100 reads a day and one within the day for the next.
+    /// Lower bounds on the read rate of a tier's records, keyed by StorageTier name. The slowest tier holds all other
+    /// records and must not be listed. If omitted, capacity alone decides promotion: each tier holds the hottest data
+    /// that fits, and a record is promoted as soon as a slower tier has served it a few times. Demotion by age then
+    /// requires 1000 reads a day and one in the last hour for the fastest tier, and 100 reads a day and one in the last
+    /// day for the next.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "temperatures")]
     pub temperatures: BTreeMap<String, Temperature>,
@@ -72,8 +74,9 @@ pub struct MigrationPolicySpec {
     #[schemars(schema_with = "time_span")]
     #[x_kube(validation = Rule::new("duration(self) >= duration('1s')").message("evaluationInterval must be at least 1s"))]
     pub evaluation_interval: String,
-    /// A key moves up at so many times the rate at which it moves down, so that one on the edge stays where it is. Between nodes,
-    /// what began over a trigger goes on down to the trigger divided by it, and no move is made whose way back would be worth it.
+    /// Factor that prevents data from moving back and forth. A record is promoted at this multiple of the read rate at
+    /// which it is demoted. A trigger of shard moves stays active until its metric falls to the threshold divided by
+    /// this factor. No shard move is planned if moving back would then pay off.
     #[serde(default = "default_hysteresis")]
     #[schemars(range(min = 1.0, max = 100.0))]
     pub hysteresis: f64,
@@ -82,18 +85,20 @@ pub struct MigrationPolicySpec {
     #[serde(default = "default_min_residency")]
     #[schemars(schema_with = "time_span")]
     pub min_residency: String,
-    /// When something moves between nodes: each reason by itself.
+    /// Thresholds that trigger the planner's migrations, by reason.
     #[serde(default)]
     pub triggers: Triggers,
-    /// A node that load was moved from or to is left alone for so long: what it does now has to be measured first.
+    /// Time for which a node is excluded from further load balancing after load was moved to or from it, so that its
+    /// new load can be measured.
     #[serde(default = "default_cooldown")]
     #[schemars(schema_with = "time_span")]
     pub cooldown: String,
-    /// What moves may use.
+    /// Limits on the bandwidth and the number of moves.
     #[serde(default)]
     pub budget: Budget,
-    /// When moves between nodes that can wait may begin; at any time if empty. Lost copies, full and overloaded nodes, those that are
-    /// to go, splits and what a person asks for do not wait, nor do the nodes' own tier moves.
+    /// Maintenance windows, in UTC, in which non-urgent shard moves may start. If empty, they may start at any time.
+    /// Windows do not delay repairs of lost replicas, moves off full, overloaded or draining nodes, splits, Migrations
+    /// that users create, or the nodes' own tier moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub windows: Vec<Window>,
@@ -124,7 +129,7 @@ fn temperatures(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
         "maxProperties": 3,
         "x-kubernetes-validations": [{
             "rule": format!("self.all(tier, tier.matches('{}'))", pattern(TierName::MAX)),
-            "message": "temperatures must be given by the names of StorageTiers",
+            "message": "the keys of temperatures must be StorageTier names",
         }],
     })
 }
@@ -152,19 +157,19 @@ pub enum Tiering {
     Paused,
 }
 
-/// What earns a key its place in a tier.
+/// Minimum read rate and recency of the records in one tier.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!has(self.readWithin) || duration(self.readWithin) <= duration(self.per)").message("readWithin must not be longer than per"))]
 pub struct Temperature {
-    /// Read more often than this ...
+    /// Number of reads per period `per` that a record must exceed.
     #[schemars(range(min = 0.0, max = 1_000_000_000.0))]
     pub reads: f64,
-    /// ... in this long, such as `24h` ...
+    /// Period over which `reads` is counted, such as `24h`.
     #[serde(default = "default_per")]
     #[schemars(schema_with = "time_span")]
     pub per: String,
-    /// ... and read within this long, such as `1h`.
+    /// Maximum time since the record's last read, such as `1h`. Must not be longer than `per`.
     #[schemars(schema_with = "time_span")]
     pub read_within: String,
 }
@@ -173,20 +178,21 @@ fn default_per() -> String {
     "24h".to_owned()
 }
 
-/// What is so of a policy.
+/// Most recently observed state of the policy.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationPolicyStatus {
-    /// The generation of the spec that this status was judged at.
+    /// Value of `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The pools it governs.
+    /// Names of the StoragePools that the policy governs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pools: Vec<String>,
-    /// Moves that are called for and cannot be made, one example for each reason that lasts. What was done stands in the Migrations.
+    /// Moves that the planner needs but cannot make, with one example for each persistent cause. Accepted moves are
+    /// recorded as Migrations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<String>,
-    /// InForce and Ready.
+    /// Conditions of the policy: InForce and Ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

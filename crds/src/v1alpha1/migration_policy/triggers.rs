@@ -7,7 +7,7 @@ use crate::schema::time_span;
 use crate::time_span::{PATTERN, TimeSpan};
 use crate::v1alpha1::{FieldError, field};
 
-/// A reason for moves between nodes that a policy can do without.
+/// Migration reason that a policy can disable.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trigger {
     /// Processors or devices of a node are busy: others lead its shards, or have them.
@@ -29,34 +29,39 @@ pub enum Trigger {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Triggers {
-    /// Reasons that nothing is done for, whatever the figures. Lost copies are made anew, nodes that are to go are emptied and
-    /// shards are split all the same.
+    /// Reasons for which the planner starts no migrations: NodeOverload, DiskFull, HotDataReplication, ColdDataArchive,
+    /// NetworkOptimization or Rebalance. Repairs of lost replicas, drains and splits cannot be disabled.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "reasons")]
     pub disabled: Vec<Trigger>,
-    /// DiskFull: a tier of a node holds more than this percentage of its capacity. Nothing is moved to where it would be so.
+    /// DiskFull threshold: the usage of a tier on a node, in percent of its capacity. No move may take its target over
+    /// this threshold.
     #[schemars(range(min = 1, max = 100))]
     pub disk_usage_percent: i32,
-    /// NodeOverload: a node uses more than this percentage of its processors. Nothing is moved to where it would be so.
+    /// NodeOverload threshold: the CPU utilization of a node, in percent. No move may take its target over this
+    /// threshold.
     #[schemars(range(min = 1, max = 100))]
     pub cpu_percent: i32,
-    /// NodeOverload: a device of a node is busy for more than this percentage of the time. Nothing is moved to where it would be so.
+    /// NodeOverload threshold: the percentage of time that a device of a node is busy. No move may take its target over
+    /// this threshold.
     #[schemars(range(min = 1, max = 100))]
     pub io_percent: i32,
-    /// HotDataReplication: a shard has so many hot keys, and carries more than its share of its node's load.
+    /// HotDataReplication threshold: the number of hot keys at which a shard gets read replicas. The shard must also
+    /// carry more than its share of its node's load.
     #[schemars(range(min = 1))]
     pub hot_keys: i64,
-    /// ColdDataArchive: number of cold keys from which a shard is moved out of a tier that is over its low watermark. All keys of
-    /// a shard that has been nearly idle for `minResidency` are cold.
+    /// ColdDataArchive threshold: the number of cold keys at which a shard is moved out of a tier that is over its low
+    /// watermark. All keys of a shard that has been nearly idle for `minResidency` are cold.
     #[schemars(range(min = 1))]
     pub cold_keys: i64,
-    /// A node that nobody has heard for so long, at least `10s`, is lost: what it had is made anew on others.
+    /// Time after which an unreachable node is considered lost and its replicas are re-created on other nodes. At least
+    /// `10s`, because nodes send a heartbeat every 5 seconds.
     #[schemars(schema_with = "node_lost_after")]
     pub node_lost_after: String,
-    /// NetworkOptimization: a request takes longer than this from the zone of most clients to the leader and back.
+    /// NetworkOptimization threshold: the round-trip time between a shard's leader and the zone of most of its clients.
     #[schemars(schema_with = "time_span")]
     pub cross_zone_latency: String,
-    /// Rebalance: a node differs from the mean of its pool, in disk or load, by more than this percentage of it.
+    /// Rebalance threshold: the deviation of a node's disk usage or load from its pool's mean, in percent of that mean.
     #[schemars(range(min = 1))]
     pub imbalance_percent: i32,
 }
@@ -90,7 +95,7 @@ fn node_lost_after(_: &mut SchemaGenerator) -> Schema {
         "pattern": PATTERN,
         "x-kubernetes-validations": [{
             "rule": "duration(self) >= duration('10s')",
-            "message": "nodeLostAfter must be at least 10s: a node that is there says something every 5 seconds",
+            "message": "nodeLostAfter must be at least 10s: nodes send a heartbeat every 5 seconds",
         }],
     })
 }

@@ -25,18 +25,18 @@ pub enum Day {
     Sunday,
 }
 
-/// A part of the day, in UTC.
+/// A recurring maintenance window, in UTC.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Window {
-    /// The days it begins on; every day if empty.
+    /// Days of the week on which the window opens, such as `Monday`. If empty, it opens every day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "days")]
     pub days: Vec<Day>,
-    /// When it begins, such as `"22:00"`.
+    /// Start time of the window, such as `"22:00"`.
     #[schemars(schema_with = "time_of_day")]
     pub from: String,
-    /// When it ends, such as `"06:00"`: on the next day where that is not after `from`.
+    /// End time of the window, such as `"06:00"`. If it is not later than `from`, the window ends on the next day.
     #[schemars(schema_with = "time_of_day")]
     pub to: String,
 }

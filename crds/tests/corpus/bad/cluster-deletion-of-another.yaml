@@ -1,4 +1,4 @@
-# expect: with deletionPolicy Delete all data goes with the cluster: deletionConfirmation must be the cluster's name
+# expect: deletionPolicy Delete deletes all data with the cluster: deletionConfirmation must be the cluster's name
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

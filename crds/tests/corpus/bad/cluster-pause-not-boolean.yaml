@@ -1,4 +1,4 @@
-# expect: spec.pause: must be true or false, not text
+# expect: spec.pause: must be true or false, not a string
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

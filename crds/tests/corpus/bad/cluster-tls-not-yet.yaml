@@ -1,4 +1,4 @@
-# expect: spec.tls: `tls` sets up encryption of connections, which this version does not have; keep the listeners on a trusted network: allowed are defaults, deletionConfirmation
+# expect: spec.tls: `tls` configures encryption in transit, which this version does not support; keep the listeners on a trusted network: allowed fields are defaults, deletionConfirmation
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

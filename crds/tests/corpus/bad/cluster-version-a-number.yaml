@@ -1,4 +1,4 @@
-# expect: spec.version: must be text (put quotes around a number), not a number
+# expect: spec.version: must be a string (put quotes around a number), not a number
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

@@ -1,4 +1,4 @@
-# expect: field names must be text
+# expect: field names must be strings
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: metadata.labels.tier: must be text: put quotes around it
+# expect: metadata.labels.tier: must be a string: put quotes around it
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

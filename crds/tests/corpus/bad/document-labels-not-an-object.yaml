@@ -1,4 +1,4 @@
-# expect: metadata.labels: must be an object of texts
+# expect: metadata.labels: must be a map of strings
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: metadata.namespace: must be text
+# expect: metadata.namespace: must be a string
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

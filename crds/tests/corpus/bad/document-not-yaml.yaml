@@ -1,4 +1,4 @@
-# expect: not readable as YAML
+# expect: invalid YAML
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: specs: unknown field: allowed are apiVersion, kind, metadata and spec
+# expect: specs: unknown field: allowed fields are apiVersion, kind, metadata and spec
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: approved cannot be taken back
+# expect: approved cannot be revoked
 # update
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration

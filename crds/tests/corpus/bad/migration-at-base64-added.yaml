@@ -1,4 +1,4 @@
-# expect: from, role, at and atBase64 cannot be added or taken away
+# expect: from, role, at and atBase64 cannot be added or removed
 # update
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration

@@ -1,4 +1,4 @@
-# expect: at and atBase64 are for SplitShard alone
+# expect: at and atBase64 are allowed only for SplitShard
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

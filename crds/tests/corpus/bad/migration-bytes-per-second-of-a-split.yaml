@@ -1,4 +1,4 @@
-# expect: bytesPerSecond is for kinds that copy data
+# expect: bytesPerSecond is allowed only for kinds that copy data
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,4 +1,4 @@
-# expect: desired cannot leave Cancel
+# expect: desired cannot be changed after Cancel
 # update
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration

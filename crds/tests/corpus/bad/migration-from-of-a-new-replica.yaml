@@ -1,4 +1,4 @@
-# expect: from must be given for MoveReplica and RemoveReplica
+# expect: from is required for MoveReplica and RemoveReplica
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

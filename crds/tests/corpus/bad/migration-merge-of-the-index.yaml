@@ -1,4 +1,4 @@
-# expect: shard 0 keeps the index of shards and can be neither split nor merged
+# expect: shard 0 is the meta shard and cannot be split or merged
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

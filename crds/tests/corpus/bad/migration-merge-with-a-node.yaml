@@ -1,4 +1,4 @@
-# expect: to must be given for MoveReplica, AddReplica and TransferLeader and for no other kind
+# expect: to is required for MoveReplica, AddReplica and TransferLeader, and forbidden for other kinds
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

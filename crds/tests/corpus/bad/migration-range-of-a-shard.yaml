@@ -1,4 +1,4 @@
-# expect: range must be given for ChangeTier and for no other kind
+# expect: range is required for ChangeTier and forbidden for other kinds
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,4 +1,4 @@
-# expect: role is for AddReplica alone
+# expect: role is allowed only for AddReplica
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,4 +1,4 @@
-# expect: shard must be given for every kind but ChangeTier
+# expect: shard is required for every kind except ChangeTier
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,4 +1,4 @@
-# expect: to must be given for MoveReplica, AddReplica and TransferLeader
+# expect: to is required for MoveReplica, AddReplica and TransferLeader
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

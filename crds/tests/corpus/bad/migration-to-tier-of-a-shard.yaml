@@ -1,4 +1,4 @@
-# expect: toTier must be given for ChangeTier and for no other kind
+# expect: toTier is required for ChangeTier and forbidden for other kinds
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.pools[1]: stands twice
+# expect: spec.pools[1]: duplicate entry
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

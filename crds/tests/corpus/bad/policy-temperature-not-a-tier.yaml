@@ -1,4 +1,4 @@
-# expect: temperatures must be given by the names of StorageTiers
+# expect: the keys of temperatures must be StorageTier names
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.triggers.disabled[1]: stands twice
+# expect: spec.triggers.disabled[1]: duplicate entry
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

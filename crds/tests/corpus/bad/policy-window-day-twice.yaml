@@ -1,4 +1,4 @@
-# expect: spec.windows[0].days[1]: stands twice
+# expect: spec.windows[0].days[1]: duplicate entry
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

@@ -1,4 +1,4 @@
-# expect: ["example.com/ticket"]: must be text: put quotes around it
+# expect: ["example.com/ticket"]: must be a string: put quotes around it
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

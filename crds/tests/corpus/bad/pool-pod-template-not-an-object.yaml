@@ -1,4 +1,4 @@
-# expect: spec.podTemplate: must be an object, not text
+# expect: spec.podTemplate: must be an object, not a string
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,4 +1,4 @@
-# expect: with data 1 one is enough
+# expect: at least 1 for data 1
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,4 +1,4 @@
-# expect: With data 2 (the default) or 3 there must be 3 replicas or more
+# expect: replicas must be at least 3 for replication.data 2 (the default) or 3
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,4 +1,4 @@
-# expect: 2 data replicas have a witness
+# expect: 2 data replicas need a witness
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

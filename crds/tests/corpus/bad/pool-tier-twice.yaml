@@ -1,4 +1,4 @@
-# expect: spec.tiers[1]: name stands twice
+# expect: spec.tiers[1]: duplicate name
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.profile.compressionPerLevel[1]: level stands twice
+# expect: spec.profile.compressionPerLevel[1]: duplicate level
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

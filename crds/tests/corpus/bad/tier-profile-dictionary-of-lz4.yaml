@@ -1,4 +1,4 @@
-# expect: compressionDictionary is for compression: Zstd
+# expect: compressionDictionary requires Zstd compression
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: compressionLevel is for compression: Zstd
+# expect: compressionLevel requires Zstd compression
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.profile.bloomBits: unknown field: allowed are blockSize, cache
+# expect: spec.profile.bloomBits: unknown field: allowed fields are blockSize, cache
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

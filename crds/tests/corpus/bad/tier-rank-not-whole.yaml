@@ -1,4 +1,4 @@
-# expect: spec.rank: must be a whole number
+# expect: spec.rank: must be an integer
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec: reserve leaves nothing of the tier: it must be less than size
+# expect: spec: reserve must be less than size
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.toTier: no StorageTier "cold" of cluster "demo": there is hot
+# expect: spec.toTier: no StorageTier "cold" in cluster "demo": found only hot
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

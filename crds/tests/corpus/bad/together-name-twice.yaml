@@ -1,4 +1,4 @@
-# expect: metadata.name: stands twice
+# expect: metadata.name: duplicate name
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

@@ -1,4 +1,4 @@
-# expect: spec.cluster: no StorageCluster "demo": there is none yet
+# expect: spec.cluster: no StorageCluster "demo": none exists yet
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier

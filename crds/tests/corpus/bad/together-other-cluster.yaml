@@ -1,4 +1,4 @@
-# expect: spec.cluster: no StorageCluster "other": there is demo
+# expect: spec.cluster: no StorageCluster "other": found only demo
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

@@ -1,4 +1,4 @@
-# expect: cold is the slowest tier and takes the rest
+# expect: cold is the slowest tier and holds all remaining data
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

@@ -1,4 +1,4 @@
-# expect: spec.temperatures.warm: no StorageTier "warm" of cluster "demo": there is hot, cold
+# expect: spec.temperatures.warm: no StorageTier "warm" in cluster "demo": found only hot, cold
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

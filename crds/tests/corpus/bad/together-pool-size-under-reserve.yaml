@@ -1,4 +1,4 @@
-# expect: spec.tiers[0].size: 64Mi leaves nothing after the tier's reserve of 64Mi
+# expect: spec.tiers[0].size: 64Mi must be greater than the tier's reserve of 64Mi
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

@@ -1,4 +1,4 @@
-# expect: spec.tiers[0].name: no StorageTier "hot" of cluster "demo": there is cold
+# expect: spec.tiers[0].name: no StorageTier "hot" in cluster "demo": found only cold
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

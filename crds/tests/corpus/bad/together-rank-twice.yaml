@@ -1,4 +1,4 @@
-# expect: spec.rank: 0 is the rank of hot already
+# expect: spec.rank: 0 is already the rank of hot
 # together
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
