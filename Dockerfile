@@ -1,11 +1,11 @@
-# The image of the node, the operator and thermoctl: `docker build -t thermocline/thermocline:0.1.0 .`
+# Image with the node, the operator and thermoctl. Build it with `docker build -t thermocline/thermocline:0.1.0 .`
 #
-# Without Docker `make image` writes one with the same files: scripts/image-files chooses them for both.
+# `make image` builds an image with the same files without Docker. Both use scripts/image-files to select the files.
 FROM rust:1.95-bookworm AS builder
 RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-# What the nodes say they are; by default the version of the sources.
+# Version that the nodes report. Defaults to the version in the sources.
 ARG VERSION
 RUN ${VERSION:+env THERMOCLINE_VERSION="$VERSION"} cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
 RUN PROGRAMS=target/release scripts/image-files /image

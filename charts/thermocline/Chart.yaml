@@ -1,6 +1,6 @@
 apiVersion: v2
 name: thermocline
-description: The Thermocline operator, which runs ordered, replicated key-value stores on the disks that Kubernetes nodes have
+description: Kubernetes operator for Thermocline, an ordered, replicated key-value store with tiered storage
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,115 +1,129 @@
 image:
-  # The operator's image; the nodes' program is in it too.
+  # Repository of the operator's container `image`. The same image contains the node binary, and is the default for node
+  # pods.
   repository: thermocline/thermocline
-  # Of the operator alone, by default the version of the chart's application. Nodes run the tag of their `spec.version`, or `spec.image`.
+  # Tag of the operator's container `image`. Defaults to the chart's `appVersion`. Nodes use the `spec.version` or
+  # `spec.image` of their StorageCluster instead.
   tag: ""
-  # When the image is fetched.
+  # `imagePullPolicy` of the operator container.
   pullPolicy: IfNotPresent
-# Secrets by which the operator's image may be fetched; for nodes they are in the pool's `podTemplate`.
+# `imagePullSecrets` of the operator pods. For node pods, set them in the StoragePool's `podTemplate`.
 imagePullSecrets: []
 
-# Operators that run; one of them acts, the others take over within seconds.
+# `replicas` of the operator Deployment. One replica is the elected leader, and a standby takes over within seconds.
 replicas: 2
 
 scope:
-  # `Cluster`: follow the objects of all namespaces. `Namespace`: those of one; several need a release each.
+  # Namespaces that the operator watches: `Cluster` for all of them, or `Namespace` for one. With `Namespace`, install
+  # one release per namespace.
   kind: Cluster
-  # With `Namespace`: which; by default the release's own.
+  # Namespace to watch if `scope.kind` is `Namespace`. Defaults to the release namespace.
   namespace: ""
 
 crds:
-  # Whether the definitions of the six kinds are applied, by a Job with an account and rights of its own. They are never taken back or removed.
+  # Install and upgrade the CRDs, with a hook Job that has its own ServiceAccount and RBAC permissions. The CRDs are
+  # never rolled back or deleted.
   install: true
 
 serviceAccount:
-  # Whether the operator's account is made.
+  # Create the operator's ServiceAccount.
   create: true
-  # By default the release's name.
+  # `serviceAccountName` of the operator pods. Defaults to the release name, with `-thermocline` appended unless it
+  # contains `thermocline`.
   name: ""
-  # Its annotations.
+  # `metadata.annotations` of the operator's ServiceAccount.
   annotations: {}
 
 rbac:
-  # Whether the operator's rights are granted, and those of people who may view, edit and approve.
+  # Create the operator's RBAC roles and bindings, and the aggregated ClusterRoles that let users view, edit and
+  # approve.
   create: true
 
 approval:
-  # Whether only those may approve a proposed Migration who have the verb `approve` on migrations.thermocline.dev, as admins have.
+  # Create a ValidatingAdmissionPolicy that requires the RBAC verb `approve` on migrations.thermocline.dev to approve a
+  # Migration. The `admin` ClusterRole has that verb.
   guarded: true
 
 podDisruptionBudget:
-  # Whether an operator stays while machines are drained.
+  # Create a PodDisruptionBudget for the operator pods, if `replicas` is greater than 1.
   enabled: true
-  # How many stay, or which percentage.
+  # `minAvailable` of the PodDisruptionBudget: a number of pods or a percentage.
   minAvailable: 1
-  # Whether one that is not ready may always be evicted: `AlwaysAllow` or `IfHealthyBudget`.
+  # `unhealthyPodEvictionPolicy` of the PodDisruptionBudget: `AlwaysAllow` or `IfHealthyBudget`.
   unhealthyPodEvictionPolicy: AlwaysAllow
 
 networkPolicy:
-  # Lets others reach the operator's metrics and health alone. Needs a network that enforces policies.
+  # Create a NetworkPolicy that limits ingress to the operator pods to the metrics and health port. Requires a network
+  # plugin that enforces NetworkPolicies.
   enabled: false
 
 monitoring:
   podMonitors:
-    # Has Prometheus' operator read the operator and all nodes.
+    # Create Prometheus Operator PodMonitors that scrape the operator and all nodes.
     enabled: false
-    # How often.
+    # Scrape `interval` of the PodMonitors.
     interval: 30s
-    # Those by which your Prometheus finds them, such as `release: prometheus`.
+    # Additional `metadata.labels` of the PodMonitors, to match your Prometheus's `podMonitorSelector`, such as
+    # `release: prometheus`.
     labels: {}
   serviceMonitors:
-    # The same by ServiceMonitors, instead of PodMonitors.
+    # Create ServiceMonitors that scrape the operator and all nodes. Mutually exclusive with
+    # `monitoring.podMonitors.enabled`.
     enabled: false
-    # How often.
+    # Scrape `interval` of the ServiceMonitors.
     interval: 30s
-    # As above.
+    # Additional `metadata.labels` of the ServiceMonitors, to match your Prometheus's `serviceMonitorSelector`.
     labels: {}
   rules:
-    # Has Prometheus' operator tell what a person should know; docs/runbooks.md says what to do.
+    # Create a PrometheusRule with the alerts. Their runbooks are in docs/runbooks.md.
     enabled: false
-    # As above.
+    # Additional `metadata.labels` of the PrometheusRule, to match your Prometheus's `ruleSelector`.
     labels: {}
-    # Where a browser finds this project's files, with a slash at its end: put before the runbooks' paths.
+    # Base URL of this repository's files, with a trailing slash. It is prepended to the runbook path of each alert.
     source: ""
-    # By alert, what is laid over its rule, such as `for` or `labels`; `disabled: true` leaves it out.
+    # Fields to merge into the alerting rules, keyed by alert name, such as `for` or `labels`. `disabled: true` omits
+    # the alert.
     overrides: {}
   dashboards:
-    # Makes a ConfigMap of each dashboard, which Grafana's sidecar finds by its label.
+    # Create a ConfigMap for each Grafana dashboard, for discovery by Grafana's dashboard sidecar.
     enabled: false
-    # By default the release's own.
+    # `metadata.namespace` of the dashboard ConfigMaps. Defaults to the release namespace.
     namespace: ""
     labels:
-      # The label that the sidecar looks for.
+      # Entry in `metadata.labels` of the dashboard ConfigMaps that the sidecar selects.
       grafana_dashboard: "1"
-    # Such as the folder in Grafana.
+    # `metadata.annotations` of the dashboard ConfigMaps, for example to choose the Grafana folder.
     annotations: {}
 
-# Which logs are written: a level, or levels by module.
+# Log filter of the operator (`THERMOCLINE_LOG`): one level, or a level per module.
 log: info
 
 resources:
   requests:
-    # Of a processor.
+    # `resources.requests.cpu` of the operator container.
     cpu: 50m
-    # Enough for some dozens of stores.
+    # `resources.requests.memory` of the operator container. The default is enough for a few dozen StorageClusters.
     memory: 64Mi
   limits:
-    # Beyond it the operator is begun anew; stores do not notice.
+    # `resources.limits.memory` of the operator container. If the operator exceeds it and is restarted, the clusters
+    # keep serving.
     memory: 256Mi
 
-# Variables of the operator's environment.
+# Additional `env` entries of the operator container.
 extraEnvs: []
-# Annotations of the operator's pods.
+# `metadata.annotations` of the operator pods.
 podAnnotations: {}
-# Labels of the operator's pods.
+# Additional `metadata.labels` of the operator pods.
 podLabels: {}
-# Labels of the machines that they may go to.
+# `nodeSelector` of the operator pods.
 nodeSelector: {}
-# Of which machines they bear the taints. From one that is away the operator is taken after half a minute, not after five.
+# `tolerations` of the operator pods. The defaults evict a pod from a not-ready or unreachable Kubernetes node after 30
+# seconds instead of 5 minutes.
 tolerations:
   - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
   - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
-# Where they may be; by default on machines of their own, if there are enough.
+# `affinity` of the operator pods. If empty, a topology spread constraint prefers a different Kubernetes node for each
+# pod.
 affinity: {}
-# How important they are beside others.
+# `priorityClassName` of the operator pods.
 priorityClassName: ""

@@ -21,7 +21,7 @@ spec:
     - expression: >-
         !variables.approves ||
         authorizer.group('thermocline.dev').resource('migrations').namespace(request.namespace).name(object.metadata.name).check('approve').allowed()
-      message: "spec.approved: true needs the right to approve: the verb approve on migrations.thermocline.dev"
+      message: "setting spec.approved to true requires the RBAC verb approve on migrations.thermocline.dev"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -17,7 +17,7 @@ spec:
   podMetricsEndpoints:
     - port: http
       interval: {{ $monitors.interval }}
-      # The figures of a cluster name its own namespace.
+      # Keep the namespace label of per-cluster metrics, which names the StorageCluster's namespace.
       honorLabels: true
 ---
 apiVersion: monitoring.coreos.com/v1

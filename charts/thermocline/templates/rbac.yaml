@@ -3,7 +3,7 @@
 {{- $subject := printf "{kind: ServiceAccount, name: %s, namespace: %s}" (include "thermocline.account" .) .Release.Namespace }}
 {{- $rights := .Files.Get "files/rights.yaml" | fromYaml }}
 {{- $one := eq .Values.scope.kind "Namespace" }}
-# What a fleet is made of, where its objects are. No Secrets.
+# Access to the custom resources and their child objects in the watched namespaces. Secrets are not included.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $one | ternary "Role" "ClusterRole" }}
 metadata:
@@ -25,7 +25,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $one | ternary "Role" "ClusterRole" }}, name: {{ $name }}}
 subjects: [{{ $subject }}]
 ---
-# The machines say in which zone a pod is and whether they answer, volumes on which machines they can be, StorageClasses whether they grow.
+# Read access to Nodes (zone and readiness), PersistentVolumes (node affinity), StorageClasses (volume expansion) and CRDs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -41,7 +41,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-machines}
 subjects: [{{ $subject }}]
 ---
-# By this lease one of several operators acts.
+# Access to the Lease for leader election among the operator replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -2,7 +2,7 @@
 {{- if (.Values.monitoring.serviceMonitors).enabled }}
 {{- $monitors := .Values.monitoring.serviceMonitors }}
 {{- if .Values.monitoring.podMonitors.enabled }}
-{{- fail "monitoring.podMonitors and monitoring.serviceMonitors read the same pods: enable one of them" }}
+{{- fail "monitoring.podMonitors and monitoring.serviceMonitors scrape the same pods: enable only one of them" }}
 {{- end }}
 apiVersion: v1
 kind: Service
@@ -31,7 +31,7 @@ spec:
   endpoints:
     - port: http
       interval: {{ $monitors.interval }}
-      # The figures of a cluster name its own namespace.
+      # Keep the namespace label of per-cluster metrics, which names the StorageCluster's namespace.
       honorLabels: true
 ---
 apiVersion: monitoring.coreos.com/v1

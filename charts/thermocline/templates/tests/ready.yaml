@@ -22,7 +22,7 @@ spec:
     - name: test
       image: {{ include "thermocline.image" . }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      # Reads every kind with the operator's own rights, and says what is missing.
+      # Reads each custom resource kind with the operator's ServiceAccount, and reports what is missing.
       command: [/bin/thermocline-operator, --check]
       env:
         - name: POD_NAME
