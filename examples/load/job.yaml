@@ -1,4 +1,4 @@
-# 20,000 records, of which one in twenty is read nearly always. `kubectl get storagetiers --watch` shows where they go.
+# Loads 20,000 records and sends nearly all reads to 5 % of them. `kubectl get storagetiers --watch` shows the tier moves.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,5 +1,5 @@
-# The quick start's policy with hours made seconds, so that data is seen to move within minutes: what was read at least a few times in the
-# last half minute is hot, what was read at all in the last minute is warm.
+# The quickstart policy with periods of seconds instead of hours, so that tier moves are visible within minutes.
+# A record is hot after a few reads in the last 30 seconds, and warm after any read in the last minute.
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

@@ -5,7 +5,7 @@ metadata:
   name: by-heat
 spec:
   cluster: demo
-  # Shard moves that balance the nodes begin without approval.
+  # Shard moves that balance the nodes start without approval.
   mode: Auto
   budget:
     bytesPerSecond: 64Mi

@@ -1,5 +1,4 @@
-# Three like nodes that keep every shard twice, and the end of its log a third time. Shards are small, so that there are some to
-# balance.
+# Three identical nodes. Each shard has two data replicas and a witness. Shards are small, so that there are enough to rebalance.
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

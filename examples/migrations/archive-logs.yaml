@@ -1,6 +1,6 @@
-# One move by hand: every key that begins with logs/ goes to the cold tier. Apply it with
+# A manual tier move of all keys with the prefix logs/ to the cold tier. Apply it with
 #   thermoctl apply -f examples/migrations/archive-logs.yaml
-# and change `desired` to Pause or Cancel to hold or end it.
+# Set `desired` to Pause or Cancel to pause or cancel it.
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

@@ -1,5 +1,5 @@
-# One move between nodes by hand: the replica of shard 1 goes from one node to another.
-# `thermoctl get tcm` shows how far it is; `desired` pauses or, until the members of the shard change, cancels it.
+# A manual shard move: the replica of shard 1 moves from main-0 to main-3. `thermoctl get tcm` shows the progress.
+# Set `desired` to Pause or Cancel to pause or cancel it. It can be cancelled only until the shard's membership changes.
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

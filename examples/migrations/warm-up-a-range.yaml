@@ -1,4 +1,4 @@
-# A range between two keys, given as bytes in Base64 (0x00 up to 0x80), up to the warm tier and not faster than 8 MiB/s a node.
+# Moves a range of binary keys (0x00 up to 0x80, in Base64) to the warm tier, at no more than 8 MiB/s per node.
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

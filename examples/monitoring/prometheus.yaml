@@ -1,5 +1,6 @@
-# Prometheus without its operator: reads every store and the operator itself, with the labels that our dashboards and alerts ask for.
-# It needs to get, list and watch pods, and the two files beside it: this one, and charts/thermocline/files/alerts.yaml.
+# Configuration for Prometheus without the Prometheus Operator. It scrapes all nodes and the Thermocline operator, and adds the
+# labels that the dashboards and alerts use. Prometheus needs RBAC permissions to get, list and watch pods.
+# Put charts/thermocline/files/alerts.yaml in the same directory as this file.
 global:
   scrape_interval: 30s
 rule_files: [alerts.yaml]
@@ -15,7 +16,7 @@ scrape_configs:
       - {source_labels: [__meta_kubernetes_pod_label_thermocline_dev_cluster], target_label: cluster}
       - {source_labels: [__meta_kubernetes_pod_label_thermocline_dev_node], target_label: node}
   - job_name: thermocline-operator
-    # The figures of a cluster name its own namespace.
+    # Keep the namespace label of per-cluster metrics, which names the StorageCluster's namespace.
     honor_labels: true
     kubernetes_sd_configs:
       - role: pod

@@ -1,4 +1,4 @@
-# Three more nodes for the quick start, on machines without a slow disk. Its shards may be on the nodes of either pool.
+# A second pool for the quickstart cluster: three nodes on hosts without a slow disk. Shards are spread over both pools.
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,4 +1,4 @@
-# A cluster on one machine: three nodes, three tiers each. Start it with
+# A cluster of three nodes with three tiers each. Start it as a local cluster with
 #   thermoctl local up -f examples/quickstart
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster

@@ -1,4 +1,4 @@
-# When data moves between tiers and between nodes. These are the defaults, written out.
+# The rules for tier moves and shard moves. All values shown are the defaults.
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:
@@ -18,7 +18,7 @@ spec:
   evaluationInterval: 1h
   hysteresis: 2
   minResidency: 10m
-  # Between nodes: what can wait is proposed, and begins once a person approves it. `Auto` lets it begin by itself.
+  # Non-urgent shard moves are proposed and wait for approval. With `Auto`, they start without approval.
   mode: Propose
   triggers:
     diskUsagePercent: 85
@@ -34,7 +34,7 @@ spec:
     movesPerNode: 2
     movesPerCluster: 8
     movesPerShard: 4
-  # At night only, in UTC:
+  # To start non-urgent shard moves only at night (UTC):
   # windows:
   #   - from: "22:00"
   #     to: "06:00"

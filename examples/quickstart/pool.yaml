@@ -1,4 +1,4 @@
-# Three like nodes. They keep every record twice, on two of them, and the third one votes, so that any of them can be lost.
+# Three identical nodes. Each shard has two data replicas and a witness, so the cluster tolerates the loss of any one node.
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

@@ -1,5 +1,5 @@
-# The three media, fastest first. On a laptop all of them are folders of one disk: `throttle` holds the slower ones to what
-# such media reach, so that the difference shows. Leave it out where each tier has a device of its own.
+# Three tiers, fastest first. On a laptop, all of them are directories on one disk, and `throttle` emulates the slower media.
+# Omit `throttle` if each tier has its own device.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:
