@@ -1,4 +1,4 @@
-# expect: spec.toTier: "Cold" is not allowed: it must be a name: 1 to 24 characters
+# expect: spec.toTier: "Cold" is not allowed: it must be a name of 1 to 24 characters
 apiVersion: thermocline.dev/v1alpha1
 kind: Migration
 metadata:

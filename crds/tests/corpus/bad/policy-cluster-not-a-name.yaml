@@ -1,4 +1,4 @@
-# expect: spec.cluster: "Demo" is not allowed: it must be a name: 1 to 40 characters
+# expect: spec.cluster: "Demo" is not allowed: it must be a name of 1 to 40 characters
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.pools[0]: "Main" is not allowed: it must be a name: 1 to 40 characters
+# expect: spec.pools[0]: "Main" is not allowed: it must be a name of 1 to 40 characters
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

@@ -1,4 +1,4 @@
-# expect: spec.windows[0].from: "24:00" is not allowed: it must be a time of the day
+# expect: spec.windows[0].from: "24:00" is not allowed: it must be a time of day
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:

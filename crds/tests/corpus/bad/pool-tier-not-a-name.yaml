@@ -1,4 +1,4 @@
-# expect: spec.tiers[0].name: "Hot" is not allowed: it must be a name: 1 to 24 characters
+# expect: spec.tiers[0].name: "Hot" is not allowed: it must be a name of 1 to 24 characters
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:
