@@ -42,6 +42,6 @@ pub fn ended_without(silent: &[String], printer: &Printer) -> ExitCode {
     if silent.is_empty() {
         return ExitCode::Success;
     }
-    printer.warn(&format!("not answered: {}; see whether these nodes run", silent.join(", ")));
+    printer.warn(&format!("no response from {}; check that these nodes are running", silent.join(", ")));
     ExitCode::Unavailable
 }

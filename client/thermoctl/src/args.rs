@@ -18,7 +18,7 @@ use crate::{
 pub use fleet::{DemoArguments, LocalArguments, LocalCommand};
 pub use objects::{DeleteArguments, DrainArguments, ManifestArguments, ObjectArguments};
 
-/// Reads, writes and watches a Thermocline cluster, and runs one on this machine.
+/// Read, write and inspect a Thermocline cluster, or run one on this host.
 #[derive(Debug, Parser)]
 #[command(
     name = "thermoctl",
@@ -38,24 +38,24 @@ pub struct Arguments {
 
 /// Options of every command.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub struct Global {
-    /// State folder of a local fleet [default: the only one under $XDG_STATE_HOME/thermocline or ~/.local/state/thermocline]
+    /// State directory of a local cluster [default: the only one under $XDG_STATE_HOME/thermocline or ~/.local/state/thermocline]
     #[arg(long, global = true, env = "THERMOCLINE_HOME", value_name = "DIR")]
     pub home: Option<PathBuf>,
-    /// Nodes of a cluster, several separated by commas; wins over --home
+    /// Comma-separated node addresses. Takes precedence over --home
     #[arg(long, global = true, value_name = "HOST:KVPORT:ADMINPORT,...")]
     pub endpoints: Option<String>,
-    /// Form of the answer
-    #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORM")]
+    /// Output format
+    #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub output: Format,
-    /// How long a call may take, its retries included, e.g. 500ms or 2m
+    /// Timeout of each request, including retries, e.g. 500ms or 2m
     #[arg(long, global = true, default_value = "10s", value_parser = parse_some_time, value_name = "TIME")]
     pub timeout: Duration,
-    /// Colours: auto leaves them out where there is no terminal or NO_COLOR is set
+    /// When to use colours
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
     pub color: ColorChoice,
-    /// Say more on standard error; twice for every retry
+    /// Log more to standard error. Pass it twice to log every retry
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub verbose: u8,
 }
@@ -71,45 +71,45 @@ pub enum Command {
     Del(DelArguments),
     /// List records in key order
     Scan(ScanArguments),
-    /// Write the records of a file (JSONL or CSV)
+    /// Import records from a JSONL or CSV file
     Import(ImportArguments),
-    /// Write records to a file (JSONL or CSV)
+    /// Export records to a JSONL or CSV file
     Export(ExportArguments),
     /// Show the hottest keys and ranges
     Heat(HeatArguments),
-    /// Show where a key is and why
+    /// Show which tiers hold a key, and the rule that placed it there
     Explain(KeyArguments),
-    /// Show what each tier holds and serves
+    /// Show each tier's usage, share of the reads and read latency
     Tiers,
-    /// Show the shards: their keys, members and leaders, size, load and what changes
+    /// Show each shard's key range, replicas, leader, size, load and running migration
     Shards,
-    /// Show or change the policy of moves between tiers
+    /// Show or change the tiering policy
     Policy(PolicyArguments),
-    /// Move a range of keys to a tier
+    /// Move a key range to a tier
     Move(MoveArguments),
-    /// List the moves that were asked for, or cancel one
+    /// List the requested tier moves, or cancel one
     Moves(MovesArguments),
-    /// Measure a cluster under a built-in workload
+    /// Benchmark a cluster with a built-in workload
     Bench(BenchArguments),
-    /// Watch a cluster: throughput, latency, tiers, heat, moves
+    /// Show a live view of throughput, latency, tiers, heat and tier moves
     Top(TopArguments),
-    /// Plan for a fleet that exists in figures alone, over hours of load and failures
+    /// Simulate the planner on a synthetic cluster, with load and node failures
     Simulate(SimulateArguments),
-    /// Run a cluster on this machine
+    /// Run a local cluster on this host
     Local(LocalArguments),
-    /// Show tiering on this machine: a fleet, real data, a skewed load, and what came of it
+    /// Demonstrate tiering, rebalancing and node replacement on a local cluster
     Demo(DemoArguments),
-    /// Create or change objects from manifests
+    /// Create or update a local cluster's objects from manifests
     Apply(ManifestArguments),
-    /// Show an object with its status and events
+    /// Show a local cluster's object with its status and events
     Describe(ObjectArguments),
-    /// Delete an object
+    /// Delete a local cluster's object
     Delete(DeleteArguments),
-    /// Have a node give away everything it holds and go; another one takes its place
+    /// Move all replicas off a local cluster's node, and replace the node
     Drain(DrainArguments),
-    /// Check manifests against schemas and rules, without a cluster
+    /// Validate manifests without a cluster
     Validate(ManifestArguments),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion {
         /// The shell
         #[arg(value_enum)]
@@ -120,11 +120,11 @@ pub enum Command {
 /// How safe a write is when it is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum DurabilityChoice {
-    /// Survives power loss.
+    /// The write survives a power loss.
     Sync,
-    /// Survives the node's process, not the power.
+    /// The write survives a process crash, but not a power loss.
     Wal,
-    /// Up to 5 ms of writes may be lost with the process.
+    /// A process crash can lose the last 5 ms of writes.
     Buffered,
 }
 
@@ -133,22 +133,23 @@ pub enum DurabilityChoice {
 pub struct PutArguments {
     /// The key
     pub key: String,
-    /// The value; - reads it from standard input, to its end as it is
+    /// The value, or - to read all of standard input unchanged
     #[arg(allow_hyphen_values = true)]
     pub value: String,
-    /// Key and value are base64, on standard input too
+    /// Decode the key and the value from base64, including a value on standard input
     #[arg(long)]
     pub base64: bool,
-    /// Only where the key has no record
+    /// Write only if the key does not exist
     #[arg(long, group = "condition")]
     pub if_absent: bool,
-    /// Only where the key has a record
+    /// Write only if the key exists
     #[arg(long, group = "condition")]
     pub if_exists: bool,
-    /// Only where the record has this version
+    /// Write only if the record has this version
     #[arg(long, group = "condition", value_name = "VERSION")]
     pub if_version: Option<u64>,
-    /// How safe the write is when it is acknowledged [default: as the node is configured]
+    /// Durability on a standalone node. Has no effect in a replicated cluster, which syncs every write on a majority of
+    /// the shard's voters [default: the node's setting]
     #[arg(long, value_enum)]
     pub durability: Option<DurabilityChoice>,
 }
@@ -156,21 +157,21 @@ pub struct PutArguments {
 /// `get`
 #[derive(Debug, Args)]
 pub struct GetArguments {
-    /// The key; or a kind of object such as storagetiers or tct, or KIND/NAME
+    /// A key, an object kind such as storagetiers or tct, KIND/NAME, or all for every object
     #[arg(value_name = "KEY|KIND")]
     pub key: String,
-    /// Of a kind, the object
+    /// Name of the object, after a kind
     pub name: Option<String>,
-    /// It is a key, also where it reads like a kind
+    /// Treat the argument as a key, even if it is also the name of a kind
     #[arg(long, conflicts_with = "name")]
     pub key_only: bool,
-    /// The key is base64
+    /// Decode the key from base64
     #[arg(long, conflicts_with = "name")]
     pub base64: bool,
-    /// Write the value alone, byte by byte, without a newline
+    /// Print only the value's bytes, without a trailing newline
     #[arg(long, conflicts_with = "name")]
     pub raw: bool,
-    /// Let any near replica answer that is at most so much behind, as 5s; without it the leader of the shard answers
+    /// Allow a stale read from a nearby replica that lags by at most this time, e.g. 5s [default: read from the leader]
     #[arg(long, conflicts_with = "name", value_parser = parse_some_time, value_name = "TIME")]
     pub max_staleness: Option<Duration>,
 }
@@ -178,16 +179,17 @@ pub struct GetArguments {
 /// `del`
 #[derive(Debug, Args)]
 pub struct DelArguments {
-    /// The keys; each is deleted on its own, in turn
+    /// Keys to delete. They are deleted one by one, not atomically
     #[arg(required = true)]
     pub keys: Vec<String>,
-    /// The keys are base64
+    /// Decode the keys from base64
     #[arg(long)]
     pub base64: bool,
-    /// Only where the record has this version (of one key)
+    /// Delete only if the record has this version. Requires a single key
     #[arg(long, value_name = "VERSION")]
     pub if_version: Option<u64>,
-    /// How safe the write is when it is acknowledged [default: as the node is configured]
+    /// Durability on a standalone node. Has no effect in a replicated cluster, which syncs every write on a majority of
+    /// the shard's voters [default: the node's setting]
     #[arg(long, value_enum)]
     pub durability: Option<DurabilityChoice>,
 }
@@ -195,13 +197,13 @@ pub struct DelArguments {
 /// A range of keys.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RangeArguments {
-    /// Keys that begin so
+    /// Select the keys with this prefix
     #[arg(long, conflicts_with_all = ["start", "end"])]
     pub prefix: Option<String>,
-    /// The first key
+    /// Start of the key range (inclusive)
     #[arg(long)]
     pub start: Option<String>,
-    /// The end; that key itself is left out
+    /// End of the key range (exclusive)
     #[arg(long)]
     pub end: Option<String>,
 }
@@ -212,16 +214,16 @@ pub struct ScanArguments {
     /// Which keys
     #[command(flatten)]
     pub range: RangeArguments,
-    /// At most so many records
+    /// Maximum number of records
     #[arg(long, short = 'n')]
     pub limit: Option<u64>,
-    /// From the end to the start
+    /// Scan in descending key order
     #[arg(long)]
     pub reverse: bool,
-    /// Without values
+    /// List keys without their values
     #[arg(long)]
     pub keys_only: bool,
-    /// Let any near replica answer that is at most so much behind, as 5s; without it the leaders of the shards answer
+    /// Allow stale reads from nearby replicas that lag by at most this time, e.g. 5s [default: read from the leaders]
     #[arg(long, value_parser = parse_some_time, value_name = "TIME")]
     pub max_staleness: Option<Duration>,
 }
@@ -229,36 +231,37 @@ pub struct ScanArguments {
 /// `import`
 #[derive(Debug, Args)]
 pub struct ImportArguments {
-    /// The file; - reads standard input
+    /// Input file, or - for standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// The file's format [default: by its name, .csv or else JSONL]
+    /// File format [default: csv if the file name ends in .csv, otherwise jsonl]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
-    /// Put before every key
+    /// Prefix to add to every key
     #[arg(long, default_value = "")]
     pub prefix: String,
-    /// Records of a batch
+    /// Records per batch
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub batch: u32,
-    /// Batches in flight
+    /// Maximum number of batches in flight
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub concurrency: u32,
-    /// Go on where an earlier import of this file stopped; the batches that were under way are written again, over what
-    /// others may have written to the same keys since
+    /// Resume an interrupted import of this file. The batches that were in flight are written again, which overwrites
+    /// any newer values of their keys
     #[arg(long, conflicts_with = "restart")]
     pub resume: bool,
-    /// Begin anew, whatever an earlier import did
+    /// Start from the beginning and discard the progress of an earlier import
     #[arg(long)]
     pub restart: bool,
-    /// Where the progress is kept [default: FILE.progress; none for standard input and pipes]
+    /// File that records the progress [default: FILE.progress; none for standard input and pipes]
     #[arg(long, value_name = "FILE")]
     pub progress_file: Option<PathBuf>,
-    /// How long a batch is tried while a node is unavailable; one that may have been written is not tried again: the
-    /// import stops, and --resume goes on
+    /// How long to retry a batch while a node is unavailable. A batch that may have been written is not retried: the
+    /// import stops, and --resume continues it
     #[arg(long, default_value = "60s", value_parser = parse_time, value_name = "TIME")]
     pub patience: Duration,
-    /// How safe the writes are when they are acknowledged [default: as the node is configured]
+    /// Durability on a standalone node. Has no effect in a replicated cluster, which syncs every write on a majority of
+    /// the shard's voters [default: the node's setting]
     #[arg(long, value_enum)]
     pub durability: Option<DurabilityChoice>,
 }
@@ -266,22 +269,22 @@ pub struct ImportArguments {
 /// `export`
 #[derive(Debug, Args)]
 pub struct ExportArguments {
-    /// The file; - writes to standard output
+    /// Output file, or - for standard output
     #[arg(default_value = "-")]
     pub file: PathBuf,
     /// Which keys
     #[command(flatten)]
     pub range: RangeArguments,
-    /// The file's format [default: by its name, .csv or else JSONL]
+    /// File format [default: csv if the file name ends in .csv, otherwise jsonl]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
-    /// Write CSV columns as base64, for bytes that are no text
+    /// Encode the CSV columns as base64, for binary data
     #[arg(long)]
     pub base64: bool,
-    /// Go on after the last whole record of an export that did not end (FILE.partial, else FILE)
+    /// Resume an interrupted export after its last complete record (in FILE.partial if that exists, otherwise in FILE)
     #[arg(long, conflicts_with = "overwrite")]
     pub resume: bool,
-    /// Replace the file once the new export is whole
+    /// Replace an existing file once the new export is complete
     #[arg(long)]
     pub overwrite: bool,
 }
@@ -289,10 +292,10 @@ pub struct ExportArguments {
 /// `heat`
 #[derive(Debug, Args)]
 pub struct HeatArguments {
-    /// How many of the hottest keys
+    /// Number of keys to show
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub keys: u32,
-    /// How many of the hottest ranges
+    /// Number of ranges to show
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub ranges: u32,
 }
@@ -302,7 +305,7 @@ pub struct HeatArguments {
 pub struct KeyArguments {
     /// The key
     pub key: String,
-    /// The key is base64
+    /// Decode the key from base64
     #[arg(long)]
     pub base64: bool,
 }
@@ -318,28 +321,28 @@ pub struct PolicyArguments {
 /// What to do with the policy.
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
-    /// Show the policies of the fleet and what is in force on each node
+    /// Show the cluster's MigrationPolicies and the policy generation in effect on each node
     Show,
-    /// Put a MigrationPolicy manifest in force
+    /// Apply a MigrationPolicy manifest
     Set {
-        /// The manifest
+        /// Manifest with exactly one MigrationPolicy
         #[arg(short, long, value_name = "FILE")]
         file: PathBuf,
     },
-    /// Stop moves between tiers; no space is made either: the fastest tier fills, and once its device is under its reserve
-    /// writes are refused
+    /// Pause tier moves, including eviction. The fastest tier then fills up, and writes are rejected once the free space
+    /// of its device is below the reserve
     Pause(PolicyTarget),
-    /// Let moves between tiers go on
+    /// Resume tier moves
     Resume(PolicyTarget),
 }
 
 /// Which policy is paused or resumed.
 #[derive(Debug, Args)]
 pub struct PolicyTarget {
-    /// The MigrationPolicy of the fleet [default: the only one]
+    /// Name of the MigrationPolicy [default: the cluster's only one]
     #[arg(conflicts_with = "file")]
     pub name: Option<String>,
-    /// With --endpoints: the manifest that is in force, because nodes do not give theirs back
+    /// Manifest of the current policy. Required with --endpoints, because nodes do not report their policy
     #[arg(short, long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
@@ -350,10 +353,10 @@ pub struct MoveArguments {
     /// Which keys
     #[command(flatten)]
     pub range: RangeArguments,
-    /// The tier they move to
+    /// Target tier
     #[arg(long, value_name = "TIER")]
     pub to: String,
-    /// At most so many bytes a second on each node, e.g. 20Mi [default: the policy's]
+    /// Rate limit per node in bytes per second, e.g. 20Mi [default: the policy's limit]
     #[arg(long, value_parser = parse_bytes, value_name = "SIZE")]
     pub rate: Option<u64>,
 }
@@ -361,7 +364,7 @@ pub struct MoveArguments {
 /// `moves`
 #[derive(Debug, Args)]
 pub struct MovesArguments {
-    /// Cancel this one, as the list names it: NODE/ID
+    /// Cancel this tier move, named as in the MOVE column of the list
     #[arg(long, value_name = "NODE/ID")]
     pub cancel: Option<String>,
 }
@@ -372,37 +375,37 @@ pub struct BenchArguments {
     /// The workload
     #[arg(value_enum)]
     pub workload: Builtin,
-    /// Records that are loaded first and then used
+    /// Number of records to load and run the workload on
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub records: u64,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value = "100", value_parser = parse_bytes, value_name = "SIZE")]
     pub value_size: u64,
-    /// How long it runs
+    /// Duration of the run
     #[arg(long, default_value = "30s", value_parser = parse_some_time, conflicts_with = "operations", value_name = "TIME")]
     pub duration: Duration,
-    /// Run so many operations instead
+    /// Stop after this many operations, instead of after --duration
     #[arg(long)]
     pub operations: Option<u64>,
-    /// Concurrent workers
+    /// Number of concurrent workers
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=4096))]
     pub workers: u64,
-    /// Send so many operations a second, whether or not earlier ones are answered (open loop) [default: closed loop]
+    /// Send this many operations per second without waiting for responses (open loop) [default: closed loop]
     #[arg(long, value_name = "OPS")]
     pub rate: Option<f64>,
-    /// Replays a run [default: chosen, and printed]
+    /// Random seed, to reproduce a run [default: random, and printed]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// The records are there already; nothing is removed then, what the run inserts neither
+    /// Use the records of an earlier run instead of loading them. Nothing is deleted afterwards, including inserted records
     #[arg(long)]
     pub skip_load: bool,
-    /// Leave the records where they are; else a run that loads removes what it wrote
+    /// Keep the loaded and inserted records instead of deleting them after the run
     #[arg(long)]
     pub keep: bool,
-    /// Put before every key; all nodes take part only without it
+    /// Prefix of every key. With a prefix, the load may not reach all nodes [default: keys are spread over all shards]
     #[arg(long)]
     pub prefix: Option<String>,
-    /// The longest scan, in records
+    /// Maximum scan length in records
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     pub max_scan: u64,
 }
@@ -410,7 +413,7 @@ pub struct BenchArguments {
 /// `top`
 #[derive(Debug, Args)]
 pub struct TopArguments {
-    /// How often figures change
+    /// Refresh interval
     #[arg(long, default_value = "1s", value_parser = parse_some_time, value_name = "TIME")]
     pub interval: Duration,
 }
@@ -418,31 +421,31 @@ pub struct TopArguments {
 /// `simulate`
 #[derive(Debug, Args)]
 pub struct SimulateArguments {
-    /// The scenario, as examples/simulate has one; instead of one that is generated
+    /// Scenario file to use instead of a generated scenario. See examples/simulate
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["nodes", "shards", "hours", "failures", "first_node"])]
     pub file: Option<PathBuf>,
-    /// Nodes, in three zones
+    /// Number of nodes, spread over three zones
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub nodes: u64,
-    /// Shards of 3 GiB, on two data replicas and a witness
+    /// Number of shards. Each has two data replicas and a witness, and holds 3 GiB on average
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub shards: u64,
-    /// Replays a run [default: the file's, or 1]
+    /// Random seed, to reproduce a run [default: from the scenario file, or 1]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Hours that are simulated, in steps of a minute
+    /// Hours to simulate, in one-minute steps
     #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..=720))]
     pub hours: u64,
-    /// Nodes that fail, one after the other
+    /// Number of nodes that fail, one after another
     #[arg(long, default_value_t = 0)]
     pub failures: u64,
-    /// Begin with one replica of every shard on the first node
+    /// Start with one replica of every shard on the first node
     #[arg(long)]
     pub first_node: bool,
-    /// Moves of the cluster at a time [default: the file's, or an eighth of the nodes and at least 8]
+    /// Maximum concurrent shard moves in the cluster [default: from the scenario file, or an eighth of the nodes and at least 8]
     #[arg(long, value_name = "MOVES")]
     pub moves: Option<u32>,
-    /// Draw imbalance, disk, processors and moves over time as SVG
+    /// Plot imbalance, disk usage, CPU usage and shard moves over time to this SVG file
     #[arg(long, value_name = "FILE")]
     pub plot: Option<PathBuf>,
 }

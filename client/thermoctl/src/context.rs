@@ -63,8 +63,10 @@ impl Context {
     /// Says how old what was read is, where it may be older than the request.
     pub fn say_how_old(&self, max_staleness: Option<Duration>, at_most: Option<Duration>) {
         if let (Some(_), Some(at_most)) = (max_staleness, at_most) {
-            self.printer
-                .remark(&format!("nothing is missing that was written more than {} ms ago", at_most.as_millis() + 1));
+            self.printer.remark(&format!(
+                "the result includes every write acknowledged more than {} ms ago",
+                at_most.as_millis() + 1
+            ));
         }
     }
 

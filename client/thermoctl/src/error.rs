@@ -17,14 +17,14 @@ pub enum CommandError {
     Usage(String),
     /// No cluster was named and none was found.
     #[error(
-        "no cluster is found: {looked_at} does not exist; start one with `thermoctl local up -f DIR`, or name one with --home DIR or --endpoints host:kvport:adminport"
+        "no cluster found: {looked_at} does not exist; start one with `thermoctl local up -f DIR`, or select one with --home DIR or --endpoints host:kvport:adminport"
     )]
     NoCluster {
         /// Where it was looked for.
         looked_at: String,
     },
     /// The endpoints cannot be used.
-    #[error("the nodes of the cluster are not known")]
+    #[error("cannot determine the cluster's endpoints")]
     Endpoints(#[from] EndpointsError),
     /// A data call failed.
     #[error("{error}{hint}", error = .0, hint = how_to_start(.0))]
@@ -41,7 +41,7 @@ pub enum CommandError {
     },
     /// A control call was not answered.
     #[error(
-        "{operation} at node {node} was not answered within {timeout:?}; see whether it runs, or allow more with --timeout"
+        "{operation} at node {node} timed out after {timeout:?}; check that the node is running, or increase --timeout"
     )]
     AdminDeadline {
         /// The call.
@@ -52,7 +52,7 @@ pub enum CommandError {
         timeout: std::time::Duration,
     },
     /// A control call that changes something and was not answered as if it had been refused.
-    #[error("{source}; the change may or may not have been made, {look}")]
+    #[error("{source}; the change may or may not have been made; {look}")]
     ChangeUnknown {
         /// The failure.
         source: Box<Self>,
@@ -60,7 +60,7 @@ pub enum CommandError {
         look: &'static str,
     },
     /// A command that did a part of what it was asked.
-    #[error("{source}; but this was done: {done}")]
+    #[error("{source}; already done: {done}")]
     PartlyDone {
         /// What was done.
         done: String,
@@ -95,7 +95,7 @@ pub enum CommandError {
         source: io::Error,
     },
     /// A manifest that is not understood or not allowed.
-    #[error("{what} is wrong:{}{detail}", if detail.starts_with('\n') { "" } else { " " })]
+    #[error("{what} is invalid:{}{detail}", if detail.starts_with('\n') { "" } else { " " })]
     Manifest {
         /// Which file or object.
         what: String,
@@ -103,7 +103,7 @@ pub enum CommandError {
         detail: String,
     },
     /// An answer that cannot be shown.
-    #[error("encoding the answer failed")]
+    #[error("encoding the output failed")]
     Encode(#[source] Box<dyn StdError + Send + Sync>),
     /// An import or export that stopped.
     #[error(transparent)]
@@ -127,7 +127,7 @@ fn status_text(status: &tonic::Status) -> String {
 /// What to do where no node answers.
 const fn how_to_start(error: &ClientError) -> &'static str {
     match error {
-        ClientError::Silent { .. } => "; `thermoctl local up -f DIR` starts a local fleet",
+        ClientError::Silent { .. } => "; `thermoctl local up -f DIR` starts a local cluster",
         _ => "",
     }
 }
@@ -136,7 +136,7 @@ const fn how_to_start(error: &ClientError) -> &'static str {
 fn next_step(status: &tonic::Status) -> &'static str {
     match status.code() {
         tonic::Code::Unavailable => {
-            "; see whether it runs (`thermoctl local status`), start a local fleet with `thermoctl local up -f DIR`"
+            "; check that the node is running (`thermoctl local status`), or start a local cluster with `thermoctl local up -f DIR`"
         }
         _ => "",
     }

@@ -27,14 +27,14 @@ pub enum ExitCode {
 /// The text under `--help`.
 pub const EXIT_CODE_HELP: &str = "\
 Exit codes:
-    0  done
-    1  failed
-    2  wrong usage: command line, file or manifest
+    0  success
+    1  failure
+    2  invalid command line, file or manifest
     3  not found
-    4  a condition did not hold, nothing was written
-    5  unavailable, too busy or out of time; nothing was changed
-    6  an import or export stopped before its end; --resume continues it
-    7  a change may or may not have been made, or a part of it was; the message says which
+    4  a condition did not hold; nothing was written
+    5  unavailable, overloaded or timed out; nothing was changed
+    6  an import or export stopped early; --resume continues it
+    7  the outcome is unknown, or the change was made in part; the message says which
   130  interrupted";
 
 impl ExitCode {

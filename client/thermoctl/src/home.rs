@@ -26,9 +26,7 @@ pub fn default_root() -> Result<PathBuf, CommandError> {
         .or_else(|| absolute("HOME").map(|home| home.join(".local/state")))
         .map(|state| state.join("thermocline"))
         .ok_or_else(|| {
-            CommandError::Usage(
-                "no folder for the state of a local fleet is known: name one with --home DIR, or set HOME".to_owned(),
-            )
+            CommandError::Usage("cannot determine the state directory: pass --home DIR, or set HOME".to_owned())
         })
 }
 
@@ -54,7 +52,7 @@ pub fn fleet_folder(home: Option<&Path>, root: &Path) -> Result<PathBuf, Command
         [] => Err(no_cluster(root)),
         [only] => Ok(only.clone()),
         several => Err(CommandError::Usage(format!(
-            "there are {} local fleets: {}; name one with --home DIR",
+            "there are {} local clusters: {}; select one with --home DIR",
             several.len(),
             several.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
         ))),

@@ -33,7 +33,7 @@ const PLUGIN: &str = "kubectl-thermocline";
 
 /// What to do about an argument that is no text.
 const NOT_TEXT: &str = "
-Arguments are UTF-8 text. Keys and values of other bytes are given as base64, with --base64.
+Arguments must be valid UTF-8. Pass binary keys and values as base64, with --base64.
 ";
 
 /// Runs a command line, `arguments[0]` being the program's name, and returns how it ended.

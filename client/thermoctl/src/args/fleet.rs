@@ -17,33 +17,33 @@ pub struct LocalArguments {
 /// What to do with the local fleet.
 #[derive(Debug, Subcommand)]
 pub enum LocalCommand {
-    /// Start the nodes that manifests describe and keep them running
+    /// Start a local cluster from manifests, with a supervisor that keeps its nodes running
     Up {
-        /// A folder of manifests, or one manifest
+        /// Manifest file or directory of manifests
         #[arg(short, long, value_name = "DIR")]
         file: PathBuf,
-        /// Stay in the foreground; Ctrl-C stops the fleet
+        /// Run the supervisor in the foreground. Ctrl-C stops the cluster
         #[arg(long)]
         foreground: bool,
-        /// Of a new fleet, the address of the first node; the others follow [default: 127.0.0.1]
+        /// Address of a new cluster's first node. The other nodes get the following addresses [default: 127.0.0.1]
         #[arg(long, value_name = "IPV4")]
         address: Option<Ipv4Addr>,
-        /// How long to wait until every node serves
+        /// How long to wait for all nodes to be ready
         #[arg(long, default_value = "120s", value_parser = parse_time, value_name = "TIME")]
         wait: Duration,
     },
-    /// Stop the nodes; their data stays
+    /// Stop the local cluster and keep its data
     Down {
-        /// Remove the state folder too, with all data
+        /// Also delete the state directory with all data. Requires --yes
         #[arg(long)]
         destroy: bool,
-        /// Confirms --destroy
+        /// Confirm --destroy
         #[arg(long, requires = "destroy")]
         yes: bool,
     },
-    /// Show the processes of the fleet
+    /// Show the local cluster's supervisor and nodes
     Status,
-    /// Keep the fleet of --home; `up` starts this in the background
+    /// Supervise the cluster in --home. `up` starts this command in the background
     #[command(hide = true)]
     Supervise,
 }
@@ -51,22 +51,22 @@ pub enum LocalCommand {
 /// `demo`
 #[derive(Debug, Args)]
 pub struct DemoArguments {
-    /// The manifests of the fleet
+    /// Manifests of the demo cluster
     #[arg(short, long, default_value = "examples/make-run", value_name = "DIR")]
     pub file: PathBuf,
-    /// The data: each line a record, or each paragraph where blank lines part them [default: Debian's package index]
+    /// Data file. Each line is a record, or each paragraph if the file has blank lines [default: Debian's package index]
     #[arg(long, value_name = "FILE")]
     pub data: Option<PathBuf>,
-    /// How long the load runs before a node is lost; it goes on until that node is replaced
+    /// Seconds of load before a node is killed. The load continues until that node is replaced
     #[arg(long, default_value_t = 150, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
-    /// Replays the load [default: chosen, and printed]
+    /// Random seed, to reproduce the load [default: random, and printed]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// The address of the first node; the others follow
+    /// Address of the first node. The other nodes get the following addresses
     #[arg(long, default_value = "127.0.0.1", value_name = "IPV4")]
     pub address: Ipv4Addr,
-    /// Stop the fleet at the end, on a terminal too
+    /// Stop the cluster at the end. By default it keeps running if the demo runs in a terminal
     #[arg(long)]
     pub exit: bool,
 }

@@ -7,7 +7,7 @@ use clap::Args;
 /// Manifests.
 #[derive(Debug, Args)]
 pub struct ManifestArguments {
-    /// A folder of manifests, or one manifest; - reads standard input
+    /// Manifest file, directory of manifests, or - for standard input. Can be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
     pub file: Vec<PathBuf>,
 }
@@ -15,9 +15,9 @@ pub struct ManifestArguments {
 /// An object.
 #[derive(Debug, Args)]
 pub struct ObjectArguments {
-    /// Its kind, e.g. storagetier or tct; or KIND/NAME
+    /// Kind of the object, e.g. storagetier or tct, or KIND/NAME
     pub kind: String,
-    /// Its name
+    /// Name of the object
     pub name: Option<String>,
 }
 
@@ -27,7 +27,7 @@ pub struct DeleteArguments {
     /// Which object
     #[command(flatten)]
     pub object: ObjectArguments,
-    /// Also a pool that holds data: its nodes stop, their folders stay
+    /// Delete the last pool without confirmation, even if it holds data. Its nodes stop, and their directories are kept
     #[arg(long)]
     pub yes: bool,
 }
@@ -35,12 +35,12 @@ pub struct DeleteArguments {
 /// `drain`
 #[derive(Debug, Args)]
 pub struct DrainArguments {
-    /// The node, e.g. main-2
+    /// Name of the node, e.g. main-2
     pub node: String,
-    /// Take it back, as long as the node is there: what has moved stays where it is
+    /// Cancel the drain, if the node still exists. Replicas that have moved do not move back
     #[arg(long)]
     pub cancel: bool,
-    /// Do not wait until the node is gone
+    /// Do not wait for the node to be removed
     #[arg(long)]
     pub no_wait: bool,
 }

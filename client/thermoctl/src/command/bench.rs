@@ -82,9 +82,10 @@ pub(super) async fn run(context: &Context, arguments: &BenchArguments) -> Ended 
         if loaded.is_err() || interrupt.asked() {
             if !arguments.keep && remove(context, &sink, keys.as_ref(), 0..begun, &footprint, &interrupt).await.is_err()
             {
-                context
-                    .printer
-                    .remark(&format!("up to {} records of the load stay: they cannot be removed", count(begun)));
+                context.printer.remark(&format!(
+                    "cleanup failed: up to {} records of this run remain in the cluster",
+                    count(begun)
+                ));
             }
             return if interrupt.asked() { Ok(ExitCode::Interrupted) } else { loaded.map(|()| ExitCode::Success) };
         }
@@ -116,11 +117,11 @@ pub(super) async fn run(context: &Context, arguments: &BenchArguments) -> Ended 
     if arguments.skip_load {
         // An earlier run that was kept may have inserted the same numbers.
         if inserted > 0 {
-            context.printer.remark(&format!("{} records were inserted and stay", count(inserted)));
+            context.printer.remark(&format!("{} inserted records remain in the cluster", count(inserted)));
         }
     } else if arguments.keep {
         let stay = count(arguments.records + inserted);
-        context.printer.remark(&format!("{stay} records stay; --skip-load uses them again"));
+        context.printer.remark(&format!("{stay} records remain in the cluster; reuse them with --skip-load"));
     } else {
         remove(context, &sink, keys.as_ref(), 0..arguments.records + inserted, &footprint, &interrupt).await?;
     }
@@ -209,7 +210,7 @@ async fn remove(
     let asked_before = interrupt.asked();
     footprint.begin_to_remove();
     let bar = progress::bar(&context.printer, Some(own.end - own.start), false);
-    bar.set_message("removing");
+    bar.set_message("deleting");
     let batches = own.clone().step_by(LOAD_BATCH as usize).map(|first| {
         let (bar, numbers) = (&bar, first..own.end.min(first + LOAD_BATCH));
         async move {

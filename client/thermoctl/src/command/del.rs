@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) async fn run(context: &Context, arguments: &DelArguments) -> Ended {
     if arguments.if_version.is_some() && arguments.keys.len() > 1 {
-        return Err(CommandError::Usage("--if-version is for one key; give one key, or leave it out".to_owned()));
+        return Err(CommandError::Usage("--if-version requires a single key".to_owned()));
     }
     let keys =
         arguments.keys.iter().map(|key| typed_bytes(key, arguments.base64, "key")).collect::<Result<Vec<_>, _>>()?;

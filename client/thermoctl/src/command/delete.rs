@@ -23,9 +23,9 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     if !folders.is_empty() && !yes {
         let about = about(name, keys(&objects, name), &folders);
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-            return Err(CommandError::Usage(format!("{about}; say --yes as well if that is meant")));
+            return Err(CommandError::Usage(format!("{about}; pass --yes to confirm")));
         }
-        if !agreed(&about).map_err(|source| CommandError::Read { path: "the answer".into(), source })? {
+        if !agreed(&about).map_err(|source| CommandError::Read { path: "the confirmation".into(), source })? {
             return Err(CommandError::Usage("nothing was deleted".to_owned()));
         }
     }
@@ -37,12 +37,14 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     context.printer.print(&answer, |_| format!("{kind}/{name} deleted\n"))?;
     if !folders.is_empty() {
         context.printer.remark(&format!(
-            "its data stays in {}: apply the pool again as it was (name and tiers) to get it back, or remove these folders to be rid of it once its nodes have stopped",
+            "the pool's data remains in {}; to restore it, apply the pool again with the same name and tiers; to discard it, delete these directories once the nodes have stopped",
             listed(&folders)
         ));
     }
     if is_pool && !is_last {
-        context.printer.remark("its nodes give what they hold to the others, and go: `thermoctl get tcn` shows them");
+        context.printer.remark(
+            "the pool's nodes will be drained into the other pools and removed; `thermoctl get tcn` shows the progress",
+        );
     }
     fleet::remind(context, &layout);
     Ok(ExitCode::Success)
@@ -59,7 +61,7 @@ fn keys(objects: &[Object], pool: &str) -> u64 {
 
 fn about(pool: &str, keys: u64, folders: &[PathBuf]) -> String {
     format!(
-        "StoragePool/{pool} holds data ({} keys on {} nodes): deleting it stops its nodes, and nobody serves these keys any more; the data itself stays in {}, and the same pool applied again serves it again (`thermoctl get tcp {pool} -o yaml` shows it)",
+        "StoragePool/{pool} holds data ({} keys on {} nodes): deleting it stops its nodes and makes these keys unavailable; the data remains in {}, and applying the same pool again restores it (`thermoctl get tcp {pool} -o yaml` prints the manifest)",
         estimate(keys),
         folders.len(),
         listed(folders)
@@ -97,7 +99,8 @@ mod tests {
     #[test]
     fn what_is_asked_says_what_happens_to_the_data() {
         let text = about("main", 1234, &["/state/nodes/main-0".into(), "/state/nodes/main-1".into()]);
-        for part in ["~1,234 keys on 2 nodes", "stops its nodes", "stays in /state/nodes/main-0 /state/nodes/main-1"] {
+        for part in ["~1,234 keys on 2 nodes", "stops its nodes", "remains in /state/nodes/main-0 /state/nodes/main-1"]
+        {
             assert!(text.contains(part), "{part}: {text}");
         }
     }

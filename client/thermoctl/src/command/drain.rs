@@ -23,11 +23,11 @@ pub(super) async fn run(context: &Context, arguments: &DrainArguments) -> Ended 
     fleet::remind(context, &layout);
     // Without a supervisor it would be waited for in vain.
     if *cancel || *no_wait || SupervisorRecord::alive(&layout).is_none() {
-        let does = if *cancel { "is wanted again" } else { "gives away what it holds" };
+        let does = if *cancel { "is no longer draining" } else { "is draining" };
         let answer = serde_json::json!({ "node": node, "offline": !cancel });
         context
             .printer
-            .print(&answer, |_| format!("{node} {does}; `thermoctl describe tcn {node}` shows how far it is\n"))?;
+            .print(&answer, |_| format!("{node} {does}; `thermoctl describe tcn {node}` shows its status\n"))?;
         return Ok(ExitCode::Success);
     }
     let left = |node: &StorageNode| node.status.as_ref().and_then(|status| status.replicas).unwrap_or(0).unsigned_abs();
@@ -35,7 +35,7 @@ pub(super) async fn run(context: &Context, arguments: &DrainArguments) -> Ended 
     loop {
         let Ok(found) = find(&store.list().map_err(fleet::failure(attempted()))?, node) else { break };
         if !found.spec.offline {
-            return Err(CommandError::Usage(format!("{node} is wanted again: somebody took the drain back")));
+            return Err(CommandError::Usage(format!("the drain of {node} was cancelled")));
         }
         let status = found.status.clone().unwrap_or_default();
         let all = left(&found);
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, arguments: &DrainArguments) -> Ended 
     let answer = serde_json::json!({ "node": node, "gone": true });
     context
         .printer
-        .print(&answer, |_| format!("{node} was emptied and is gone; `thermoctl get tcn` shows who is there now\n"))?;
+        .print(&answer, |_| format!("{node} was drained and removed; `thermoctl get tcn` lists the current nodes\n"))?;
     Ok(ExitCode::Success)
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn run(context: &Context, arguments: &KeyArguments) -> Ended {
     if explanation.exists {
         Ok(ExitCode::Success)
     } else {
-        Err(CommandError::NotFound(format!("the key {} has no record", DisplayKey(&key))))
+        Err(CommandError::NotFound(format!("the key {} does not exist", DisplayKey(&key))))
     }
 }
 
@@ -86,7 +86,7 @@ fn text(context: &Context, key: &[u8], explanation: &Explanation) -> String {
     if let Some(heat) = &explanation.heat {
         let _ = writeln!(
             text,
-            "heat       {:.0} reads and {:.0} writes a day, last read {}",
+            "heat       {:.0} reads and {:.0} writes per day, last read {}",
             heat.reads_per_day,
             heat.writes_per_day,
             ago(heat.last_read_millis_ago)
@@ -94,7 +94,7 @@ fn text(context: &Context, key: &[u8], explanation: &Explanation) -> String {
     }
     if let Some(range) = &explanation.range {
         let _ =
-            writeln!(text, "range      {}: {:.0} reads a day, {}", range.shown(), range.reads_per_day, range.pattern);
+            writeln!(text, "range      {}: {:.0} reads per day, {}", range.shown(), range.reads_per_day, range.pattern);
     }
     let _ = writeln!(text, "row cache  {}", if explanation.in_row_cache { "yes" } else { "no" });
     let _ = writeln!(text, "class      {}", explanation.class);

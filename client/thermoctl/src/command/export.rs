@@ -32,7 +32,7 @@ struct Exported {
 pub(super) async fn run(context: &Context, arguments: &ExportArguments) -> Ended {
     let to_stdout = arguments.file.as_os_str() == "-";
     if to_stdout && (arguments.resume || arguments.overwrite) {
-        return Err(CommandError::Usage("--resume and --overwrite are for files; name one".to_owned()));
+        return Err(CommandError::Usage("--resume and --overwrite require an output file".to_owned()));
     }
     // What has gone to standard output cannot be gone on with: there Ctrl-C ends the process.
     let interrupt = if to_stdout { Interrupt::never() } else { Interrupt::listen(String::new, String::new)? };
@@ -117,8 +117,8 @@ async fn refuse_earlier(
     let found = client.scan(before).next_chunk().await?.and_then(|chunk| chunk.into_iter().next());
     found.map_or(Ok(()), |record| {
         Err(CommandError::Usage(format!(
-            "{} begins with the key {first}, and {} comes before it: the export was begun with other keys, or that one was written since. \
-             Pass --start {first} to go on with what follows, or export all to another file",
+            "{} starts at the key {first}, but {} sorts before it: the export was started with another key range, or that key was written later; \
+             pass --start {first} to resume without the earlier keys, or export everything to another file",
             arguments.file.display(),
             DisplayKey(&record.key),
             first = DisplayKey(first),

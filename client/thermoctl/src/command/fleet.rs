@@ -23,7 +23,7 @@ const EVENTS_SHOWN: usize = 20;
 pub(super) fn layout(context: &Context) -> Result<Layout, CommandError> {
     if context.global.endpoints.is_some() {
         return Err(CommandError::Usage(
-            "--endpoints names nodes, and objects are kept by a local fleet: leave it out".to_owned(),
+            "commands on objects work only on a local cluster: omit --endpoints".to_owned(),
         ));
     }
     let root = match &context.global.home {
@@ -129,7 +129,7 @@ pub(super) async fn describe(context: &Context, kind: Kind, name: &str) -> Ended
 
 pub(super) async fn apply(context: &Context, objects: Vec<Object>) -> Ended {
     if objects.is_empty() {
-        return Err(CommandError::Usage("the manifests hold no object".to_owned()));
+        return Err(CommandError::Usage("the manifests contain no objects".to_owned()));
     }
     let layout = layout(context)?;
     apply_to(context, &layout, objects)?;
@@ -169,7 +169,7 @@ pub(super) fn write_to(
 /// Without a supervisor nothing follows the objects.
 pub(super) fn remind(context: &Context, layout: &Layout) {
     if SupervisorRecord::alive(layout).is_none() {
-        context.printer.remark("no supervisor runs: this takes effect with the next `thermoctl local up`");
+        context.printer.remark("no supervisor is running: this takes effect with the next `thermoctl local up`");
     }
 }
 
@@ -198,7 +198,7 @@ fn idle_in(pool: &Object, new: &Object, all: &[Object]) -> Option<String> {
     let (cluster, pool) = (pool.cluster(), pool.name());
     if !parts::is_for(new, cluster, pool) {
         return Some(format!(
-            "the fleet's pool is {pool} of {cluster}, which this policy is not for: name it in spec.pools and spec.cluster, or leave spec.pools out"
+            "this policy does not apply to the pool {pool} of the cluster {cluster}: name them in spec.pools and spec.cluster, or omit spec.pools"
         ));
     }
     let known = all.iter().filter_map(|object| match object {
@@ -211,7 +211,7 @@ fn idle_in(pool: &Object, new: &Object, all: &[Object]) -> Option<String> {
     let born = own.first().map_or(Some(Timestamp::MAX), |(_, known)| parts::precedence(known).1);
     let (governing, first) = others.into_iter().min_by_key(|(_, policy)| parts::precedence(policy))?;
     (parts::precedence(first) < (for_all, born, name)).then(|| {
-        format!("MigrationPolicy/{governing} governs the pool and would go on doing so: give this one its name, or delete that one first")
+        format!("MigrationPolicy/{governing} governs the pool and takes precedence: give the new policy the same name, or delete the existing one first")
     })
 }
 
@@ -226,12 +226,12 @@ pub(super) async fn set_tiering(context: &Context, name: Option<&str>, tiering: 
         (Err(_), Some(name)) => return Err(CommandError::NotFound(format!("MigrationPolicy/{name} does not exist"))),
         (Err(none), None) if none.is_empty() => {
             return Err(CommandError::NotFound(
-                "there is no MigrationPolicy: apply one; until then the defaults are in force".to_owned(),
+                "there is no MigrationPolicy: apply one; until then the defaults are in effect".to_owned(),
             ));
         }
         (Err(several), None) => {
             let names: Vec<&str> = several.iter().map(Object::name).collect();
-            return Err(CommandError::Usage(format!("there are several policies, name one: {}", names.join(", "))));
+            return Err(CommandError::Usage(format!("there are several policies; specify one: {}", names.join(", "))));
         }
     };
     let mut policy = policy;
@@ -276,7 +276,11 @@ mod tests {
         assert!(outranked(&policy("young", "[]", None)));
         assert_eq!(idle(&policy("old", "[]", None), &all), None, "it is in force and changes");
         assert_eq!(idle(&policy("new", "[main]", None), &all), None, "what names the pool wins");
-        assert!(idle(&policy("new", "[mian]", None), &all).unwrap().contains("pool is main of demo"));
+        assert!(
+            idle(&policy("new", "[mian]", None), &all)
+                .unwrap()
+                .contains("does not apply to the pool main of the cluster demo")
+        );
         assert_eq!(idle(&policy("new", "[]", None), &[pool]), None);
         assert_eq!(idle(&policy("new", "[]", None), &[]), None);
     }

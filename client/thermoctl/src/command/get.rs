@@ -20,7 +20,7 @@ pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
         let found = objects::get(context, &reference).await;
         return found.map_err(|error| match error {
             CommandError::NotFound(what) if arguments.name.is_none() => CommandError::NotFound(format!(
-                "{what}; for the record of the key {} pass --key-only",
+                "{what}; to read the key {}, pass --key-only",
                 DisplayKey(arguments.key.as_bytes())
             )),
             other => other,
@@ -31,7 +31,7 @@ pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
     let answer = client.get_aged(key.clone()).await?;
     context.say_how_old(arguments.max_staleness, Some(answer.at_most));
     let Some(record) = answer.found else {
-        return Err(CommandError::NotFound(format!("the key {} has no record", DisplayKey(&key))));
+        return Err(CommandError::NotFound(format!("the key {} does not exist", DisplayKey(&key))));
     };
     if arguments.raw {
         let mut output = std::io::stdout().lock();

@@ -37,8 +37,8 @@ struct Imported {
 
 pub(super) async fn run(context: &Context, arguments: &ImportArguments) -> Ended {
     let interrupt = Interrupt::listen(
-        || "ending after what is under way; Ctrl-C again does not wait for it".to_owned(),
-        || "ended at once: the last batches may or may not be written".to_owned(),
+        || "waiting for requests in flight; press Ctrl-C again to exit now".to_owned(),
+        || "aborted: the last batches may or may not have been written".to_owned(),
     )?;
     let format = arguments.format.unwrap_or_else(|| FileFormat::of(&arguments.file));
     let (input, length) = open(&arguments.file, &interrupt)?;
@@ -59,7 +59,7 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments) -> Ended
         && !reader.skip_to(mark).map_err(line_error)?
         && let Some(file) = &progress_file
     {
-        let detail = "the part that was imported has changed since".to_owned();
+        let detail = "the part of the input that was already imported has changed".to_owned();
         return Err(file.mismatch(detail).into());
     }
 
@@ -134,7 +134,7 @@ fn open(path: &Path, interrupt: &Interrupt) -> Result<(Box<dyn BufRead>, Option<
     let failed = |source| CommandError::Read { path: path.to_owned(), source };
     let metadata = fs::metadata(path).map_err(failed)?;
     if metadata.is_dir() {
-        return Err(CommandError::Usage(format!("{} is a folder; name a JSONL or CSV file", path.display())));
+        return Err(CommandError::Usage(format!("{} is a directory; pass a JSONL or CSV file", path.display())));
     }
     if !metadata.is_file() {
         return Ok(streamed(StreamedInput::file(path.to_owned(), interrupt.clone())));
@@ -160,7 +160,8 @@ fn starting_point(
     let Some(file) = file else {
         return if arguments.resume {
             Err(CommandError::Usage(
-                "--resume of standard input or a pipe needs --progress-file FILE, as the stopped import had".to_owned(),
+                "--resume from standard input or a pipe requires the --progress-file FILE of the interrupted import"
+                    .to_owned(),
             ))
         } else {
             Ok(None)
@@ -182,7 +183,7 @@ fn starting_point(
 
 fn resume_hint(file: Option<&ProgressFile>) -> String {
     match file {
-        Some(_) => "run the same command with --resume to go on".to_owned(),
-        None => "run it again from there (with --progress-file FILE it could be resumed)".to_owned(),
+        Some(_) => "run the same command with --resume to continue".to_owned(),
+        None => "import the remaining records again (--progress-file FILE makes such an import resumable)".to_owned(),
     }
 }

@@ -44,8 +44,8 @@ pub(super) fn text_of(file: &Path) -> Result<String, CommandError> {
 /// A manifest that cannot be read is wrong usage: nothing was attempted.
 fn unusable(path: &Path, error: &io::Error) -> CommandError {
     let why = match error.kind() {
-        io::ErrorKind::InvalidData => "it is not UTF-8 text; a manifest is YAML in UTF-8".to_owned(),
-        io::ErrorKind::NotFound => "it does not exist; name a manifest or a folder of manifests".to_owned(),
+        io::ErrorKind::InvalidData => "it is not UTF-8 text; manifests must be UTF-8 YAML".to_owned(),
+        io::ErrorKind::NotFound => "it does not exist; pass a manifest file or a directory of manifests".to_owned(),
         _ => error.to_string(),
     };
     CommandError::Usage(format!("the manifest {} cannot be read: {why}", path.display()))
@@ -66,7 +66,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, CommandError> {
     files.sort();
     if files.is_empty() {
         return Err(CommandError::Usage(format!(
-            "{} holds no manifest; its .yaml and .yml files are read",
+            "{} contains no manifests; only .yaml and .yml files are read",
             path.display()
         )));
     }

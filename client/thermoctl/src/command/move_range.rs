@@ -64,7 +64,7 @@ pub(super) async fn run(context: &Context, arguments: &MoveArguments) -> Ended {
     let range = typed_range(&arguments.range)?;
     if arguments.range.prefix.is_none() && arguments.range.start.is_none() && arguments.range.end.is_none() {
         return Err(CommandError::Usage(
-            "say which keys move: --prefix P, or --start A and --end B (--start \"\" for all keys)".to_owned(),
+            "specify the keys to move: --prefix P, or --start A and --end B (--start \"\" for all keys)".to_owned(),
         ));
     }
     let client = context.connect().await?;
@@ -116,7 +116,7 @@ async fn follow(
         bytes_per_second: arguments.rate.unwrap_or(0),
     };
     // The node goes on with a move that it has taken, whoever hears of it.
-    let may_run = |error: CommandError| error.of_change("`thermoctl moves` shows whether it runs");
+    let may_run = |error: CommandError| error.of_change("`thermoctl moves` shows whether the move is running");
     let mut stream = context
         .admin(client, node, "move", |mut admin| async move { admin.move_range(request).await })
         .await

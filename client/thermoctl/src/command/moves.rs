@@ -23,9 +23,11 @@ pub(super) async fn run(context: &Context, arguments: &MovesArguments) -> Ended 
                 admin.cancel_move(CancelMoveRequest { move_id }).await
             })
             .await
-            .map_err(|error| error.of_change("`thermoctl moves` shows whether it runs"))?;
+            .map_err(|error| error.of_change("`thermoctl moves` shows whether the move is running"))?;
         let cancelled = serde_json::json!({ "move": reference, "state": "cancelled" });
-        context.printer.print(&cancelled, |_| format!("cancelled {reference}; what has moved stays where it is"))?;
+        context
+            .printer
+            .print(&cancelled, |_| format!("cancelled {reference}; records that have moved do not move back"))?;
         return Ok(ExitCode::Success);
     }
     let listed = context
@@ -48,6 +50,8 @@ fn find(client: &Client, reference: &str) -> Result<(usize, u64), CommandError> 
             Some((place, id.parse().ok()?))
         })
         .ok_or_else(|| {
-            CommandError::Usage(format!("{reference:?} names no move; write NODE/ID as `thermoctl moves` lists it"))
+            CommandError::Usage(format!(
+                "{reference:?} does not identify a move; use NODE/ID as listed by `thermoctl moves`"
+            ))
         })
 }

@@ -20,12 +20,12 @@ use crate::{
 pub(super) fn validate(context: &Context, arguments: &ManifestArguments) -> Ended {
     let objects = read_objects(&arguments.file)?;
     if objects.is_empty() {
-        return Err(CommandError::Usage("the manifests hold no object".to_owned()));
+        return Err(CommandError::Usage("the manifests contain no objects".to_owned()));
     }
     let (violations, open) = validate::part(&objects);
     if !violations.is_empty() {
         return Err(CommandError::Manifest {
-            what: "what the manifests say about each other".to_owned(),
+            what: "the combination of manifests".to_owned(),
             detail: format!("\n{}", violations_text(&violations)),
         });
     }
@@ -33,7 +33,7 @@ pub(super) fn validate(context: &Context, arguments: &ManifestArguments) -> Ende
     context.printer.print(&names, |names| names.iter().map(|name| format!("{name} is valid\n")).collect())?;
     if !open.is_empty() {
         let open = violations_text(&open);
-        context.printer.warn(&format!("this depends on objects that are not in these manifests:\n{open}"));
+        context.printer.warn(&format!("these manifests depend on objects that they do not contain:\n{open}"));
     }
     Ok(ExitCode::Success)
 }

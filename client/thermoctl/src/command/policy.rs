@@ -62,10 +62,10 @@ async fn change(context: &Context, target: &PolicyTarget, direct: bool, tiering:
             set_on_nodes(context, &policy).await
         }
         (None, true) => Err(CommandError::Usage(
-            "nodes do not give their policy back: name the manifest that is in force with -f FILE".to_owned(),
+            "nodes do not report their policy: pass the current policy's manifest with -f FILE".to_owned(),
         )),
         (Some(_), false) => Err(CommandError::Usage(
-            "-f is for nodes named by --endpoints; a fleet keeps its policies: name one, or none where there is only one".to_owned(),
+            "-f requires --endpoints; on a local cluster, pass the policy's name, or omit it if there is only one policy".to_owned(),
         )),
         (None, false) => fleet::set_tiering(context, target.name.as_deref(), tiering).await,
     }
@@ -104,7 +104,7 @@ async fn show(context: &Context, direct: bool) -> Ended {
                 .collect(),
         );
         if policies.is_empty() && !direct {
-            return format!("{nodes}\nno MigrationPolicy: the defaults are in force\n");
+            return format!("{nodes}\nno MigrationPolicy: the defaults are in effect\n");
         }
         policies.iter().fold(nodes, |text, policy| {
             let shown = serde_yaml::to_string(policy).unwrap_or_default();
@@ -125,12 +125,12 @@ fn parse(text: &str) -> Result<ValidatedPolicy, String> {
     for located in &objects {
         match located.object.validated().map_err(|error| error.to_string())? {
             Validated::MigrationPolicy(policy) => policies.push(policy),
-            _ => return Err(format!("it holds a {}; only one MigrationPolicy is allowed", located.object.kind())),
+            _ => return Err(format!("it contains a {}; only one MigrationPolicy is allowed", located.object.kind())),
         }
     }
     match <[_; 1]>::try_from(policies) {
         Ok([policy]) => Ok(policy),
-        Err(policies) => Err(format!("it holds {} MigrationPolicies; exactly one is allowed", policies.len())),
+        Err(policies) => Err(format!("it contains {} MigrationPolicies; exactly one is allowed", policies.len())),
     }
 }
 
@@ -151,7 +151,7 @@ async fn set_on_nodes(context: &Context, policy: &ValidatedPolicy) -> Ended {
         .collect::<Result<Vec<_>, _>>()?;
     send(context, &client, policies).await?;
     context.printer.print(&serde_json::json!({ "generation": generation }), |_| {
-        format!("policy generation {generation} is in force on {} nodes", statuses.len())
+        format!("policy generation {generation} is in effect on {} nodes", statuses.len())
     })?;
     Ok(ExitCode::Success)
 }
@@ -165,8 +165,8 @@ async fn send(context: &Context, client: &Client, policies: Vec<Policy>) -> Resu
     let (mut done, mut failures) = (Vec::new(), Vec::new());
     for (node, answer) in client.nodes().iter().zip(join_all(sent).await) {
         match answer {
-            Ok(_) => done.push(format!("node {} took it", node.name)),
-            Err(error) => failures.push(error.of_change("`thermoctl policy show` shows the generation in force")),
+            Ok(_) => done.push(format!("node {} applied the policy", node.name)),
+            Err(error) => failures.push(error.of_change("`thermoctl policy show` shows the generation in effect")),
         }
     }
     CommandError::unless_all(&done, failures)
@@ -194,7 +194,7 @@ fn resolve(policy: &ValidatedPolicy, status: &NodeStatus, generation: u64) -> Re
     for tier in policy.temperatures.keys() {
         if !faster.contains(&tier.as_str()) {
             return Err(format!(
-                "temperatures names the tier {:?}; allowed are {} (the slowest, {slowest:?}, takes the rest)",
+                "temperatures names the tier {:?}; the allowed tiers are {} (the slowest tier, {slowest:?}, takes the remaining records)",
                 tier.as_str(),
                 faster.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
             ));

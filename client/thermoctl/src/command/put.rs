@@ -56,9 +56,9 @@ pub(super) fn told(error: Error, key: &[u8], wanted: Option<u64>) -> CommandErro
     };
     let key = DisplayKey(key);
     CommandError::Condition(match (actual_version, wanted) {
-        (None, _) => format!("the key {key} has no record"),
+        (None, _) => format!("the key {key} does not exist"),
         (Some(actual), Some(wanted)) => format!("the key {key} has version {actual}, not {wanted}"),
-        (Some(actual), None) => format!("the key {key} exists already, with version {actual}"),
+        (Some(actual), None) => format!("the key {key} already exists, with version {actual}"),
     })
 }
 
@@ -70,9 +70,9 @@ mod tests {
     fn a_condition_that_did_not_hold_is_told_by_its_key() {
         let failed = |actual_version| Error::ConditionFailed { index: 0, actual_version };
         let text = |error, wanted| told(error, b"k", wanted).to_string();
-        assert_eq!(text(failed(Some(7)), None), "the key \"k\" exists already, with version 7; nothing was written");
+        assert_eq!(text(failed(Some(7)), None), "the key \"k\" already exists, with version 7; nothing was written");
         assert_eq!(text(failed(Some(7)), Some(6)), "the key \"k\" has version 7, not 6; nothing was written");
-        assert_eq!(text(failed(None), Some(6)), "the key \"k\" has no record; nothing was written");
+        assert_eq!(text(failed(None), Some(6)), "the key \"k\" does not exist; nothing was written");
         assert_eq!(told(failed(None), b"k", None).exit_code(), ExitCode::ConditionFailed);
         assert_eq!(told(Error::EmptyBatch, b"k", None).exit_code(), ExitCode::Usage, "another failure is itself");
     }

@@ -36,7 +36,7 @@ pub(super) fn reference(text: &str, name: Option<&str>) -> Result<Option<Referen
         return Ok(Some(Reference { kind: Some(kind), name }));
     }
     if name.is_some() {
-        return Err(CommandError::Usage(format!("{text:?} is no kind; {}", kinds_text())));
+        return Err(CommandError::Usage(format!("{text:?} is not an object kind; {}", kinds_text())));
     }
     Ok(text.split_once('/').and_then(|(kind, name)| {
         Some(Reference {
@@ -49,15 +49,15 @@ pub(super) fn reference(text: &str, name: Option<&str>) -> Result<Option<Referen
 fn kinds_text() -> String {
     let kinds: Vec<String> =
         Kind::ALL.iter().map(|kind| format!("{} ({})", kind.plural(), kind.short_name())).collect();
-    format!("kinds are {}", kinds.join(", "))
+    format!("the kinds are {}", kinds.join(", "))
 }
 
 /// As [`reference()`], where an object must be named.
 pub(super) fn one(arguments: &ObjectArguments) -> Result<(Kind, String), CommandError> {
     match reference(&arguments.kind, arguments.name.as_deref())? {
         Some(Reference { kind: Some(kind), name: Some(name) }) => Ok((kind, name)),
-        Some(_) => Err(CommandError::Usage("name the object: KIND NAME or KIND/NAME".to_owned())),
-        None => Err(CommandError::Usage(format!("{:?} is no kind; {}", arguments.kind, kinds_text()))),
+        Some(_) => Err(CommandError::Usage("specify the object as KIND NAME or KIND/NAME".to_owned())),
+        None => Err(CommandError::Usage(format!("{:?} is not an object kind; {}", arguments.kind, kinds_text()))),
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn run(context: &Context) -> Ended {
     let view = ShardsView { shards: view(&told), silent };
     context.printer.print(&view, |view| {
         if view.shards.is_empty() {
-            return "no shards: this node stands alone\n".to_owned();
+            return "no shards: this is a standalone node\n".to_owned();
         }
         let header = [
             "SHARD",
@@ -107,7 +107,7 @@ fn failures(told: &[(NodeEndpoint, NodeStatus)]) -> BTreeMap<u64, &str> {
 impl ShardView {
     fn of(told: &ShardStatus, names: &BTreeMap<u64, &str>, failures: &BTreeMap<u64, &str>) -> Self {
         let name = |node: u64| names.get(&node).map_or_else(|| format!("node {node}"), |name| (*name).to_owned());
-        let of = if told.shard == 0 { ("the index of shards", "") } else { ("(first key)", "(last key)") };
+        let of = if told.shard == 0 { ("(meta shard)", "") } else { ("(first key)", "(last key)") };
         let shown = match told.shard {
             0 => of.0.to_owned(),
             _ => format!("{} to {}", bound(&told.start, of.0), bound(&told.end, of.1)),
@@ -165,7 +165,7 @@ fn job_in_words(job: &ShardJob, name: &impl Fn(u64) -> String) -> String {
         (copied, all) => format!(", {} of {}", bytes(copied), bytes(all)),
     };
     let state = match (job.cancelled, job.paused) {
-        (true, _) => ", is taken back",
+        (true, _) => ", cancelling",
         (_, true) => ", paused",
         _ => "",
     };
@@ -180,13 +180,13 @@ fn problems(
 ) -> Vec<String> {
     let mut problems = Vec::new();
     if !told.leads {
-        problems.push("nobody leads".to_owned());
+        problems.push("no leader".to_owned());
     }
     let away: BTreeSet<u64> =
         told.members.iter().map(|member| member.node).filter(|node| !there.contains_key(node)).collect();
-    problems.extend(away.into_iter().map(|node| format!("{} does not answer", name(node))));
+    problems.extend(away.into_iter().map(|node| format!("{} is unreachable", name(node))));
     let failed = told.members.iter().filter_map(|member| Some((member, failures.get(&member.replica)?)));
-    problems.extend(failed.map(|(member, why)| format!("on {} it does not run: {why}", name(member.node))));
+    problems.extend(failed.map(|(member, why)| format!("the replica on {} is not running: {why}", name(member.node))));
     problems
 }
 
@@ -254,7 +254,10 @@ mod tests {
         let failed = ShardStatus { failure: "the device is full".to_owned(), ..shard(1, false) };
         let shards = view(&[node(1, vec![failed]), node(3, vec![shard(3, false)])]);
         let problems = shards[0].problems.join("; ");
-        assert_eq!(problems, "nobody leads; node 2 does not answer; on main-1 it does not run: the device is full");
+        assert_eq!(
+            problems,
+            "no leader; node 2 is unreachable; the replica on main-1 is not running: the device is full"
+        );
     }
 
     #[test]

@@ -127,7 +127,7 @@ fn latency(value: u64) -> String {
 fn row(tier: &TierView) -> Vec<String> {
     let mut notes = Vec::new();
     if tier.under_reserve {
-        notes.push("under reserve: takes nothing more".to_owned());
+        notes.push("under reserve: accepts no more data".to_owned());
     }
     if tier.throttle_bytes_per_second > 0 {
         notes.push(format!("emulated, {}/s", bytes(tier.throttle_bytes_per_second)));

@@ -123,7 +123,7 @@ async fn watch_status(mut admin: AdminClient, node: usize, interval: Duration, n
                                 return;
                             }
                         }
-                        Ok(None) => break "it ended its status stream".to_owned(),
+                        Ok(None) => break "the node closed its status stream".to_owned(),
                         Err(status) => break status.message().to_owned(),
                     }
                 }

@@ -81,7 +81,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 /// What is allowed.
 pub fn parse_time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|_| {
-        format!("{text:?} is not a time span; write whole numbers with ms, s, m, h or d, such as 500ms, 10s or 1m30s")
+        format!("{text:?} is not a duration; use whole numbers with ms, s, m, h or d, such as 500ms, 10s or 1m30s")
     })
 }
 
@@ -91,7 +91,7 @@ pub fn parse_time(text: &str) -> Result<Duration, String> {
 /// What is allowed.
 pub fn parse_some_time(text: &str) -> Result<Duration, String> {
     let span = parse_time(text)?;
-    if span.is_zero() { Err("it must be longer than 0, such as 500ms or 10s".to_owned()) } else { Ok(span) }
+    if span.is_zero() { Err("the duration must be greater than 0, such as 500ms or 10s".to_owned()) } else { Ok(span) }
 }
 
 #[cfg(test)]
@@ -131,6 +131,6 @@ mod tests {
             let said = parse_time(bad).unwrap_err();
             assert!(said.contains("500ms"), "{bad}: {said}");
         }
-        assert!(parse_some_time("0ms").unwrap_err().contains("longer than 0"));
+        assert!(parse_some_time("0ms").unwrap_err().contains("greater than 0"));
     }
 }

@@ -11,12 +11,12 @@ use crate::CommandError;
 /// In which form answers are printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Table,
-    /// One JSON document; of streams, one per line.
+    /// One JSON document, or one per line for streamed results.
     Json,
-    /// YAML; of streams, one document each.
+    /// One YAML document, or one per item for streamed results.
     Yaml,
 }
 
@@ -35,12 +35,12 @@ impl Format {
 /// Whether colours are used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum ColorChoice {
-    /// Where the output is a terminal and `NO_COLOR` is not set.
+    /// Use colours if standard output is a terminal and `NO_COLOR` is not set.
     #[default]
     Auto,
-    /// Always.
+    /// Always use colours.
     Always,
-    /// Never.
+    /// Never use colours.
     Never,
 }
 

@@ -9,27 +9,27 @@ use crate::exit_code::EXIT_CODE_HELP;
 use crate::output::Format;
 
 const IN_POD: &str = "\
-Commands of thermoctl that speak to a store run in one of its pods:
-  kubectl thermocline heat                 the busiest keys and ranges
-  kubectl thermocline explain KEY          where a key is, and why
+These thermoctl commands run in one of the cluster's pods:
+  kubectl thermocline heat                 show the hottest keys and ranges
+  kubectl thermocline explain KEY          show which tiers hold a key, and why
   kubectl thermocline get KEY | put KEY VALUE | del KEY | scan | tiers | shards | move | moves | bench | top
   kubectl thermocline import - < FILE      and export - > FILE";
 
-/// Shows and steers the Thermocline stores of a Kubernetes.
+/// Inspect and manage Thermocline clusters on Kubernetes.
 #[derive(Debug, Parser)]
 #[command(version, after_help = format!("{IN_POD}\n\n{EXIT_CODE_HELP}"), arg_required_else_help = true)]
 pub struct Arguments {
-    /// The namespace of the store [default: that of kubectl's context]
+    /// Namespace of the StorageCluster [default: the namespace of the kubeconfig context]
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// The context of kubectl's configuration
+    /// Name of the kubeconfig context to use
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The StorageCluster that is meant, where the namespace has several
+    /// Name of the StorageCluster, if the namespace has several
     #[arg(long, global = true, value_name = "NAME")]
     pub store: Option<String>,
-    /// Form of the answer
-    #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORM")]
+    /// Output format
+    #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub output: Format,
     /// The command.
     #[command(subcommand)]
@@ -39,37 +39,38 @@ pub struct Arguments {
 /// What it can do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Every object with its state, and in words what needs attention
+    /// Show the objects with their state, and the conditions that need attention
     Status,
-    /// What moves between nodes, and what waits for somebody to approve it
+    /// List the unfinished migrations, including those that await approval
     Plan,
-    /// Lets a proposed migration begin; needs the verb `approve` on migrations
+    /// Approve a proposed migration. Requires the RBAC verb `approve` on migrations
     Approve {
-        /// Its name, as `plan` tells it
+        /// Name of the migration, as listed by `plan`
         migration: String,
     },
-    /// Ends a migration; what was begun is undone
+    /// Cancel a migration. A shard move is rolled back, and cannot be cancelled once the shard's members have changed
     Cancel {
-        /// Its name, as `plan` tells it
+        /// Name of the migration, as listed by `plan`
         migration: String,
     },
-    /// Has a node give away all it holds, and replaces it
+    /// Move all replicas off a node, and replace the node
     Drain {
-        /// The StorageNode
+        /// Name of the StorageNode
         node: String,
-        /// Takes that back, while the node is there
+        /// Cancel the drain, if the node still exists
         #[arg(long)]
         cancel: bool,
     },
-    /// Puts objects, events, logs and metrics into one archive, for whoever helps; no Secrets and no values, but keys may be in it
+    /// Collect objects, events, logs and metrics into a support archive. It has no Secrets and no record values, but may
+    /// contain record keys
     Report {
         /// The archive to write
         #[arg(default_value = "thermocline-report.tar")]
         file: PathBuf,
     },
-    /// Prints a completion script
+    /// Print a shell completion script
     Completion {
-        /// For which shell
+        /// The shell
         shell: Shell,
     },
     /// A command of thermoctl.

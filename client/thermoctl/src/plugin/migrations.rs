@@ -13,12 +13,12 @@ pub(super) fn plan(kubectl: &Kubectl, printer: Printer) -> Result<ExitCode, Comm
     let open = open(told["items"].as_array().map_or(&[], Vec::as_slice));
     printer.print(&open, |open| {
         if open.is_empty() {
-            return "Nothing moves between the nodes, and nothing waits for approval.\n".to_owned();
+            return "No migrations are running or awaiting approval.\n".to_owned();
         }
         printer.table(&["NAME", "PHASE", "WHAT", "WHY"], open.iter().map(row).collect())
     })?;
     if open.iter().any(|one| one["status"]["phase"] == "Proposed") {
-        printer.remark("`kubectl thermocline approve NAME` lets a proposed one begin");
+        printer.remark("`kubectl thermocline approve NAME` approves a proposed migration");
     }
     Ok(ExitCode::Success)
 }
@@ -53,7 +53,7 @@ pub(super) fn change(
     does: &str,
 ) -> Result<ExitCode, CommandError> {
     kubectl.text(&["patch", &format!("migrations.thermocline.dev/{name}"), "--type=merge", "-p", patch])?;
-    printer.remark(&format!("{name} {does}; `kubectl thermocline plan` shows how far it is"));
+    printer.remark(&format!("{name} {does}; `kubectl thermocline plan` shows its progress"));
     Ok(ExitCode::Success)
 }
 

@@ -39,10 +39,10 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
         Command::Status => status::run(&kubectl, printer),
         Command::Plan => migrations::plan(&kubectl, printer),
         Command::Approve { migration } => {
-            migrations::change(&kubectl, printer, &migration, r#"{"spec":{"approved":true}}"#, "may begin")
+            migrations::change(&kubectl, printer, &migration, r#"{"spec":{"approved":true}}"#, "is approved")
         }
         Command::Cancel { migration } => {
-            migrations::change(&kubectl, printer, &migration, r#"{"spec":{"desired":"Cancel"}}"#, "is to end")
+            migrations::change(&kubectl, printer, &migration, r#"{"spec":{"desired":"Cancel"}}"#, "is being cancelled")
         }
         Command::Drain { node, cancel } => store::drain(&kubectl, printer, &node, cancel),
         Command::Report { file } => report::run(&kubectl, printer, &file),

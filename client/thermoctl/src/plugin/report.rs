@@ -23,9 +23,12 @@ pub(super) fn run(kubectl: &Kubectl, printer: Printer, path: &Path) -> Result<Ex
     report.add("missing.txt", &missing).map_err(failed)?;
     report.archive.into_inner().and_then(|file| file.sync_all()).map_err(failed)?;
     let lacks = missing.lines().count();
-    let but =
-        if lacks == 0 { String::new() } else { format!("; {lacks} parts could not be had, see missing.txt in it") };
-    printer.remark(&format!("{} has objects, events, logs and metrics{but}", path.display()));
+    let but = if lacks == 0 {
+        String::new()
+    } else {
+        format!("; {lacks} parts could not be collected, see missing.txt in the archive")
+    };
+    printer.remark(&format!("{} contains objects, events, logs and metrics{but}", path.display()));
     Ok(ExitCode::Success)
 }
 

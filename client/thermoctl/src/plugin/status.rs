@@ -17,7 +17,7 @@ pub(super) fn run(kubectl: &Kubectl, printer: Printer) -> Result<ExitCode, Comma
     let objects = objects["items"].as_array().cloned().unwrap_or_default();
     if objects.is_empty() {
         return Err(CommandError::NotFound(
-            "no store is in this namespace; name another one with -n, or make one: `kubectl apply -f examples/quickstart`"
+            "no StorageCluster in this namespace; select another namespace with -n, or create a cluster: `kubectl apply -f examples/quickstart`"
                 .to_owned(),
         ));
     }
@@ -31,7 +31,7 @@ pub(super) fn run(kubectl: &Kubectl, printer: Printer) -> Result<ExitCode, Comma
 fn shown(listed: &str, found: &[Value]) -> String {
     let mut text = format!("{}\n\n", listed.trim_end());
     if found.is_empty() {
-        text.push_str("Everything is as declared.\n");
+        text.push_str("All objects are healthy and up to date.\n");
     }
     for one in found {
         let field = |name: &str| one[name].as_str().unwrap_or_default();
@@ -47,7 +47,7 @@ fn attention(objects: &[Value]) -> Vec<Value> {
     for object in objects {
         let name = format!("{}/{}", text(&object["kind"]), text(&object["metadata"]["name"]));
         if object["status"]["observedGeneration"].as_i64() < object["metadata"]["generation"].as_i64() {
-            let message = "no operator has looked at it since it was changed: see whether one runs";
+            let message = "not reconciled since its last change; check that the operator is running";
             found.push(json!({"object": name, "reason": "NotObserved", "message": message}));
         }
         for condition in object["status"]["conditions"].as_array().into_iter().flatten() {
@@ -90,7 +90,7 @@ mod tests {
         let found = attention(&objects);
         assert_eq!(found, [json!({"object": "StorageNode/b", "reason": "R", "message": "its disk is gone"})]);
         assert_eq!(shown("NAME\na\nb\n", &found), "NAME\na\nb\n\nStorageNode/b: its disk is gone (R)\n");
-        assert!(shown("NAME\n", &[]).ends_with("Everything is as declared.\n"));
+        assert!(shown("NAME\n", &[]).ends_with("All objects are healthy and up to date.\n"));
         let unseen = json!({"kind": "StorageNode", "metadata": {"name": "c", "generation": 2}, "status": {"observedGeneration": 1}});
         assert_eq!(attention(&[unseen])[0]["reason"], "NotObserved");
     }

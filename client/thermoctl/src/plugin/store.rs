@@ -11,8 +11,8 @@ use crate::{CommandError, ExitCode};
 pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: bool) -> Result<ExitCode, CommandError> {
     let patch = format!(r#"{{"spec":{{"offline":{}}}}}"#, !cancel);
     kubectl.text(&["patch", &format!("storagenodes.thermocline.dev/{node}"), "--type=merge", "-p", &patch])?;
-    let does = if cancel { "stays" } else { "gives away all it holds, and another one takes its place" };
-    printer.remark(&format!("{node} {does}; `kubectl get storagenodes` shows how far it is"));
+    let does = if cancel { "is no longer draining" } else { "is draining and will be replaced" };
+    printer.remark(&format!("{node} {does}; `kubectl get storagenodes` shows its status"));
     Ok(ExitCode::Success)
 }
 
@@ -29,17 +29,19 @@ pub(super) fn run_in_pod(
     format: Format,
     words: &[String],
 ) -> Result<ExitCode, CommandError> {
-    let [command, rest @ ..] = words else { return Err(CommandError::Usage("name a command; see --help".to_owned())) };
+    let [command, rest @ ..] = words else {
+        return Err(CommandError::Usage("specify a command; see --help".to_owned()));
+    };
     if !IN_POD.contains(&command.as_str()) {
         let known = IN_POD.join(", ");
         return Err(CommandError::Usage(format!(
-            "{command} is no command here: see --help, or name one of thermoctl's: {known}"
+            "{command} is not a command of this plugin: see --help, or use one of these thermoctl commands: {known}"
         )));
     }
     if ["import", "export"].contains(&command.as_str()) && rest.first().is_some_and(|word| !word.starts_with('-')) {
         let (sign, file) = (if command == "import" { '<' } else { '>' }, &rest[0]);
         return Err(CommandError::Usage(format!(
-            "it runs in a pod, which has no files of this machine: kubectl thermocline {command} - {sign} {file}"
+            "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} - {sign} {file}"
         )));
     }
     let store = chosen(&kubectl.json(&["get", "storageclusters.thermocline.dev"])?, store)?;
@@ -47,7 +49,7 @@ pub(super) fn run_in_pod(
     let pods = kubectl.json(&["get", "pods", "-l", &label])?;
     let pod = ready(&pods).ok_or_else(|| CommandError::Fleet {
         attempted: format!("{} in a pod of {store}", words.join(" ")),
-        detail: "none of its pods is ready; `kubectl thermocline status` says why".to_owned(),
+        detail: "no pod is ready; `kubectl thermocline status` shows why".to_owned(),
         code: ExitCode::Unavailable,
     })?;
     // All of them: figures are of each node.
@@ -78,12 +80,15 @@ fn chosen(clusters: &Value, named: Option<&str>) -> Result<String, CommandError>
     match (named, names.as_slice()) {
         (Some(named), names) if names.contains(&named) => Ok(named.to_owned()),
         (None, [only]) => Ok((*only).to_owned()),
-        (_, []) => Err(CommandError::NotFound("no store is in this namespace; name another one with -n".to_owned())),
-        (Some(named), names) => {
-            Err(CommandError::NotFound(format!("there is no store {named}; there are {}", names.join(", "))))
-        }
+        (_, []) => Err(CommandError::NotFound(
+            "no StorageCluster in this namespace; select another namespace with -n".to_owned(),
+        )),
+        (Some(named), names) => Err(CommandError::NotFound(format!(
+            "StorageCluster {named} does not exist; this namespace has {}",
+            names.join(", ")
+        ))),
         (None, names) => Err(CommandError::Usage(format!(
-            "there are {} stores: {}; name one with --store NAME",
+            "there are {} StorageClusters: {}; select one with --store NAME",
             names.len(),
             names.join(", ")
         ))),

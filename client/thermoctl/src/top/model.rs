@@ -113,10 +113,10 @@ impl NodeView {
     /// Its health as one word.
     pub(crate) fn health(&self) -> &'static str {
         if self.silent.is_some() {
-            return "silent";
+            return "unreachable";
         }
         match self.status.as_ref().map(NodeStatus::health) {
-            None => "asking",
+            None => "connecting",
             Some(Health::Serving) => "serving",
             Some(Health::ReadOnly) => "read only",
             Some(Health::NotServing) => "not serving",
@@ -183,12 +183,12 @@ mod tests {
     #[test]
     fn a_silent_node_has_no_rate_and_says_so() {
         let mut model = model();
-        assert_eq!(model.nodes[0].health(), "asking");
+        assert_eq!(model.nodes[0].health(), "connecting");
         model.update(0, Duration::from_secs(1), status(1000, 0, 0));
         model.update(0, Duration::from_secs(2), status(2000, 10, 0));
         assert_eq!(model.nodes[0].health(), "serving");
         model.update(0, Duration::from_secs(3), Update::Silent("refused".to_owned()));
-        assert_eq!((model.nodes[0].health(), model.nodes[0].reads_per_second), ("silent", 0.0));
+        assert_eq!((model.nodes[0].health(), model.nodes[0].reads_per_second), ("unreachable", 0.0));
     }
 
     #[test]

@@ -63,7 +63,7 @@ fn header(model: &Model, palette: Palette) -> Paragraph<'_> {
     let serving = model.nodes.iter().filter(|node| node.health() == "serving").count();
     Paragraph::new(Line::from(vec![
         Span::styled(format!("Thermocline {}", model.cluster), palette.bold()),
-        Span::raw(format!("  {serving} of {} nodes serve   q quits", model.nodes.len())),
+        Span::raw(format!("  {serving} of {} nodes serving   q quits", model.nodes.len())),
     ]))
 }
 
@@ -259,7 +259,7 @@ fn draw_moves(frame: &mut Frame<'_>, area: Rect, model: &Model) {
     let silent = model
         .nodes
         .iter()
-        .filter_map(|node| node.silent.as_ref().map(|reason| format!("{} is silent: {reason}", node.name)));
+        .filter_map(|node| node.silent.as_ref().map(|reason| format!("{} is unreachable: {reason}", node.name)));
     let lines: Vec<Line<'_>> = silent.chain(asked_for).chain(automatic).map(Line::from).collect();
     frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" moves ")), area);
 }

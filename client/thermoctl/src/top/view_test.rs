@@ -88,16 +88,16 @@ fn the_view_shows_load_nodes_tiers_heat_and_moves() {
             lines.join("\n")
         );
     };
-    holds(&["Thermocline demo", "1 of 2 nodes serve", "q quits"]);
+    holds(&["Thermocline demo", "1 of 2 nodes serving", "q quits"]);
     holds(&["reads 5000/s", "writes 500/s"]);
     holds(&["main-0", "serving", "5000/s", "12.3 us", "1.5 ms", "75.0 %", "moving"]);
-    holds(&["main-1", "silent"]);
+    holds(&["main-1", "unreachable"]);
     holds(&["hot", "90.0 MiB", "100.0 MiB", "90.0 %", "90.0 % of reads", "█"]);
     holds(&["cold", "25.0 %", "10.0 % of reads", "─"]);
     holds(&["main-0 ·▒█"]);
     holds(&["main-0/7 running 40 %"]);
     holds(&["hot -> cold (demote): 3 moves, 5.0 MiB"]);
-    holds(&["main-1 is silent: connection refused"]);
+    holds(&["main-1 is unreachable: connection refused"]);
 }
 
 #[test]

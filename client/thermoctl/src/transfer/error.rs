@@ -11,7 +11,7 @@ use crate::ExitCode;
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     /// A line of the file is not usable.
-    #[error("the import stopped at line {}: {source}; {records} records, all before line {}, are written; correct the line, then {resume}", source.line(), source.line())]
+    #[error("the import stopped at line {}: {source}; the {records} records before line {} were written; correct the line, then {resume}", source.line(), source.line())]
     Line {
         /// What is wrong with it.
         source: LineError,
@@ -22,7 +22,7 @@ pub enum TransferError {
     },
     /// The store did not take a batch.
     #[error(
-        "the import stopped: the records from line {from_line} on were not all written; {records} records before it are; {resume}"
+        "the import stopped: the records from line {from_line} on were not all written; the {records} records before that line were written; {resume}"
     )]
     Store {
         /// The first line that is not acknowledged.
@@ -36,7 +36,7 @@ pub enum TransferError {
         source: Box<ClientError>,
     },
     /// A person stopped it.
-    #[error("stopped; {records} records are written; {resume}")]
+    #[error("interrupted after writing {records} records; {resume}")]
     Interrupted {
         /// Records written.
         records: u64,
@@ -44,14 +44,14 @@ pub enum TransferError {
         resume: String,
     },
     /// An internal task ended without a result.
-    #[error("the import stopped: a writer ended without an answer; {resume}")]
+    #[error("the import stopped: a writer task exited without a result; {resume}")]
     Lost {
         /// How to go on.
         resume: String,
     },
     /// An earlier import of this file did not end.
     #[error(
-        "an earlier import of this file stopped after {records} records (its progress is in {path:?}); pass --resume to go on, or --restart to begin anew"
+        "an earlier import of this file stopped after {records} records (its progress is in {path:?}); pass --resume to continue, or --restart to start over"
     )]
     Unfinished {
         /// The progress file.
@@ -60,13 +60,13 @@ pub enum TransferError {
         records: u64,
     },
     /// `--resume` without anything to resume.
-    #[error("there is nothing to resume: {path:?} does not exist; leave --resume out to begin")]
+    #[error("there is nothing to resume: {path:?} does not exist; omit --resume to start a new import")]
     NothingToResume {
         /// The progress file.
         path: PathBuf,
     },
     /// The progress belongs to another file or other options.
-    #[error("the progress in {path:?} does not fit: {detail}; pass --restart to begin anew")]
+    #[error("the progress in {path:?} does not match this import: {detail}; pass --restart to start over")]
     Mismatch {
         /// The progress file.
         path: PathBuf,
@@ -74,7 +74,7 @@ pub enum TransferError {
         detail: String,
     },
     /// A file that is to hold the progress holds something else.
-    #[error("{path:?} is not the progress file of an import, and is left alone; name another one with --progress-file")]
+    #[error("{path:?} is not an import progress file and was left unchanged; choose another file with --progress-file")]
     NotProgress {
         /// The file.
         path: PathBuf,
@@ -83,7 +83,7 @@ pub enum TransferError {
         source: serde_json::Error,
     },
     /// The progress file cannot be read or written.
-    #[error("{attempted} the progress file {path:?} failed; --progress-file FILE puts it elsewhere")]
+    #[error("{attempted} the progress file {path:?} failed; choose another location with --progress-file FILE")]
     Progress {
         /// What was attempted.
         attempted: &'static str,
@@ -94,13 +94,13 @@ pub enum TransferError {
         source: io::Error,
     },
     /// The output of an export exists.
-    #[error("{path:?} exists; pass --resume to go on where it ends, or --overwrite to begin anew")]
+    #[error("{path:?} already exists; pass --resume to continue that export, or --overwrite to replace it")]
     Exists {
         /// The file.
         path: PathBuf,
     },
     /// The file of an export that is to be resumed is not one.
-    #[error("{path:?} is not an export that can be resumed; pass --overwrite to begin anew")]
+    #[error("{path:?} is not an export that can be resumed; pass --overwrite to replace it")]
     NotAnExport {
         /// The file.
         path: PathBuf,
@@ -117,7 +117,7 @@ pub enum TransferError {
         key: String,
     },
     /// An export that broke off.
-    #[error("the export stopped after {records} records; pass --resume to go on")]
+    #[error("the export stopped after {records} records; pass --resume to continue")]
     Export {
         /// Records written.
         records: u64,
@@ -126,7 +126,7 @@ pub enum TransferError {
         source: Box<ClientError>,
     },
     /// A person stopped an export.
-    #[error("stopped; {records} records are written; pass --resume to go on")]
+    #[error("interrupted after writing {records} records; pass --resume to continue")]
     ExportInterrupted {
         /// Records written.
         records: u64,

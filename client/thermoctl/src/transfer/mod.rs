@@ -30,9 +30,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FileFormat {
-    /// One JSON object a line: `{"key": ..., "value": ...}`, with `keyBase64` and `valueBase64` for other bytes.
+    /// One JSON object per line: `{"key": ..., "value": ...}`, with `keyBase64` and `valueBase64` for binary data.
     Jsonl,
-    /// A header `key,value` (or `keyBase64`, `valueBase64`), then a record a line, quoted as RFC 4180 says.
+    /// RFC 4180 CSV with the header `key,value` (or `keyBase64`, `valueBase64`).
     Csv,
 }
 

@@ -18,7 +18,7 @@ const MAX_LINE_BYTES: u64 = 64 * 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     /// The file ends inside a record.
-    #[error("the file ends inside a record: it is torn; complete the record and end it with a newline, or remove it")]
+    #[error("the last record is truncated; complete the record and end it with a newline, or remove it")]
     Torn {
         /// The record's first line.
         line: u64,
@@ -244,7 +244,7 @@ impl<R: BufRead> RecordReader<R> {
                 return Err(bad(
                     first,
                     format!(
-                        "a quoted field ends in line {} and more of it follows: a quote is missing or one too many; within quotes a quote is doubled",
+                        "a quoted field ends in line {} and is followed by more text: a quote is missing or stray; write a quote inside a quoted field as two quotes",
                         self.mark.line
                     ),
                 ));
@@ -271,7 +271,7 @@ impl<R: BufRead> RecordReader<R> {
                 // Each line is read by itself, so that the parser's own line is always the first.
                 let error = error.to_string().replace(" at line 1 column ", " at column ");
                 bad(line, format!(
-                    "this is not a record: {error}; a line holds one object such as {{\"key\": \"a\", \"value\": \"b\"}}, with keyBase64 and valueBase64 for bytes that are no text"
+                    "invalid record: {error}; each line must be one object such as {{\"key\": \"a\", \"value\": \"b\"}}, with keyBase64 and valueBase64 for binary data"
                 ))
             } else {
                 LineError::Torn { line }
@@ -297,13 +297,13 @@ impl<R: BufRead> RecordReader<R> {
             .from_reader(doubled.as_deref().unwrap_or(text));
         let mut records = [csv::ByteRecord::new(), csv::ByteRecord::new()];
         for record in &mut records {
-            reader.read_byte_record(record).map_err(|error| bad(line, format!("this is not CSV: {error}")))?;
+            reader.read_byte_record(record).map_err(|error| bad(line, format!("invalid CSV: {error}")))?;
         }
         let [fields, rest] = records;
         if rest.is_empty() {
             Ok(fields)
         } else {
-            Err(bad(line, "two records stand here; quote the field that holds a newline".to_owned()))
+            Err(bad(line, "found two records instead of one; quote any field that contains a newline".to_owned()))
         }
     }
 
@@ -321,7 +321,7 @@ impl<R: BufRead> RecordReader<R> {
             }),
             _ => Err(bad(
                 1,
-                "the first line of a CSV file must name its two columns: key,value (keyBase64 and valueBase64 for bytes that are no text)".to_owned(),
+                "the first line of a CSV file must name its two columns: key,value (keyBase64 and valueBase64 for binary data)".to_owned(),
             )),
         }
     }
@@ -335,7 +335,7 @@ impl<R: BufRead> RecordReader<R> {
             return Err(bad(
                 line,
                 format!(
-                    "{} fields stand here, two are expected; quote a field that holds a comma, a quote or a newline",
+                    "found {} fields, expected two; quote any field that contains a comma, a quote or a newline",
                     fields.len()
                 ),
             ));
@@ -366,7 +366,9 @@ fn one_of(text: Option<String>, base64: Option<String>, name: &str, line: u64) -
         (Some(text), None) => Ok(text.into_bytes()),
         (None, Some(encoded)) => decode(encoded.as_bytes(), true, name, line),
         (None, None) => Err(bad(line, format!("the record has no {name}; give either {name} or {name}Base64"))),
-        (Some(_), Some(_)) => Err(bad(line, format!("the record has two of them; give either {name} or {name}Base64"))),
+        (Some(_), Some(_)) => {
+            Err(bad(line, format!("the record has both forms of the {name}; give either {name} or {name}Base64")))
+        }
     }
 }
 

@@ -65,7 +65,7 @@ impl StoreSink {
             if Instant::now() + PAUSE >= give_up || self.interrupt.asked() {
                 return Err(error);
             }
-            tracing::info!(%error, "a batch is tried again");
+            tracing::info!(%error, "retrying a batch");
             tokio::time::sleep(PAUSE).await;
             changes = left;
         }

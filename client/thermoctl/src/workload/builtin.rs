@@ -19,13 +19,13 @@ pub enum Builtin {
     YcsbE,
     /// Read-modify-write: 50 % reads, 50 % read-modify-writes, scrambled zipf.
     YcsbF,
-    /// 90 % reads, 10 % updates, all records alike.
+    /// 90 % reads, 10 % updates, uniform over all records.
     Uniform,
     /// 90 % reads, 10 % updates, zipf(theta 0.99) in key order.
     Zipf,
-    /// 90 % reads, 10 % updates; 95 % of them on 5 % of the records.
+    /// 90 % reads, 10 % updates, with 95 % of the operations on 5 % of the records.
     Hotspot,
-    /// Reads, one record after the other.
+    /// Read only, one record after another.
     Sequential,
 }
 

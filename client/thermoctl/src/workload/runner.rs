@@ -131,7 +131,7 @@ pub async fn run<T: Target>(target: Arc<T>, plan: &Plan, live: Arc<Live>) -> Rep
     while let Some(finished) = tasks.join_next().await {
         match finished {
             Ok(recorder) => all.merge(recorder),
-            Err(error) => tracing::error!(%error, "a worker of the load stopped"),
+            Err(error) => tracing::error!(%error, "a load worker stopped"),
         }
     }
     all.report(plan.seed, start.elapsed())

@@ -82,14 +82,14 @@ async fn failures_have_their_exit_codes_and_say_what_to_do() {
     let cluster = Cluster::start().await;
     let missing = cluster.run(&["get", "none"]).await;
     assert_eq!((missing.code, missing.stdout.as_str()), (3, ""));
-    assert!(missing.stderr.contains("has no record"), "{missing:?}");
+    assert!(missing.stderr.contains("does not exist"), "{missing:?}");
 
     cluster.run(&["put", "a", "1"]).await;
     let condition = cluster.run(&["put", "a", "2", "--if-absent"]).await;
     assert_eq!(condition.code, 4, "{condition:?}");
-    assert!(condition.stderr.contains("the key \"a\" exists already, with version"), "{condition:?}");
+    assert!(condition.stderr.contains("the key \"a\" already exists, with version"), "{condition:?}");
     let gone = cluster.run(&["del", "none", "--if-version", "3"]).await;
-    assert!(gone.code == 4 && gone.stderr.contains("the key \"none\" has no record"), "{gone:?}");
+    assert!(gone.code == 4 && gone.stderr.contains("the key \"none\" does not exist"), "{gone:?}");
 
     let no_file = cluster.run(&["import", "/nonexistent"]).await;
     assert!(no_file.code == 2 && no_file.stderr.contains("/nonexistent"), "{no_file:?}");
@@ -238,7 +238,7 @@ async fn an_export_is_imported_again_in_both_formats_and_over_two_shards() {
     let torn = format!("{}{{\"key\"", fs::read_to_string(&some).unwrap());
     fs::write(&some, &torn).unwrap();
     let of_all = run(&["export", path, "--resume"]).await;
-    assert!(of_all.code == 2 && of_all.stderr.contains("\"a\" comes before it"), "{of_all:?}");
+    assert!(of_all.code == 2 && of_all.stderr.contains("\"a\" sorts before it"), "{of_all:?}");
     assert_eq!(fs::read_to_string(&some).unwrap(), torn, "what is refused is not touched");
     assert_eq!(run(&["export", "--start", "copy/a", path, "--resume"]).await.code, 0);
     assert_eq!(fs::read_to_string(&some).unwrap().lines().count(), 3, "and \"z\", which follows them");
@@ -255,7 +255,7 @@ async fn objects_are_not_asked_of_nodes_nor_of_a_fleet_that_was_not_meant() {
         [&["get", "tcp"][..], &["delete", "tcp", "main"], &["drain", "main-0"], &["local", "status"], &down]
     {
         let ran = cluster.run(arguments).await;
-        assert!(ran.code == 2 && ran.stderr.contains("--endpoints names nodes"), "{arguments:?}: {ran:?}");
+        assert!(ran.code == 2 && ran.stderr.contains("omit --endpoints"), "{arguments:?}: {ran:?}");
     }
 }
 
@@ -270,7 +270,7 @@ async fn a_change_whose_answer_finds_no_place_is_told_as_made() {
         let child = command.stdin(Stdio::null()).stdout(full).stderr(Stdio::piped()).spawn().unwrap();
         let ran = child.wait_with_output().await.unwrap();
         let said = String::from_utf8(ran.stderr).unwrap();
-        assert!(ran.status.code() == Some(7) && said.contains("but this was done"), "{arguments:?}: {said}");
+        assert!(ran.status.code() == Some(7) && said.contains("already done:"), "{arguments:?}: {said}");
     }
 }
 
@@ -319,14 +319,14 @@ async fn a_bench_removes_what_it_wrote_and_nothing_else() {
     assert_eq!(ran.code, 0, "{ran:?}");
     assert_eq!(keys().await, 1, "only what was there before");
     let ran = cluster.run(&[&bench[..], &["--keep"]].concat()).await;
-    assert!(ran.code == 0 && ran.stderr.contains("records stay"), "{ran:?}");
+    assert!(ran.code == 0 && ran.stderr.contains("records remain"), "{ran:?}");
     let kept = keys().await;
     assert!(kept > 701, "{kept}");
     let ran = cluster.run(&[&bench[..], &["--skip-load"]].concat()).await;
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(keys().await >= kept, "records that were there already stay, those too that an earlier run had inserted");
     let none = cluster.run(&["bench", "uniform", "--duration", "0s"]).await;
-    assert!(none.code == 2 && none.stderr.contains("longer than 0"), "{none:?}");
+    assert!(none.code == 2 && none.stderr.contains("greater than 0"), "{none:?}");
 }
 
 #[tokio::test]
@@ -432,7 +432,7 @@ async fn a_fleet_that_exists_in_figures_alone_is_told_as_a_table_and_drawn() {
     let simulate = ["simulate", "--nodes", "6", "--shards", "60", "--hours", "2", "--failures", "1"];
     let table = run(THERMOCTL.as_ref(), &[&simulate[..], &["--plot", plot.to_str().unwrap()]].concat(), "").await;
     assert_eq!(table.code, 0, "{table:?}");
-    for figure in ["imbalance", "in balance after", "bytes moved", "cost a month", "a planning round", "NodeFailure"] {
+    for figure in ["imbalance", "in balance after", "bytes moved", "monthly cost", "planning time", "NodeFailure"] {
         assert!(table.stdout.contains(figure), "{figure}: {}", table.stdout);
     }
     assert!(fs::read_to_string(&plot).unwrap().starts_with("<svg"));

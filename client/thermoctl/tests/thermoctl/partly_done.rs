@@ -160,7 +160,7 @@ async fn an_import_that_waits_for_its_input_is_ended_by_ctrl_c() {
         let ended = ended(child).await;
         drop(stdin);
         assert_eq!(ended.code, Some(130), "{ended:?}");
-        assert!(ended.stderr.contains("stopped; 1 records are written"), "{ended:?}");
+        assert!(ended.stderr.contains("interrupted after writing 1 records"), "{ended:?}");
         assert!(ended.stderr.contains("--progress-file"), "none is kept beside it: {ended:?}");
     }
 }
@@ -177,7 +177,7 @@ async fn an_import_from_a_named_pipe_that_nobody_writes_to_is_ended_by_ctrl_c() 
         running.interrupt();
         let ended = ended(running.child).await;
         assert_eq!(ended.code, Some(130), "{ended:?}");
-        assert!(ended.stderr.contains("stopped; 0 records are written"), "{ended:?}");
+        assert!(ended.stderr.contains("interrupted after writing 0 records"), "{ended:?}");
     }
 }
 
@@ -210,7 +210,7 @@ async fn a_second_ctrl_c_does_not_wait_for_what_is_under_way() {
     cluster.called("write").await;
     let ended = running.interrupted_to_its_end().await;
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert!(ended.stderr.contains("may or may not be written"), "{ended:?}");
+    assert!(ended.stderr.contains("may or may not have been written"), "{ended:?}");
 }
 
 #[tokio::test]
@@ -222,7 +222,13 @@ async fn a_second_ctrl_c_of_a_bench_says_what_it_leaves_and_the_first_that_it_wo
     let ended = running.interrupted_to_its_end().await;
     assert_eq!(ended.code, Some(130), "{ended:?}");
     let said: Vec<&str> = ended.stderr.lines().collect();
-    assert_eq!(said, ["removing what was loaded; Ctrl-C again leaves it", "up to 50 records of the run stay"]);
+    assert_eq!(
+        said,
+        [
+            "deleting the loaded records; press Ctrl-C again to leave them",
+            "up to 50 records of this run remain in the cluster"
+        ]
+    );
     assert!(!cluster.node.state.lock().unwrap().records.is_empty());
 }
 
@@ -243,7 +249,7 @@ async fn an_export_that_is_interrupted_says_how_far_it_came_and_is_gone_on_with(
     running.interrupt();
     let ended = ended(running.child).await;
     assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert!(ended.stderr.contains("stopped; 1 records are written; pass --resume to go on"), "{ended:?}");
+    assert!(ended.stderr.contains("interrupted after writing 1 records; pass --resume to continue"), "{ended:?}");
     shards.node(2).state.lock().unwrap().always = None;
     assert_eq!(run(&["export", path, "--resume"]).await.code, Some(0));
     assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 2);
@@ -262,7 +268,7 @@ async fn who_asks_every_node_is_told_what_the_others_say_where_one_is_silent() {
     {
         let ran = run(&[&[&named, "--timeout", "1s"], command].concat()).await;
         assert_eq!(ran.code, Some(5), "{command:?}: {ran:?}");
-        assert!(ran.stdout.contains(shown) && ran.stderr.contains("not answered: high"), "{command:?}: {ran:?}");
+        assert!(ran.stdout.contains(shown) && ran.stderr.contains("no response from high"), "{command:?}: {ran:?}");
     }
 }
 
@@ -272,7 +278,7 @@ async fn without_a_policy_it_is_told_that_the_defaults_are_in_force() {
     let NodeEndpoint { kv, admin, .. } = &cluster.node.endpoint;
     let home = home(&[("alone", kv, admin)]);
     let ran = run(&["--home", home.path().to_str().unwrap(), "policy", "show"]).await;
-    assert!(ran.code == Some(0) && ran.stdout.contains("the defaults are in force"), "{ran:?}");
+    assert!(ran.code == Some(0) && ran.stdout.contains("the defaults are in effect"), "{ran:?}");
     let direct = cluster.fed(&["policy", "show"], "").await;
     assert!(direct.code == Some(0) && !direct.stdout.contains("defaults"), "nodes do not tell it: {direct:?}");
 }

@@ -47,8 +47,8 @@ impl Footprint {
     pub(super) fn first_words(&self) -> String {
         match (self.removing.load(Ordering::Relaxed), self.removed_at_end) {
             (true, _) => String::new(),
-            (false, true) => "removing what was loaded; Ctrl-C again leaves it".to_owned(),
-            (false, false) => "ending after what is under way; Ctrl-C again does not wait for it".to_owned(),
+            (false, true) => "deleting the loaded records; press Ctrl-C again to leave them".to_owned(),
+            (false, false) => "waiting for requests in flight; press Ctrl-C again to exit now".to_owned(),
         }
     }
 
@@ -56,7 +56,7 @@ impl Footprint {
     pub(super) fn last_words(&self) -> String {
         match self.left() {
             0 => String::new(),
-            left => format!("up to {} records of the run stay", count(left)),
+            left => format!("up to {} records of this run remain in the cluster", count(left)),
         }
     }
 }
@@ -70,13 +70,13 @@ mod tests {
         let footprint = Footprint::new(true, Arc::default());
         assert_eq!(footprint.last_words(), "", "nothing is written yet");
         footprint.loaded_up_to(1500);
-        assert!(footprint.first_words().contains("again leaves it"));
-        assert_eq!(footprint.last_words(), "up to 1,500 records of the run stay");
+        assert!(footprint.first_words().contains("again to leave them"));
+        assert_eq!(footprint.last_words(), "up to 1,500 records of this run remain in the cluster");
         footprint.begin_to_remove();
         footprint.removed(500);
         assert_eq!(footprint.first_words(), "");
-        assert_eq!(footprint.last_words(), "up to 1,000 records of the run stay");
+        assert_eq!(footprint.last_words(), "up to 1,000 records of this run remain in the cluster");
         let kept = Footprint::new(false, Arc::default());
-        assert!(!kept.first_words().contains("removing"), "they are to stay");
+        assert!(!kept.first_words().contains("deleting"), "they are to stay");
     }
 }

@@ -61,9 +61,7 @@ impl Evening {
                 uneven = Instant::now();
             }
             if moves > self.moves {
-                drop(say.send(format!(
-                    "moves to even the nodes out: {moves}; they differ by {now:.0} % from their mean now"
-                )));
+                drop(say.send(format!("rebalancing moves: {moves}; imbalance is now {now:.0} %")));
             }
             (self.imbalance_percent, self.moves) = (now, moves);
         }

@@ -52,7 +52,7 @@ pub(super) fn read(file: Option<&Path>, least_bytes: u64, seed: u64) -> Result<D
 
 /// The package index that apt has on this machine.
 fn package_index() -> Result<String, CommandError> {
-    const NAME_A_FILE: &str = "name a file of at least 100 kB with --data FILE (`make run ARGS='--data FILE'`): each line or paragraph is a record";
+    const NAME_A_FILE: &str = "pass a file of at least 100 kB with --data FILE (`make run ARGS='--data FILE'`): each line or paragraph is a record";
     let lists: Vec<PathBuf> = fs::read_dir(LISTS).map_or_else(
         |_| Vec::new(),
         |entries| {
@@ -64,7 +64,7 @@ fn package_index() -> Result<String, CommandError> {
     );
     if lists.is_empty() {
         return Err(CommandError::Usage(format!(
-            "{LISTS} holds no package index of apt: run `apt-get update` as root, or {NAME_A_FILE}"
+            "{LISTS} contains no apt package index: run `apt-get update` as root, or {NAME_A_FILE}"
         )));
     }
     // The helper unpacks whatever apt packed them with; where it is missing, apt-cache tells the same.
@@ -105,7 +105,7 @@ fn of_file(path: &Path) -> Result<Source, CommandError> {
         .collect();
     if let Some(index) = records.iter().position(|(_, value)| value.len() > MAX_VALUE_BYTES) {
         return Err(CommandError::Usage(format!(
-            "record {} of {} is longer than {MAX_VALUE_BYTES} bytes, the longest value; name another file",
+            "record {} of {} exceeds the maximum value size of {MAX_VALUE_BYTES} bytes; use another file",
             index + 1,
             path.display()
         )));
@@ -131,7 +131,7 @@ fn build(source: String, mut records: Source, least_bytes: u64, seed: u64) -> Re
         records.iter().map(|(name, value)| (name.as_ref().map_or(8, String::len) + value.len()) as u64).sum();
     if once < LEAST_SOURCE {
         return Err(CommandError::Usage(format!(
-            "{source} holds {once} bytes in {} records, the demonstration needs at least {LEAST_SOURCE} bytes; name a larger file with --data FILE",
+            "{source} holds {once} bytes in {} records, but the demo needs at least {LEAST_SOURCE} bytes; pass a larger file with --data FILE",
             records.len()
         )));
     }

@@ -34,19 +34,19 @@ pub(super) async fn play(stage: Stage<'_>, say: &mpsc::UnboundedSender<String>) 
     let tell = |text: String| drop(say.send(text));
     let before = Spread::of(&stage.statuses().await);
     let Some(victim) = before.fullest() else {
-        return Err(failed("no node answers".to_owned()));
+        return Err(failed("no node responds".to_owned()));
     };
-    tell(format!("the shards after {} moves:\n{}", stage.moves(), before.text(&stage.context.printer)));
+    tell(format!("shard placement after {} migrations:\n{}", stage.moves(), before.text(&stage.context.printer)));
     let begun = Instant::now();
     destroy(stage.layout, &victim.node).map_err(|error| failed(error.to_string()))?;
     tell(format!(
-        "killed {} and destroyed its disks: {} copies of shards are gone, {} of them led",
+        "killed {} and destroyed its disks: {} data replicas and {} leaders were lost",
         victim.node, victim.data, victim.leads
     ));
     let mut last = None;
     loop {
         if begun.elapsed() > PATIENCE {
-            return Err(failed(format!("the shards do not have all their copies {PATIENCE:?} after the loss")));
+            return Err(failed(format!("some shards are still under-replicated {PATIENCE:?} after the node loss")));
         }
         tokio::time::sleep(LOOK).await;
         let told = stage.statuses().await;
@@ -55,10 +55,10 @@ pub(super) async fn play(stage: Stage<'_>, say: &mpsc::UnboundedSender<String>) 
         let Some(replacement) = told.iter().map(|status| &status.node).find(|node| is_new(node)) else { continue };
         let copies = Copies::of(&told, stage.voters);
         if last.is_none() {
-            tell(format!("{replacement} takes its place"));
+            tell(format!("{replacement} replaces the lost node"));
         }
         if last != Some(copies) {
-            tell(format!("{} of {} shards have all their copies", copies.whole, copies.shards));
+            tell(format!("{} of {} shards are fully replicated", copies.whole, copies.shards));
         }
         last = Some(copies);
         if copies.all() {

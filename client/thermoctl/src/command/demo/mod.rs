@@ -80,17 +80,17 @@ pub(super) async fn run(context: &Context, arguments: &DemoArguments) -> Ended {
         shown = shown => shown,
         () = interrupted => Ok(ExitCode::Interrupted),
     };
-    context.printer.remark("stopping the fleet ...");
+    context.printer.remark("stopping the cluster ...");
     if stop.send(()).is_ok() {
         match fleet_task.await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) if outcome.is_ok() => return Err(local::failed("stopping the fleet")(&error)),
+            Ok(Err(error)) if outcome.is_ok() => return Err(local::failed("stopping the cluster")(&error)),
             // The first failure is the one to tell.
             _ => {}
         }
     }
     if outcome.is_ok() {
-        layout.destroy().map_err(|error| local::failed("removing the demonstration's folder")(&error))?;
+        layout.destroy().map_err(|error| local::failed("removing the demo's state directory")(&error))?;
     } else {
         context.printer.remark(&format!("the logs are in {}", layout.nodes().display()));
     }
@@ -103,7 +103,7 @@ fn manifests(file: &Path) -> Result<&Path, CommandError> {
         return Ok(file);
     }
     Err(CommandError::Usage(format!(
-        "there are no manifests at {}; call this in the folder of the repository, or name a folder of manifests with -f DIR",
+        "there are no manifests at {}; run the demo from the repository root, or pass a directory of manifests with -f DIR",
         file.display()
     )))
 }
@@ -123,11 +123,11 @@ fn fleet_ended(
     ended: Result<Result<thermocline_fleet::local::Stopped, SupervisorError>, tokio::task::JoinError>,
 ) -> CommandError {
     match ended {
-        Ok(Err(error)) => local::failed("supervising the fleet")(&error),
-        Err(error) => local::failed("supervising the fleet")(&error),
+        Ok(Err(error)) => local::failed("supervising the cluster")(&error),
+        Err(error) => local::failed("supervising the cluster")(&error),
         Ok(Ok(_)) => CommandError::Fleet {
-            attempted: "supervising the fleet".to_owned(),
-            detail: "the supervisor ended by itself".to_owned(),
+            attempted: "supervising the cluster".to_owned(),
+            detail: "the supervisor exited unexpectedly".to_owned(),
             code: ExitCode::Failed,
         },
     }
@@ -135,14 +135,14 @@ fn fleet_ended(
 
 /// Removes what an earlier demonstration left, running or not; a person's fleet is never touched.
 async fn clear(layout: &Layout) -> Result<(), CommandError> {
-    const ATTEMPTED: &str = "starting the demonstration";
+    const ATTEMPTED: &str = "starting the demo";
     let settings = layout.settings().map_err(|error| local::failed(ATTEMPTED)(&error))?;
     match settings.map(|settings| settings.purpose) {
         None => Ok(()),
         Some(Purpose::Fleet) => Err(CommandError::Fleet {
             attempted: ATTEMPTED.to_owned(),
             detail: format!(
-                "{} is the state folder of a fleet; name another one with --home DIR",
+                "{} is the state directory of another cluster; choose a different directory with --home DIR",
                 layout.root().display()
             ),
             code: ExitCode::Usage,
@@ -191,7 +191,7 @@ async fn show(
     let home = layout.root().display();
     let program = std::env::args().next().unwrap_or_default();
     context.printer.remark(&format!(
-        "\nThe fleet goes on until Ctrl-C. Try in another terminal ({program}):\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
+        "\nThe cluster keeps running until Ctrl-C. Try in another terminal ({program}):\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
     ));
     // Until Ctrl-C, which the caller hears.
     std::future::pending().await
@@ -201,7 +201,7 @@ async fn show(
 async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Spread, CommandError> {
     let Stage { context, .. } = stage;
     context.printer.remark(&format!(
-        "{} nodes serve. Loading {} records, {} ({}: {} records, {} times)",
+        "{} nodes are ready. Loading {} records, {} ({}: {} records, repeated {} times)",
         client.nodes().len(),
         count(data.records.len() as u64),
         bytes(data.bytes),
@@ -213,7 +213,7 @@ async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Sprea
     let loaded = load(context, client, data).await?;
     let spread = Spread::of(&stage.statuses().await);
     context.printer.remark(&format!(
-        "loaded in {:.1} s ({}/s); the shards after that:\n{}",
+        "loaded in {:.1} s ({}/s); shard placement:\n{}",
         loaded.as_secs_f64(),
         bytes((data.bytes as f64 / loaded.as_secs_f64().max(0.001)) as u64),
         spread.text(&context.printer)
@@ -228,12 +228,12 @@ fn judge(load: &Report, proof: Proof) -> Result<(), CommandError> {
     };
     if !proof.holds() {
         let Proof { missing, different, .. } = proof;
-        let detail = format!("{missing} records are missing and {different} are not what was written");
-        return failed("reading everything again", detail);
+        let detail = format!("{missing} records are missing and {different} differ from what was written");
+        return failed("verifying the records", detail);
     }
     match &load.first_error {
         Some(error) if load.errors > 0 => {
-            failed("the load", format!("{} operations failed; the first: {error}", load.errors))
+            failed("the load", format!("{} operations failed; first error: {error}", load.errors))
         }
         _ => Ok(()),
     }
@@ -303,7 +303,7 @@ fn voters(objects: &[Object]) -> Result<usize, CommandError> {
         Ok(Validated::StoragePool(pool)) => Some(pool.replication.voters()),
         _ => None,
     });
-    pool.ok_or_else(|| CommandError::Usage("the manifests hold no StoragePool".to_owned()))
+    pool.ok_or_else(|| CommandError::Usage("the manifests contain no StoragePool".to_owned()))
 }
 
 /// The imbalance that the policy allows, in percent.
@@ -339,10 +339,10 @@ fn end_text(recovery: &Recovery, evening: &Evening, proof: Proof) -> String {
     let Evening { imbalance_percent_before, imbalance_percent, moves, .. } = evening;
     let Proof { read, missing, different } = proof;
     format!(
-        "Moves to even the nodes out: {moves}; imbalance {imbalance_percent_before:.0} % after loading, {imbalance_percent:.0} % in the end.\n\
-         {node} was killed under load and its disks destroyed: {copies_lost} copies were lost, {replacement} took its place, and all \
-         shards had all copies again after {whole_after_seconds:.0} s.\n\
-         Read again and compared: {} records, {missing} missing, {different} different.\n",
+        "Rebalancing moves: {moves}; imbalance {imbalance_percent_before:.0} % after loading, {imbalance_percent:.0} % at the end.\n\
+         {node} was killed under load and its disks destroyed: {copies_lost} data replicas were lost, {replacement} replaced it, and all \
+         shards were fully replicated again after {whole_after_seconds:.0} s.\n\
+         Read back and verified: {} records, {missing} missing, {different} different.\n",
         count(read)
     )
 }

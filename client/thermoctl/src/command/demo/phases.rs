@@ -116,8 +116,8 @@ impl Sizes {
 
     pub(super) fn text(&self) -> String {
         format!(
-            "The hot set is {} records, {} of the {} loaded: {:.1} times the row and block caches of all nodes together ({}).\n\
-             A node's memory limit is {}, for these caches, write buffers, the Raft log and connections.\n",
+            "The hot set is {} records, {} of the {} loaded: {:.1} times the row and block caches of all nodes combined ({}).\n\
+             Each node's memory limit is {}, which covers these caches, write buffers, the Raft log and connections.\n",
             count(self.hot_records),
             bytes(self.hot_bytes),
             bytes(self.data_bytes),

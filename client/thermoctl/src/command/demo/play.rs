@@ -61,13 +61,13 @@ pub(super) async fn play(
     seed: u64,
 ) -> Result<Played, CommandError> {
     // Shard moves that ran during the first phase would slow it, and their end would look like a gain of tiering.
-    stage.context.printer.remark("balancing the nodes ...");
+    stage.context.printer.remark("rebalancing the nodes ...");
     let (say, told) = mpsc::unbounded_channel();
     evening.play(stage, BALANCING, &say).await;
     let plan = plan(written.records().len(), seed);
     let sizes = sizes(&written, &stage.statuses().await);
     stage.context.printer.remark(&format!(
-        "{}Load for {} s, then a node is lost. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
+        "{}Running the load for {} s, then killing a node. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
         sizes.text(),
         warm_up.as_secs(),
         percent(READS),
@@ -86,7 +86,7 @@ pub(super) async fn play(
         };
         let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, warm_up, &say));
         let recovery = disaster::play(stage, &say).await?;
-        drop(say.send(format!("the shards when all copies were back:\n{}", stage.spread().await)));
+        drop(say.send(format!("shard placement after recovery:\n{}", stage.spread().await)));
         evening.skip_repairs(stage);
         evening.play(stage, AFTER_LOSS, &say).await;
         let last = measure(stage, &live, window).await;

@@ -78,9 +78,9 @@ impl Stage<'_> {
             }
             if begun.elapsed() > READY {
                 return Err(CommandError::Fleet {
-                    attempted: "waiting for the first copies".to_owned(),
+                    attempted: "waiting for initial replication".to_owned(),
                     detail: format!(
-                        "{} of {} shards have all their copies after {READY:?}; see thermoctl describe",
+                        "{} of {} shards are fully replicated after {READY:?}; see thermoctl describe",
                         copies.whole, copies.shards
                     ),
                     code: ExitCode::Unavailable,

@@ -121,7 +121,7 @@ impl Summary {
             let medium = if tier.throttle_bytes_per_second == 0 {
                 tier.medium.clone()
             } else {
-                format!("{} (emulated, {}/s a node)", tier.medium, bytes(tier.throttle_bytes_per_second))
+                format!("{} (emulated, {}/s per node)", tier.medium, bytes(tier.throttle_bytes_per_second))
             };
             vec![
                 tier.tier.clone(),
@@ -135,12 +135,12 @@ impl Summary {
                 format!("{:.4}", tier.used_bytes as f64 / GIB * tier.cost_per_gib_month),
             ]
         });
-        let header = ["TIER", "MEDIUM", "BYTES", "OF ALL", "KEYS", "READS", "P50", "P99", "COST/MONTH"];
+        let header = ["TIER", "MEDIUM", "BYTES", "SHARE", "KEYS", "READS", "P50", "P99", "COST/MONTH"];
         let mut text = printer.table(&header, rows.collect());
         text.push_str(
-            "READS: share of the reads that reached a tier; those that the row cache answered did not. P50, P99: of the last seconds, on the slowest node.\n\
-             What a lost node had counted is lost with it. KEYS are estimates, and a clean copy counts in both of its tiers.\n\
-             Media are emulated: all tiers are folders on one physical disk, and the slower ones are throttled.\n\n",
+            "READS: share of the reads that reached a tier, which excludes row cache hits. P50, P99: recent read latency on the slowest node.\n\
+             The lost node's counters are not included. KEYS are estimates, and a clean copy counts in both of its tiers.\n\
+             Media are emulated: all tiers are directories on one physical disk, and the slower ones are throttled.\n\n",
         );
         let cache = |ratio: Option<f64>| ratio.map_or_else(|| "not used".to_owned(), percent);
         text.push_str(&format!(
@@ -149,7 +149,7 @@ impl Summary {
             cache(self.block_cache_hit_ratio)
         ));
         if self.moves.is_empty() {
-            text.push_str("Nothing moved between tiers.\n");
+            text.push_str("No records moved between tiers.\n");
         } else {
             let rows = self.moves.iter().map(|line| {
                 vec![
@@ -172,7 +172,7 @@ impl Summary {
         let per_tib =
             |cost: f64| if self.stored_bytes == 0 { 0.0 } else { cost / (self.stored_bytes as f64 / GIB) * 1024.0 };
         text.push_str(&format!(
-            "\nCost a month of the {} that are stored (costPerGiBMonth of the tiers): on {fastest} alone, where nothing is copied up, {:.4}, as they lie now {:.4}: {} less.\nFor each TiB stored like this: {:.2} on {fastest} alone, {:.2} now.\n",
+            "\nMonthly cost of the {} stored (from the tiers' costPerGiBMonth): {:.4} on {fastest} alone, without promoted copies, and {:.4} with tiering: {} less.\nPer TiB stored: {:.2} on {fastest} alone, {:.2} with tiering.\n",
             bytes(self.stored_bytes),
             self.cost_on_fastest_per_month,
             self.cost_per_month,

@@ -98,7 +98,10 @@ impl OutputFile {
         let there = fs::metadata(&path).ok();
         if there.as_ref().is_some_and(|metadata| !metadata.is_file()) {
             if arguments.resume {
-                return Err(CommandError::Usage(format!("{} is no file: it cannot be gone on with", path.display())));
+                return Err(CommandError::Usage(format!(
+                    "{} is not a regular file, so the export cannot be resumed",
+                    path.display()
+                )));
             }
             let file = OpenOptions::new().write(true).open(&path).map_err(failed(&path))?;
             return Ok(Begun { file, place: Self::InPlace, keys: None, whole: None });
@@ -160,7 +163,7 @@ fn locked(file: File, path: &Path) -> Result<File, CommandError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            Err(CommandError::Usage(format!("another export writes {}; wait for its end", path.display())))
+            Err(CommandError::Usage(format!("another export is writing {}; wait for it to finish", path.display())))
         }
         // Some file systems have no locks.
         Err(TryLockError::Error(_)) => Ok(file),
@@ -179,9 +182,11 @@ fn go_on(
     let Kept { end, keys, base64 } = kept(path, format)?;
     in_range(path, keys.as_ref(), range)?;
     if keys.is_some() && base64.is_some_and(|base64| base64 != arguments.base64) {
-        let (columns, advice) =
-            if arguments.base64 { ("text", "leave --base64 out") } else { ("base64", "pass --base64") };
-        return Err(CommandError::Usage(format!("the columns of {} are {columns}: {advice} to go on", path.display())));
+        let (columns, advice) = if arguments.base64 { ("text", "omit --base64") } else { ("base64", "pass --base64") };
+        return Err(CommandError::Usage(format!(
+            "the columns of {} are {columns}: {advice} to resume",
+            path.display()
+        )));
     }
     Ok(Begun { file, place, keys, whole: Some(end.offset) })
 }
@@ -191,7 +196,7 @@ fn in_range(path: &Path, keys: Option<&(Bytes, Bytes)>, range: &KeyRange) -> Res
     let other = keys.and_then(|(first, last)| [first, last].into_iter().find(|key| !range.contains(key)));
     other.map_or(Ok(()), |key| {
         Err(CommandError::Usage(format!(
-            "{} has the key {}, which is not among the keys asked for: resume with the range it was begun with, or export to another file",
+            "{} contains the key {}, which is outside the requested range: resume with the original range, or export to another file",
             path.display(),
             DisplayKey(key)
         )))

@@ -19,7 +19,7 @@ const DOWN: Duration = Duration::from_secs(60);
 pub(super) async fn down(context: &Context, destroy: bool, yes: bool) -> Ended {
     if destroy && !yes {
         return Err(CommandError::Usage(
-            "--destroy removes the state folder with all data of the fleet for ever: say --yes as well if that is meant"
+            "--destroy permanently deletes the state directory with all of the cluster's data: pass --yes to confirm"
                 .to_owned(),
         ));
     }
@@ -29,7 +29,7 @@ pub(super) async fn down(context: &Context, destroy: bool, yes: bool) -> Ended {
         Err(error @ CommandError::NoCluster { .. }) => match &context.global.home {
             Some(home) => {
                 let layout = Layout::new(fleet::absolute(home)?);
-                let known = layout.settings().map_err(|error| failed("stopping the fleet")(&error))?;
+                let known = layout.settings().map_err(|error| failed("stopping the cluster")(&error))?;
                 known.map(|_| layout).ok_or(error)?
             }
             None => return Err(error),
@@ -38,17 +38,17 @@ pub(super) async fn down(context: &Context, destroy: bool, yes: bool) -> Ended {
     };
     stop(&layout).await?;
     if destroy {
-        layout.destroy().map_err(|error| failed("removing the fleet")(&error))?;
+        layout.destroy().map_err(|error| failed("removing the cluster")(&error))?;
     }
     let text = if destroy { "stopped and removed" } else { "stopped; its data stays" };
     let answer = serde_json::json!({ "home": layout.root(), "change": text });
-    context.printer.print(&answer, |_| format!("the fleet of {} is {text}\n", layout.root().display()))?;
+    context.printer.print(&answer, |_| format!("the cluster in {} is {text}\n", layout.root().display()))?;
     Ok(ExitCode::Success)
 }
 
 /// Stops the supervisor and its nodes, or the nodes alone where there is no supervisor.
 pub(in crate::command) async fn stop(layout: &Layout) -> Result<(), CommandError> {
-    const ATTEMPTED: &str = "stopping the fleet";
+    const ATTEMPTED: &str = "stopping the cluster";
     let Some(record) = SupervisorRecord::alive(layout) else {
         return stop_leftovers(layout.clone(), node_program(), Timestamp::now)
             .await
@@ -61,7 +61,7 @@ pub(in crate::command) async fn stop(layout: &Layout) -> Result<(), CommandError
             return Err(CommandError::Fleet {
                 attempted: ATTEMPTED.to_owned(),
                 detail: format!(
-                    "the supervisor (process {}) has not ended after {DOWN:?}; see {}",
+                    "the supervisor (process {}) has not exited after {DOWN:?}; see {}",
                     record.process.pid,
                     layout.supervisor_log().display()
                 ),

@@ -60,7 +60,7 @@ pub(super) fn node_program() -> PathBuf {
 /// The supervisor itself, in a session of its own so that it outlives the terminal.
 async fn run_supervisor(context: &Context) -> Ended {
     let Some(home) = &context.global.home else {
-        return Err(CommandError::Usage("name the state folder with --home DIR".to_owned()));
+        return Err(CommandError::Usage("specify the state directory with --home DIR".to_owned()));
     };
     // Fails for who leads a process group already, and is then not needed.
     let _ = rustix::process::setsid();
@@ -73,7 +73,7 @@ pub(super) async fn supervise_here(layout: &Layout) -> Ended {
     match supervise(layout.clone(), node_program(), Timestamp::now, stop).await {
         Ok(_) => Ok(ExitCode::Success),
         Err(SupervisorError::Lock(error)) => Err(refused("starting the supervisor", chain(&error))),
-        Err(error) => Err(failed("supervising the fleet")(&error)),
+        Err(error) => Err(failed("supervising the cluster")(&error)),
     }
 }
 

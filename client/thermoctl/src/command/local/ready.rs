@@ -25,7 +25,7 @@ pub(in crate::command) async fn wait_until_ready(
     let begun = Instant::now();
     loop {
         let told = SupervisorRecord::alive(layout).is_some_and(|record| record.told);
-        let objects = store.list().map_err(fleet::failure("reading the fleet"))?;
+        let objects = store.list().map_err(fleet::failure("reading the cluster's objects"))?;
         let state = Readiness::of(&objects);
         if told && state.ready {
             spinner.finish_and_clear();
@@ -41,14 +41,14 @@ pub(in crate::command) async fn wait_until_ready(
         };
         if let Some((code, detail)) = over {
             spinner.finish_and_clear();
-            return Err(CommandError::Fleet { attempted: "starting the fleet".to_owned(), detail, code });
+            return Err(CommandError::Fleet { attempted: "starting the cluster".to_owned(), detail, code });
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
 /// What becomes of a fleet that is not waited for any longer.
-const GOES_ON: &str = "the fleet is tried further in the background, `thermoctl local down` ends that";
+const GOES_ON: &str = "the supervisor keeps trying in the background (`thermoctl local down` stops it)";
 
 /// How far a fleet is, from its objects.
 struct Readiness {

@@ -17,7 +17,7 @@ const LEAST_FREE: u64 = 1 << 20;
 
 pub(super) async fn status(context: &Context) -> Ended {
     let layout = fleet::layout(context)?;
-    let objects = fleet::store(&layout).list().map_err(fleet::failure("reading the fleet"))?;
+    let objects = fleet::store(&layout).list().map_err(fleet::failure("reading the cluster's objects"))?;
     let supervisor = SupervisorRecord::alive(&layout).map(|record| record.process.pid);
     let processes = NodeProcess::alive(&layout);
     let mut nodes = Vec::new();
@@ -62,18 +62,18 @@ pub(super) async fn status(context: &Context) -> Ended {
     });
     context.printer.print(&answer, |_| {
         let who = supervisor.map_or_else(
-            || "no supervisor runs; start one with `thermoctl local up -f DIR`".to_owned(),
+            || "no supervisor is running; start one with `thermoctl local up -f DIR`".to_owned(),
             |pid| format!("supervisor: process {pid}"),
         );
         let balance = balance.map_or_else(String::new, |(imbalance, back)| {
-            format!("imbalance: {imbalance} %; moves back within a day: {back}\n")
+            format!("imbalance: {imbalance} %; shard moves reversed within a day: {back}\n")
         });
         let table = context.printer.table(&["NODE", "STATE", "PROCESS", "KV", "RESTARTS", "TIERS"], rows);
         format!("{who}\nstate: {}\n{balance}{table}{}", layout.root().display(), reasons.concat())
     })?;
     if let Some(free) = free(layout.root()).filter(|free| *free < LEAST_FREE) {
         context.printer.remark(&format!(
-            "the device of {} is full ({} free): free space there; until then nodes may not start and what is shown may be old",
+            "the device of {} is full ({} free): until you free up space, nodes may fail to start and this status may be stale",
             layout.root().display(),
             bytes(free)
         ));
@@ -99,8 +99,7 @@ fn why(layout: &Layout, name: &str, told: &StorageNodeStatus, runs: bool) -> Opt
         Some(ready) => Some(ready.message.clone()),
         None if runs => None,
         // It could not be told in the object, such as on a full device: its log is what is left to ask.
-        None => last_words(&layout.node_log(name))
-            .map(|words| format!("it does not run; the last words of its log: {words}")),
+        None => last_words(&layout.node_log(name)).map(|words| format!("not running; its log ends with: {words}")),
     }
 }
 

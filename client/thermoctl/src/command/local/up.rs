@@ -27,7 +27,7 @@ use crate::{
 pub(in crate::command) fn read_manifests(file: &Path) -> Result<Vec<Object>, CommandError> {
     let objects = manifests::read_objects(&[file.to_owned()])?;
     if objects.is_empty() {
-        return Err(CommandError::Usage(format!("{} holds no object", file.display())));
+        return Err(CommandError::Usage(format!("{} contains no objects", file.display())));
     }
     Ok(objects)
 }
@@ -40,7 +40,7 @@ fn home_of(context: &Context, objects: &[Object]) -> Result<Layout, CommandError
     let cluster = objects.iter().find(|object| object.kind() == Kind::StorageCluster).map(Object::name);
     let Some(cluster) = cluster else {
         return Err(CommandError::Usage(
-            "the manifests hold no StorageCluster: add one, or name the state folder of a fleet with --home DIR"
+            "the manifests contain no StorageCluster: add one, or specify a cluster's state directory with --home DIR"
                 .to_owned(),
         ));
     };
@@ -54,7 +54,7 @@ pub(in crate::command) fn prepare(
     settings: HomeSettings,
     objects: Vec<Object>,
 ) -> Result<(), CommandError> {
-    const ATTEMPTED: &str = "starting the fleet";
+    const ATTEMPTED: &str = "starting the cluster";
     let known = layout.settings().map_err(|error| failed(ATTEMPTED)(&error))?;
     if known.is_none() {
         // Judged before the folder is made, so that a bad manifest leaves nothing behind.
@@ -98,9 +98,9 @@ fn check_addresses(layout: &Layout, objects: &[Object], first_address: Ipv4Addr)
     };
     if first.reason == std::io::ErrorKind::AddrNotAvailable {
         return Err(refused(
-            "starting the fleet",
+            "starting the cluster",
             format!(
-                "this machine does not have the address {} of {}; give one that it has with --address, such as 127.0.0.1",
+                "this host does not have the address {} of {}; pass one of its addresses with --address, such as 127.0.0.1",
                 first.address.ip(),
                 first.node
             ),
@@ -109,9 +109,9 @@ fn check_addresses(layout: &Layout, objects: &[Object], first_address: Ipv4Addr)
     let list: Vec<String> =
         taken.iter().map(|one| format!("{} ({} of {})", one.address, one.listener, one.node)).collect();
     Err(refused(
-        "starting the fleet",
+        "starting the cluster",
         format!(
-            "something else listens on {}; stop it (another fleet? see `thermoctl local status`), change spec.listeners of the StorageCluster, or give the nodes other addresses with --address (now {})",
+            "another process is listening on {}; stop it (if it is another local cluster, see `thermoctl local status`), change spec.listeners of the StorageCluster, or give the nodes other addresses with --address (currently {})",
             list.join(", "),
             first.address.ip()
         ),
@@ -129,9 +129,9 @@ pub(super) async fn up(
     let layout = home_of(context, &objects)?;
     if let Some(record) = SupervisorRecord::alive(&layout) {
         return Err(refused(
-            "starting the fleet",
+            "starting the cluster",
             format!(
-                "a supervisor already runs for {} (process {}); change its fleet with `thermoctl apply -f {}`, or stop it with `thermoctl local down`",
+                "a supervisor is already running for {} (process {}); update its cluster with `thermoctl apply -f {}`, or stop it with `thermoctl local down`",
                 layout.root().display(),
                 record.process.pid,
                 file.display()
@@ -141,14 +141,16 @@ pub(super) async fn up(
     let settings = HomeSettings { first_address: address.unwrap_or(Ipv4Addr::LOCALHOST), purpose: Purpose::Fleet };
     prepare(context, &layout, settings, objects)?;
     if foreground {
-        context.printer.remark("Ctrl-C stops the fleet; its data stays");
+        context.printer.remark("Ctrl-C stops the cluster and keeps its data");
         return supervise_here(&layout).await;
     }
     let mut supervisor = spawn_supervisor(&layout)?;
     wait_until_ready(context, &layout, wait, || match supervisor.try_wait() {
         Ok(None) => None,
-        Ok(Some(status)) => Some(format!("the supervisor ended ({status}); see {}", layout.supervisor_log().display())),
-        Err(error) => Some(format!("the supervisor cannot be watched: {error}")),
+        Ok(Some(status)) => {
+            Some(format!("the supervisor exited ({status}); see {}", layout.supervisor_log().display()))
+        }
+        Err(error) => Some(format!("cannot check the supervisor's process: {error}")),
     })
     .await?;
     tell_next_steps(context, &layout)
@@ -187,7 +189,7 @@ fn tell_next_steps(context: &Context, layout: &Layout) -> Ended {
         let table = context.printer.table(&["NODE", "KV", "ADMIN", "HTTP"], rows.collect());
         let flag = home_flag(context, layout);
         format!(
-            "{table}\nThe fleet is ready; its state is in {}. Try:\n  thermoctl put{flag} greeting hello\n  thermoctl get{flag} greeting\n  thermoctl get{flag} all\n  thermoctl tiers{flag}\n  thermoctl top{flag}\n  thermoctl local down{flag}\n",
+            "{table}\nThe cluster is ready; its state is in {}. Try:\n  thermoctl put{flag} greeting hello\n  thermoctl get{flag} greeting\n  thermoctl get{flag} all\n  thermoctl tiers{flag}\n  thermoctl top{flag}\n  thermoctl local down{flag}\n",
             layout.root().display()
         )
     })?;

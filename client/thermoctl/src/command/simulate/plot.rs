@@ -27,7 +27,7 @@ pub(super) fn draw(report: &Report) -> Result<String, DrawingError> {
         let fullness: [Line; 2] =
             [("fullest tier, %", |sample| sample.disk_max), ("busiest node, %", |sample| sample.cpu_max)];
         let moves: [Line; 2] = [
-            ("moves under way", |sample| sample.moving as f64),
+            ("moves in progress", |sample| sample.moving as f64),
             ("TiB moved", |sample| sample.bytes_moved as f64 / (1_u64 << 40) as f64),
         ];
         for (panel, lines) in panels.iter().zip([imbalance, fullness, moves]) {
@@ -82,7 +82,7 @@ mod tests {
         let drawing = draw(&simulation.report()).unwrap();
         assert!(drawing.starts_with("<svg") && drawing.trim_end().ends_with("</svg>"));
         for name in
-            ["imbalance by bytes", "by load", "fullest tier", "busiest node", "moves under way", "TiB moved", "hours"]
+            ["imbalance by bytes", "by load", "fullest tier", "busiest node", "moves in progress", "TiB moved", "hours"]
         {
             assert!(drawing.contains(name), "{name}");
         }

@@ -15,12 +15,12 @@ pub(super) fn text(context: &Context, view: &SimulationView) -> String {
     let report = &view.report;
     let mut rows = Vec::new();
     let mut row = |name: &str, value: String| rows.push(vec![name.to_owned(), value]);
-    row("fleet", format!("{} nodes, {} shards", count(report.nodes), count(report.shards)));
+    row("cluster", format!("{} nodes, {} shards", count(report.nodes), count(report.shards)));
     row("simulated", format!("{}, seed {}", span(report.seconds), report.seed));
     row(
         "imbalance",
         format!(
-            "{:.1} % before, {:.1} % after; at most {:.0} % is aimed at",
+            "{:.1} % before, {:.1} % after; the target is at most {:.0} %",
             report.imbalance_before, report.imbalance_after, report.imbalance_target
         ),
     );
@@ -28,32 +28,35 @@ pub(super) fn text(context: &Context, view: &SimulationView) -> String {
     row("time in balance", percent(report.time_in_balance));
     row("bytes moved", bytes(report.bytes_moved));
     let (most, mean) = (report.moves_per_shard_max, report.moves_per_moved_shard);
-    row("moves of a shard", format!("at most {most}, {mean:.2} of those that moved; {} came back", report.returns));
+    row(
+        "moves per shard",
+        format!("at most {most}, mean {mean:.2} among moved shards; {} reversed within a day", report.returns),
+    );
     row("fullest tier", format!("{:.1} % at most", report.disk_max));
-    row("busiest node", format!("{:.1} % of its processors at most", report.cpu_max));
-    row("cost a month", format!("{:.2} before, {:.2} after", report.cost_before, report.cost_after));
+    row("busiest node", format!("{:.1} % CPU at most", report.cpu_max));
+    row("monthly cost", format!("{:.2} before, {:.2} after", report.cost_before, report.cost_after));
     if let Some(recovered) = report.recovered_after {
-        row("failure made up for", format!("within {}", span(recovered)));
+        row("failure recovery", format!("within {}", span(recovered)));
     }
-    row("moves took", format!("{:+.1} % of what was forecast", report.duration_error * 100.0));
+    row("move duration", format!("{:+.1} % compared with the forecast", report.duration_error * 100.0));
     let planning = &view.planning;
     row(
-        "a planning round",
+        "planning time",
         format!(
-            "{:.1} ms, at most {:.1} ms ({} rounds)",
+            "mean {:.1} ms, at most {:.1} ms ({} rounds)",
             planning.mean_millis,
             planning.max_millis,
             count(planning.rounds)
         ),
     );
-    let mut text = context.printer.table(&["FIGURE", "VALUE"], rows);
+    let mut text = context.printer.table(&["METRIC", "VALUE"], rows);
     let moves = report.moves.iter().map(|(reason, of)| vec![reason.clone(), count(of.moves), bytes(of.bytes)]);
     // Writing to a String cannot fail.
     let _ = write!(text, "\n{}", context.printer.table(&["REASON", "MOVES", "BYTES"], moves.collect()));
     if !report.refusals.is_empty() {
         let refused = report.refusals.iter().take(REFUSALS);
         let refused = refused.map(|(times, example)| vec![count(*times), example.clone()]).collect();
-        let _ = write!(text, "\n{}", context.printer.table(&["REFUSED", "FOR EXAMPLE, IN THE LAST ROUND"], refused));
+        let _ = write!(text, "\n{}", context.printer.table(&["REFUSED", "EXAMPLE FROM THE LAST ROUND"], refused));
     }
     text
 }

@@ -179,7 +179,7 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
         cluster["status"]["movesBack"].as_u64().filter(|back| *back > 0)
     });
     let status = fleet.ok(&["local", "status"]);
-    assert!(status.contains("imbalance: ") && !status.contains("moves back within a day: 0"), "{status}");
+    assert!(status.contains("imbalance: ") && !status.contains("shard moves reversed within a day: 0"), "{status}");
     let described = fleet.ok(&["describe", "tcm", "by-hand"]);
     assert!(described.contains("Running") && described.contains("Completed"), "{described}");
 

@@ -47,7 +47,7 @@ async fn nodes_outlive_their_supervisor_and_the_next_one_takes_them_up() {
     let manifests = examples("quickstart");
     let up = ["local", "up", "-f", manifests.to_str().unwrap()];
     let said = fleet.refused(&up, 2);
-    assert!(said.contains("a supervisor already runs"), "{said}");
+    assert!(said.contains("a supervisor is already running"), "{said}");
     let said = fleet.refused(&["local", "supervise"], 2);
     assert!(said.contains("a supervisor already runs"), "the lock itself: {said}");
     let pids = fleet.pids();

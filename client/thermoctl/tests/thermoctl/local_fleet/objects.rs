@@ -90,7 +90,7 @@ fn a_pool_that_holds_data_is_deleted_only_where_it_is_meant_and_can_be_had_back(
     let output = fleet.run(&["delete", "tcp", "main", "--yes"]);
     assert!(output.status.success(), "{}", text(&output.stderr));
     let said = text(&output.stderr);
-    assert!(said.contains("its data stays in") && said.contains(&folder), "{said}");
+    assert!(said.contains("the pool's data remains in") && said.contains(&folder), "{said}");
     until("its nodes have stopped and are no objects any more", || {
         (fleet.pids().is_empty() && fleet.get(&["tcn"]).as_array()?.is_empty()).then_some(())
     });
