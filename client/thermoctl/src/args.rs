@@ -2,6 +2,8 @@
 
 mod fleet;
 mod objects;
+#[cfg(test)]
+mod reference_test;
 
 use std::{path::PathBuf, time::Duration};
 

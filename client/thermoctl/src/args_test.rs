@@ -70,11 +70,14 @@ fn the_outline_of_the_command_line_is_the_committed_one() {
     let mut lines = Vec::new();
     outline(&Arguments::command(), "thermoctl", &mut lines);
     let actual = lines.join("\n") + "\n";
-    if std::env::var_os("THERMOCTL_UPDATE_OUTLINE").is_some() {
+    if ["THERMOCLINE_UPDATE_GENERATED", "THERMOCTL_UPDATE_OUTLINE"]
+        .into_iter()
+        .any(|name| std::env::var_os(name).is_some())
+    {
         std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/args_outline.txt"), &actual).unwrap();
     }
     let expected = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/src/args_outline.txt")).unwrap();
-    assert_eq!(actual, expected, "set THERMOCTL_UPDATE_OUTLINE=1 to accept the new outline");
+    assert_eq!(actual, expected, "set THERMOCLINE_UPDATE_GENERATED=1 to accept the new outline");
 }
 
 #[test]
