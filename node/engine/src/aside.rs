@@ -26,7 +26,7 @@ pub(crate) fn aside<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
             work()
         };
         let begun = thread::Builder::new().name("aside".to_owned()).spawn_scoped(scope, work)?;
-        begun.join().map_err(|_| io::Error::other("a thread in the background panicked"))
+        begun.join().map_err(|_| io::Error::other("a background thread panicked"))
     })
 }
 

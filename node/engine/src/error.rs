@@ -12,36 +12,36 @@ use crate::limits::{
 #[non_exhaustive]
 pub enum EngineError {
     /// The key is empty or too long.
-    #[error("a key has 1 to {MAX_KEY_BYTES} bytes, this one has {actual}")]
+    #[error("a key must have 1 to {MAX_KEY_BYTES} bytes, this one has {actual}")]
     KeyLength {
         /// Its length in bytes.
         actual: usize,
     },
     /// The value is too long.
-    #[error("a value has at most {MAX_VALUE_BYTES} bytes, this one has {actual}")]
+    #[error("a value can have at most {MAX_VALUE_BYTES} bytes, this one has {actual}")]
     ValueLength {
         /// Its length in bytes.
         actual: usize,
     },
     /// The batch is too large.
-    #[error("a batch has at most {MAX_BATCH_BYTES} bytes, this one has {actual}; split it")]
+    #[error("a batch can have at most {MAX_BATCH_BYTES} bytes, this one has {actual}; split it")]
     BatchLength {
         /// Its size in bytes.
         actual: usize,
     },
     /// The caller gave a version that no record may have.
-    #[error("a version is at most {MAX_VERSION}, this one is {version}")]
+    #[error("a version can be at most {MAX_VERSION}, this one is {version}")]
     VersionTooHigh {
         /// The version.
         version: u64,
     },
     /// The store's own versions are used up: a version from outside was close to the highest one.
-    #[error("every version up to {MAX_VERSION} has been given out; export the records and load them into a new store")]
+    #[error("all versions up to {MAX_VERSION} are used; export the records and load them into a new store")]
     VersionsUsedUp,
     /// A device has less free space than its reserve, or would have: reads go on, writes wait for space.
     #[error(
-        "writes are refused: the device of {device} has {free} bytes free, less than its reserve of {reserve}{}; \
-         free space there or move data down", beside(*needed)
+        "writes are refused: the device of {device} has {free} bytes free, less than its reserve of {reserve}{}; free \
+         space there or move data to a slower tier", beside(*needed)
     )]
     OutOfSpace {
         /// `tier NAME` or `log`.
@@ -67,8 +67,8 @@ pub enum EngineError {
     /// Buffered writes cannot be written to storage and no more fit into their queue. This one was not taken; the ones
     /// that wait stay visible and are written when storage takes them.
     #[error(
-        "the queue of buffered writes is full: {entries} with {bytes} bytes wait, at most {MAX_QUEUED_ENTRIES} and \
-         {MAX_QUEUED_BYTES} bytes may; retry when storage takes writes ({reason})"
+        "the queue of buffered writes is full: it holds {entries} writes with {bytes} bytes, and the limits are \
+         {MAX_QUEUED_ENTRIES} writes and {MAX_QUEUED_BYTES} bytes; retry when storage accepts writes ({reason})"
     )]
     BufferFull {
         /// Writes that wait.
@@ -79,7 +79,7 @@ pub enum EngineError {
         reason: String,
     },
     /// The store closed while buffered writes that it had accepted could not be written.
-    #[error("{entries} buffered writes could not be written and end with the store")]
+    #[error("{entries} buffered writes could not be written and were lost when the store closed")]
     BufferLost {
         /// How many.
         entries: usize,
@@ -89,13 +89,13 @@ pub enum EngineError {
     },
     /// The log could not be synced. The write was made and is seen, unlike with other errors; whether it survives a loss
     /// of power shows when the store is opened again.
-    #[error("the write was made, but it may not survive a loss of power: {reason}")]
+    #[error("the write was applied, but it may not survive a power loss: {reason}")]
     NotSynced {
         /// Why the sync failed.
         reason: String,
     },
     /// An earlier write to storage failed; nothing is written any more until the store is reopened.
-    #[error("writes are refused since storage failed: {reason}")]
+    #[error("writes are refused because storage failed: {reason}")]
     StorageFailed {
         /// The first failure.
         reason: String,
@@ -112,11 +112,11 @@ pub enum EngineError {
     },
     /// Compactions of a tier meet damaged blocks, again and again, and it can take no more.
     #[error(
-        "{refused}: tier {tier} has damaged blocks that no compaction gets past ({detail}); restore that range from a \
-         copy, or replace the device"
+        "{refused}: tier {tier} has corrupt blocks that prevent compaction ({detail}); restore that range from a \
+         replica or checkpoint, or replace the device"
     )]
     TierDamaged {
-        /// What was refused: `writes are refused` or `nothing moves there`.
+        /// What was refused: `writes are refused` or `tier moves are refused`.
         refused: &'static str,
         /// The damaged tier.
         tier: String,
@@ -125,7 +125,8 @@ pub enum EngineError {
     },
     /// The key is in a range that is being wiped or installed.
     #[error(
-        "the range of key {key} is being {operation}, or that failed half way; retry, and if it stays so wipe or install the range again, or reopen the store"
+        "the range of key {key} is being {operation}, or that operation failed partway; retry, and if the error \
+         persists, wipe or install the range again, or reopen the store"
     )]
     RangeFenced {
         /// The key, printable.
@@ -157,16 +158,16 @@ pub enum EngineError {
     #[error("{0}")]
     Invalid(String),
     /// A scan outlived its bound.
-    #[error("the scan outlived its bound; resume it from the last key")]
+    #[error("the scan exceeded its time limit; resume it from the last key")]
     ScanExpired,
     /// A move was cancelled.
     #[error("the move was cancelled")]
     Cancelled,
     /// The policy does not fit the store.
-    #[error("check the policy")]
+    #[error("invalid policy")]
     Policy(#[from] crate::classify::PolicyError),
     /// RocksDB refused.
-    #[error("{attempt}")]
+    #[error("cannot {attempt}")]
     Rocks {
         /// What was attempted.
         attempt: &'static str,
@@ -175,7 +176,7 @@ pub enum EngineError {
         source: rocksdb::Error,
     },
     /// The file system refused.
-    #[error("{attempt} {}", path.display())]
+    #[error("cannot {attempt} {}", path.display())]
     Io {
         /// What was attempted.
         attempt: &'static str,

@@ -67,7 +67,7 @@ impl Space {
                         tracing::warn!(device = %device.name, free, under, "free space crossed the reserve");
                     }
                 }
-                Err(error) => tracing::warn!(device = %device.name, %error, "could not ask for free space"),
+                Err(error) => tracing::warn!(device = %device.name, %error, "cannot query free space"),
             }
         }
         // User writes need the log and the fastest tier. A slower tier that is full stops moves into it, not writes.

@@ -62,7 +62,7 @@ impl Temperature {
         let tracker = match read(&file).or(once) {
             None => HeatTracker::new(&config, random, now),
             Some(bytes) => HeatTracker::decode(&bytes, &config, random.clone(), now, wall).unwrap_or_else(|error| {
-                tracing::warn!(%error, "the stored heat is unreadable; heat begins anew");
+                tracing::warn!(%error, "the stored heat statistics are corrupt; measuring heat from scratch");
                 HeatTracker::new(&config, random, now)
             }),
         };
@@ -136,7 +136,7 @@ impl Temperature {
     pub(crate) fn import(&self, bytes: &[u8]) {
         match HeatDigest::decode(bytes) {
             Ok(digest) => self.with(|tracker, now| tracker.merge_digest(&digest, now)),
-            Err(error) => tracing::warn!(%error, "the heat that came from another node is unreadable; it is left out"),
+            Err(error) => tracing::warn!(%error, "the heat statistics from another node are unreadable; ignoring them"),
         }
     }
 
@@ -163,7 +163,11 @@ fn read(file: &Path) -> Option<Vec<u8>> {
         Ok(bytes) => Some(bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => {
-            tracing::warn!(file = %file.display(), %error, "the stored heat cannot be read; heat begins anew");
+            tracing::warn!(
+                file = %file.display(),
+                %error,
+                "cannot read the stored heat statistics; measuring heat from scratch"
+            );
             None
         }
     }

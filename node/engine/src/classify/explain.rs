@@ -61,7 +61,7 @@ pub(crate) fn retained(answer: Explanation, input: &ExplainInput<'_>, tier: usiz
     let here = name(input.tiers, tier);
     Explanation {
         rule: format!("{here} holds the hottest records that fit; this key has at least {reads} recent reads"),
-        decision: format!("stays in {here} while it is read, unless hotter records need its place"),
+        decision: format!("stays in {here} while it is read, unless hotter records need the space"),
         class: here,
     }
 }
@@ -87,7 +87,8 @@ fn measured(input: &ExplainInput<'_>) -> (Warmth, String) {
     }
     let warmth = rest_warmth(input.range, input.range_keys);
     let text = format!(
-        "this key is not read often enough to be tracked by itself; the keys around it have about {:.2} reads per day each, their range {}",
+        "this key is not read often enough to be tracked individually; nearby keys have about {:.2} reads per day \
+         each, and their range was {}",
         warmth.reads_per_day,
         last_read(warmth.read_ago)
     );
@@ -99,9 +100,9 @@ fn rule(input: &ExplainInput<'_>, class: usize) -> String {
     match (temperature(class), input.policy.temperatures.last()) {
         (Some(earned), _) => stated(earned),
         (None, Some(last)) => {
-            format!("{} takes what is under the threshold {}", name(input.tiers, class), stated(last))
+            format!("{} holds the data under the threshold of {}", name(input.tiers, class), stated(last))
         }
-        (None, None) => format!("the policy names no threshold: {} takes everything", name(input.tiers, class)),
+        (None, None) => format!("the policy sets no threshold: {} holds all data", name(input.tiers, class)),
     }
 }
 
@@ -129,11 +130,13 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
         && at < slowest
         && class >= at
     {
-        return format!("may move down from {here}: it is over its high watermark, the coldest leave first");
+        return format!(
+            "may move down from {here}: the tier is over its high watermark and evicts its coldest records first"
+        );
     }
     let moved = input.range.heat.moved_ago.filter(|ago| *ago < input.policy.min_residency);
     if class == at {
-        return format!("stays in {here}: that is where the policy wants it");
+        return format!("stays in {here}: the policy assigns it to this tier");
     }
     if let Some(ago) = moved.filter(|_| class > at) {
         return format!(
@@ -149,7 +152,8 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
         return match input.tiers.get(class) {
             Some(tier) if tier.used_bytes >= tier.low_bytes() => {
                 format!(
-                    "will move up to {there} when there is room, or in place of something colder: {there} is filled to its low watermark"
+                    "will move up to {there} when there is room, or by replacing colder data: {there} is filled to \
+                     its low watermark"
                 )
             }
             _ => format!("will move up to {there} with its next reads"),
@@ -158,15 +162,18 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
     let target = demotion_target(input.policy, warmth, at, slowest);
     if target == at {
         return format!(
-            "stays in {here}: it is under the threshold, but not by the factor of {} that moves it down",
+            "stays in {here}: it is under the threshold, but not by the hysteresis factor of {} that demotion requires",
             input.policy.hysteresis
         );
     }
     if input.frozen {
-        return format!("stays in {here}: all data is read alike, moving would gain nothing");
+        return format!("stays in {here}: reads are spread evenly over the data, so moving it would gain nothing");
     }
     let not_further = if target < class {
-        format!("; for {there} it is not colder by the factor of {} that moves it down", input.policy.hysteresis)
+        format!(
+            "; for {there} it is not under the threshold by the hysteresis factor of {} that demotion requires",
+            input.policy.hysteresis
+        )
     } else {
         String::new()
     };
@@ -186,7 +193,7 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
 }
 
 fn last_read(ago: Option<Duration>) -> String {
-    ago.map_or_else(|| "never read as far as sampled".to_owned(), |ago| format!("last read {} ago", span(ago)))
+    ago.map_or_else(|| "never read in any sample".to_owned(), |ago| format!("last read {} ago", span(ago)))
 }
 
 fn name(tiers: &[TierState], index: usize) -> String {

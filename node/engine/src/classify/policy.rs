@@ -100,7 +100,7 @@ impl Policy {
             return Err(PolicyError::new(
                 "bytesPerSecond",
                 0,
-                "at least 1; leave it out to go as fast as the media can, or set paused",
+                "at least 1; omit it for no rate limit, or set paused to stop tier moves",
             ));
         }
         Ok(ValidPolicy {
@@ -121,9 +121,9 @@ impl Temperature {
         let allowed = tier_names.split_last().map_or(&[][..], |(_, faster)| faster);
         let Some(tier) = allowed.iter().position(|name| *name == self.tier) else {
             let allowed = if allowed.is_empty() {
-                "nothing: with one tier there is nowhere to move, leave temperatures empty".to_owned()
+                "no temperatures, because there is only one tier".to_owned()
             } else {
-                format!("one of {} (the slowest tier takes the rest)", allowed.join(", "))
+                format!("one of {} (the slowest tier holds the remaining data)", allowed.join(", "))
             };
             return Err(PolicyError::new(field("tier"), format!("{:?}", self.tier), allowed));
         };
@@ -213,7 +213,7 @@ impl ValidPolicy {
 
 /// A field of a policy that is not allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("policy.{field} is {value}; allowed is {allowed}")]
+#[error("policy.{field} is {value}; allowed: {allowed}")]
 pub struct PolicyError {
     /// The field, as the API names it.
     pub field: String,

@@ -110,7 +110,12 @@ impl Inner {
         // A shadowed clean copy may have lost its source: it leaves with what shadows it.
         let first = copies.first().filter(|c| c.kind == RecordKind::CleanCopy)?;
         let source = copies[1..].iter().any(|c| c.kind == RecordKind::Value && c.version == first.version);
-        (!source)
-            .then(|| format!("the clean copy of version {} in {} has no source below (I3)", first.version, name(first)))
+        (!source).then(|| {
+            format!(
+                "the clean copy of version {} in {} has no source in a slower tier (I3)",
+                first.version,
+                name(first)
+            )
+        })
     }
 }

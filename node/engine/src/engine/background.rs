@@ -98,7 +98,7 @@ impl Drop for Background {
         }
         if let Err(error) = self.stop() {
             let error = chain(&error);
-            tracing::error!(error, "the store did not close cleanly; what was acknowledged as buffered may be lost");
+            tracing::error!(error, "the store did not close cleanly; writes acknowledged as buffered may be lost");
         }
     }
 }
@@ -116,7 +116,7 @@ fn flush_buffered(inner: &Inner) {
         }
         inner.environment.clock.sleep(MAX_AGE);
         if let Err(error) = inner.buffered.flush(&inner.database) {
-            tracing::warn!(error = %chain(&error), "buffered writes stay queued");
+            tracing::warn!(error = %chain(&error), "cannot flush buffered writes; they stay queued");
             inner.environment.clock.sleep(GLANCE);
         }
     }
@@ -155,10 +155,10 @@ impl Inner {
         let stopped = self.database.events.out_of_space.swap(0, Ordering::SeqCst) > 0;
         if (returned || stopped) && self.space.refusing().is_none() {
             match self.database.raw().resume() {
-                Ok(()) => tracing::info!("space is back: writes go on"),
+                Ok(()) => tracing::info!("free space is available again; writes resume"),
                 Err(error) => {
                     self.database.events.out_of_space.fetch_add(1, Ordering::SeqCst);
-                    tracing::warn!(%error, "space is back, but RocksDB does not resume yet");
+                    tracing::warn!(%error, "free space is available again, but RocksDB has not resumed writes yet");
                 }
             }
         }

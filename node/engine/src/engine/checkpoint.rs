@@ -23,7 +23,7 @@ impl Inner {
     pub(crate) fn checkpoint(&self, folder: &Path) -> Result<()> {
         if folder.exists() {
             return Err(EngineError::Invalid(format!(
-                "{} exists already; a checkpoint goes to a new folder",
+                "{} already exists; a checkpoint needs a new directory",
                 folder.display()
             )));
         }

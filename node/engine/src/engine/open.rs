@@ -148,8 +148,8 @@ fn open_inner(
     }
     let now_known = StoreIdentity { tiers: tiers.iter().map(|(i, _)| i.clone()).collect(), ..with_leaving };
     identity::write(&root.identity(), &now_known)?;
-    let encoded =
-        serde_json::to_vec(&now_known).map_err(|error| EngineError::Invalid(format!("encode the tiers: {error}")))?;
+    let encoded = serde_json::to_vec(&now_known)
+        .map_err(|error| EngineError::Invalid(format!("cannot encode the tiers: {error}")))?;
     database.put_meta(meta::STORE, &encoded, true)?;
     if let Some((last, _)) = tiers.last() {
         forget_swept(&database, last.id)?;

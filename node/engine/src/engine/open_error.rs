@@ -15,20 +15,20 @@ use crate::tier::identity::FORMAT;
 #[non_exhaustive]
 pub enum OpenError {
     /// Another process has it open.
-    #[error("the data folder {} is in use by another process; stop that one first", path.display())]
+    #[error("the data directory {} is in use by another process; stop that process first", path.display())]
     InUse {
         /// The store's root, or the folder of a tier.
         path: PathBuf,
     },
     /// The options contradict themselves.
-    #[error("the options are not usable: {0}")]
+    #[error("invalid options: {0}")]
     Options(String),
     /// The policy does not fit the tiers.
-    #[error("the policy does not fit the tiers")]
+    #[error("the policy does not match the tiers")]
     Policy(#[source] PolicyError),
     /// Two tiers are one: it would hold the other's data, and each would delete the other's files.
     #[error(
-        "tiers {first} in {} and {second} in {} are the same: {how}; give each tier a folder of its own",
+        "tiers {first} in {} and {second} in {} are the same: {how}; give each tier its own directory",
         first_path.display(), second_path.display()
     )]
     SameTier {
@@ -45,7 +45,7 @@ pub enum OpenError {
     },
     /// The tiers belong to a store whose root is elsewhere: by default it is in the tier that was the fastest at first.
     #[error(
-        "tier {tier} in {} belongs to the store {store}, and there is no store in the root folder {}; {advice}",
+        "tier {tier} in {} belongs to the store {store}, but there is no store in the root directory {}; {advice}",
         path.display(), root.display()
     )]
     RootElsewhere {
@@ -62,8 +62,8 @@ pub enum OpenError {
     },
     /// A folder belongs to another store.
     #[error(
-        "the folder {} of tier {tier} belongs to another store ({found}, not {expected}); \
-         mount the right device or name another folder", path.display()
+        "the directory {} of tier {tier} belongs to another store ({found}, not {expected}); mount the right device \
+         or configure another directory", path.display()
     )]
     ForeignTier {
         /// The tier as configured.
@@ -77,7 +77,7 @@ pub enum OpenError {
     },
     /// A tier's folder has lost its identity.
     #[error(
-        "tier {tier} was in {} and is not there: no identity file; mount its device before opening the store",
+        "tier {tier} is missing from {}: there is no identity file; mount its device before opening the store",
         path.display()
     )]
     TierMissing {
@@ -88,7 +88,7 @@ pub enum OpenError {
     },
     /// A tier that holds data is not among the options.
     #[error(
-        "tier {tier} in {} holds data and is not among the tiers to open; open the store with it again, then move \
+        "tier {tier} in {} holds data but is not among the configured tiers; open the store with it again, then move \
          its records to another tier",
         path.display()
     )]
@@ -100,8 +100,8 @@ pub enum OpenError {
     },
     /// The tiers have files of a database that is not there.
     #[error(
-        "there is no database in {} (no file CURRENT), and {} holds files of one; mount the root's device or restore that \
-         folder, or open a checkpoint or new, empty folders instead: opened as it is, the store would lose those files",
+        "there is no database in {} (no file CURRENT), but {} holds database files that opening the store would lose; \
+         mount the root's device or restore that directory, or open a checkpoint or new, empty directories instead",
         database.display(), files.display()
     )]
     DatabaseLost {
@@ -112,8 +112,8 @@ pub enum OpenError {
     },
     /// A tier has files that the database knows nothing of.
     #[error(
-        "tier {tier} has files in {} and the database in {} does not know the tier, it would delete them; restore the \
-         database that belongs to them, or move them away if the tier was drained before it left the store",
+        "tier {tier} has files in {}, but the database in {} does not know the tier and would delete them; restore \
+         the database that they belong to, or move them away if the tier was drained before its removal",
         files.display(), database.display()
     )]
     TierUnknown {
@@ -127,9 +127,9 @@ pub enum OpenError {
     /// The log lacks writes that were synced: it was damaged, or it does not belong to the database. RocksDB takes a damaged
     /// record for the end of its log, and has let go of what came after it.
     #[error(
-        "the store lost writes that were synced: the log in {} was synced up to sequence {synced}, and what can be read of \
-         it ends at {found}; restore the store from a checkpoint, or delete {} to open it without what was written last, \
-         writes acknowledged as sync among it",
+        "the store lost writes that were synced: the write-ahead log in {} was synced up to sequence {synced}, but is \
+         readable only up to {found}; restore the store from a checkpoint, or delete {} to open it without the latest \
+         writes, including some that were acknowledged as sync",
         wal.display(), mark.display()
     )]
     SyncedWritesLost {
@@ -149,7 +149,7 @@ pub enum OpenError {
         found: u32,
     },
     /// The store could not be read or recovered.
-    #[error("open the store")]
+    #[error("cannot open the engine")]
     Engine(#[from] EngineError),
 }
 
@@ -166,8 +166,8 @@ pub enum Same {
 impl std::fmt::Display for Same {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Folder => f.write_str("both paths lead to one folder"),
-            Self::Identity(id) => write!(f, "both have the identity of tier {id}, one is a copy"),
+            Self::Folder => f.write_str("both paths resolve to the same directory"),
+            Self::Identity(id) => write!(f, "both have the identity of tier {id}, so one is a copy"),
         }
     }
 }

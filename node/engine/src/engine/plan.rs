@@ -28,7 +28,7 @@ pub(super) fn check(options: &EngineOptions) -> Result<Vec<TierSpec>, OpenError>
     let mut tiers = options.tiers.clone();
     tiers.sort_by_key(|t| t.rank);
     if tiers.is_empty() || tiers.len() > MAX_TIERS {
-        return Err(OpenError::Options(format!("a store has 1 to {MAX_TIERS} tiers, these are {}", tiers.len())));
+        return Err(OpenError::Options(format!("a store must have 1 to {MAX_TIERS} tiers, got {}", tiers.len())));
     }
     for (i, tier) in tiers.iter().enumerate() {
         tier.settings.check(&tier.name).map_err(OpenError::Options)?;
@@ -103,7 +103,7 @@ fn identities(root: &RootLayout, fresh: bool, specs: &[TierSpec]) -> Result<Vec<
     for spec in specs {
         if spec.path.exists() && !spec.path.is_dir() {
             return Err(OpenError::Options(format!(
-                "tier {} needs a folder, {} is none",
+                "tier {} needs a directory, but {} is not one",
                 spec.name,
                 spec.path.display()
             )));
@@ -128,8 +128,8 @@ fn identities(root: &RootLayout, fresh: bool, specs: &[TierSpec]) -> Result<Vec<
             store: identity.store,
             root: root.0.clone(),
             advice: elsewhere.map_or_else(
-                || "set `root` to the folder that has the store.json of that store".to_owned(),
-                |found| format!("set `root` to {}, where it is", found.0.display()),
+                || "set `root` to the directory that contains that store's store.json".to_owned(),
+                |found| format!("set `root` to {}, which contains that store", found.0.display()),
             ),
         });
     }
@@ -166,7 +166,7 @@ pub(super) fn plan(root: RootLayout, specs: Vec<TierSpec>, environment: &Environ
             // A new name or folder is only a label; the rank is fixed.
             (Some(_), Some(known)) if known.rank != spec.rank => {
                 return Err(OpenError::Options(format!(
-                    "tier {} has rank {}, it cannot become {}: ranks are fixed for the life of a tier",
+                    "tier {} has rank {} and cannot change to {}: a tier's rank is immutable",
                     known.name, known.rank, spec.rank
                 )));
             }

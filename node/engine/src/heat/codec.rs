@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
     fn key(&mut self) -> Result<Vec<u8>, DigestError> {
         let length = self.count()?;
         if length > LONGEST_KEY {
-            return Err(DigestError::Malformed { what: "a key is longer than a key may be" });
+            return Err(DigestError::Malformed { what: "a key exceeds the maximum key length" });
         }
         let (key, rest) = self.rest.split_at(length);
         self.rest = rest;
@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-const TOO_SHORT: DigestError = DigestError::Malformed { what: "it ends before its content does" };
+const TOO_SHORT: DigestError = DigestError::Malformed { what: "it is truncated" };
 
 impl TravelRange {
     pub(super) fn write(&self, writer: &mut Writer) {

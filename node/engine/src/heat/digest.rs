@@ -31,17 +31,17 @@ pub enum DigestError {
     NotADigest,
     /// Written by another release.
     #[error(
-        "the heat digest has version {found}, this release reads version {VERSION}; heat is measured anew without it"
+        "the heat digest has version {found}, this release reads version {VERSION}; heat is measured again from scratch"
     )]
     UnknownVersion {
         /// The version in the bytes.
         found: u8,
     },
     /// The checksum does not match.
-    #[error("the heat digest is damaged: its checksum does not match; heat is measured anew without it")]
+    #[error("the heat digest is corrupt: its checksum does not match; heat is measured again from scratch")]
     Damaged,
     /// The checksum matches, but the content breaks the format.
-    #[error("the heat digest breaks its format: {what}")]
+    #[error("the heat digest is malformed: {what}")]
     Malformed {
         /// What is wrong.
         what: &'static str,
@@ -232,7 +232,7 @@ impl HeatDigest {
         let ranges = (0..range_count).map(|_| TravelRange::read(&mut reader)).collect::<Result<Vec<_>, _>>()?;
         let keys = (0..key_count).map(|_| TravelKey::read(&mut reader)).collect::<Result<Vec<_>, _>>()?;
         if !reader.is_empty() {
-            return Err(DigestError::Malformed { what: "bytes follow its last key" });
+            return Err(DigestError::Malformed { what: "it has trailing bytes after its last key" });
         }
         Ok((Self { ranges, keys }, wall))
     }

@@ -10,7 +10,7 @@ use super::format::FormatError;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
     /// The folder could not be made or read.
-    #[error("failed to prepare the log folder {}", path.display())]
+    #[error("failed to prepare the log directory {}", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -153,11 +153,12 @@ pub enum LogError {
         reserve: u64,
     },
     /// The free space could not be determined.
-    #[error("failed to ask for the free space of the log's device")]
+    #[error("failed to query the free space of the log's device")]
     Space(#[source] Arc<io::Error>),
     /// The store stopped after its first storage failure, which is the source.
     #[error(
-        "the log store stopped after a storage failure and accepts nothing more; repair the device and open it again"
+        "the log store stopped after a storage failure and accepts no more requests; repair the device and reopen the \
+         store"
     )]
     Failed(#[source] Arc<StorageFailure>),
     /// The store is closed.
@@ -180,7 +181,7 @@ pub enum StorageFailure {
     #[error("failed to write a batch of the log store: injected")]
     Injected(#[source] io::Error),
     /// The mark of the last synced batch could not be written.
-    #[error("failed to note the last synced batch of the log store")]
+    #[error("failed to record the last synced batch of the log store")]
     Mark(#[source] io::Error),
     /// The writer thread ended by a panic, for example in a completion.
     #[error("the log store's writer thread panicked")]

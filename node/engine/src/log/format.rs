@@ -123,7 +123,7 @@ pub enum FormatError {
         found: u8,
     },
     /// The bytes changed after they were written.
-    #[error("checksum {found:016x}, the bytes give {computed:016x}")]
+    #[error("stored checksum {found:016x}, computed {computed:016x}")]
     Checksum {
         /// The stored checksum.
         found: u64,

@@ -197,7 +197,7 @@ fn refuse(shared: &Shared, requests: Vec<Request>) {
         let outcome = shared.failure().map_or(Err(LogError::Closed), |failure| Err(LogError::Failed(failure)));
         // One that panics must not keep the others from their answers.
         if catch_unwind(AssertUnwindSafe(|| request.done.complete(outcome))).is_err() {
-            tracing::error!("a completion of the log store panicked; whoever waits for it waits for ever");
+            tracing::error!("a completion callback of the log store panicked; its caller will never be notified");
         }
     }
 }

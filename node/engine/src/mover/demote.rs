@@ -86,7 +86,9 @@ impl Inner {
     ) -> Result<()> {
         let Demotion { from, to, .. } = *demotion;
         if from >= to || to >= self.database.tier_count() {
-            return Err(EngineError::Invalid(format!("a demotion goes down; from tier {from} to tier {to} does not")));
+            return Err(EngineError::Invalid(format!(
+                "a demotion must target a slower tier; cannot demote from tier {from} to tier {to}"
+            )));
         }
         let interrupts = Interrupts { cancel: demotion.cancel, lease: Some(lease) };
         let mut rest = Some(lease.range().clone());
@@ -230,8 +232,8 @@ impl Inner {
                 }
             }
             if !batch.is_empty() {
-                let _effect = lease.effect("levelling a tier in between")?;
-                self.database.write(&batch, &self.database.wal, "level a tier in between")?;
+                let _effect = lease.effect("updating an intermediate tier")?;
+                self.database.write(&batch, &self.database.wal, "update an intermediate tier")?;
             }
         }
         Ok(())
@@ -247,8 +249,8 @@ impl Inner {
                 }
             }
             if !batch.is_empty() {
-                let _effect = lease.effect("clearing a tier in between")?;
-                self.database.write(&batch, &self.database.wal, "clear a tier in between")?;
+                let _effect = lease.effect("clearing an intermediate tier")?;
+                self.database.write(&batch, &self.database.wal, "clear an intermediate tier")?;
             }
         }
         Ok(())

@@ -23,7 +23,7 @@ impl Inner {
         let last = self.database.tier_count() - 1;
         if tier == 0 {
             return Err(EngineError::Invalid(
-                "the fastest tier takes every write and cannot be emptied; add a faster one first".to_owned(),
+                "the fastest tier receives all writes and cannot be drained; add a faster tier first".to_owned(),
             ));
         }
         if tier < last {
@@ -99,8 +99,8 @@ impl Inner {
                 moved += Moved { records: 1, bytes: candidate.bytes() };
             }
         }
-        let _effect = lease.effect("copying up from the slowest tier")?;
-        self.database.write(&batch, &self.database.wal, "copy up from the slowest tier")?;
+        let _effect = lease.effect("promoting from the slowest tier")?;
+        self.database.write(&batch, &self.database.wal, "promote from the slowest tier")?;
         Ok(moved)
     }
 }

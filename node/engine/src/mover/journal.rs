@@ -47,7 +47,7 @@ impl Inner {
     pub(crate) fn journal(&self, generation: u64, entry: &JournalEntry, durable: bool) -> Result<()> {
         self.close_abandoned()?;
         let bytes = serde_json::to_vec(entry)
-            .map_err(|error| EngineError::Invalid(format!("encode a journal entry: {error}")))?;
+            .map_err(|error| EngineError::Invalid(format!("cannot encode a journal entry: {error}")))?;
         self.database.put_meta(&meta::journal(generation), &bytes, durable)
     }
 
@@ -60,7 +60,10 @@ impl Inner {
     /// is written to slower tiers before it is closed. Called under the move's lease.
     pub(crate) fn abandon_journal(&self, generation: u64) {
         if let Err(error) = self.journal_done(generation, false) {
-            tracing::warn!(%error, "the journal entry of an ended move cannot be closed; no move begins before it is");
+            tracing::warn!(
+                %error,
+                "cannot close the journal entry of an ended tier move; no tier move starts until it is closed"
+            );
             if Guard::AbandonedEntry.on() {
                 self.mover.abandoned.lock().push(generation);
             }
@@ -113,7 +116,7 @@ impl Inner {
                 break;
             }
             let entry = serde_json::from_slice(value)
-                .map_err(|error| EngineError::Invalid(format!("a journal entry is damaged: {error}")))?;
+                .map_err(|error| EngineError::Invalid(format!("a journal entry is corrupt: {error}")))?;
             entries.push((key.to_vec(), entry));
             iterator.next();
         }

@@ -126,7 +126,7 @@ impl Inner {
         if self.tiers[to].is_leaving() {
             return Ok(Moved::default());
         }
-        let effect = lease.effect("copying up between slower tiers")?;
+        let effect = lease.effect("promoting between slower tiers")?;
         let moved = self.write_copies(to, rising, MoveReason::Promote)?;
         drop(effect);
         self.tiers[to].medium_write(&*self.environment.clock, moved.bytes);
@@ -150,7 +150,7 @@ impl Inner {
             by_source[rise.found.tier] += Moved { records: 1, bytes: rise.bytes() };
         }
         if !batch.is_empty() {
-            self.database.write(&batch, &self.database.no_wal, "copy keys up")?;
+            self.database.write(&batch, &self.database.no_wal, "promote keys")?;
         }
         let mut moved = Moved::default();
         for (from, step) in by_source.into_iter().enumerate().filter(|(_, step)| step.records > 0) {
@@ -222,8 +222,8 @@ impl Inner {
             }
         }
         if moved.records > 0 {
-            let _effect = lease.effect("copying up between slower tiers")?;
-            self.database.write(&batch, &self.database.no_wal, "copy up between slower tiers")?;
+            let _effect = lease.effect("promoting between slower tiers")?;
+            self.database.write(&batch, &self.database.no_wal, "promote between slower tiers")?;
             self.tiers[to].medium_write(&*self.environment.clock, moved.bytes);
             self.stats.moved(MoveKey { from, to, reason }, moved.records, moved.bytes);
         }

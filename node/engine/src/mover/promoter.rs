@@ -33,7 +33,7 @@ pub(crate) fn run_promoter(store: &Inner) {
             clock.sleep(LINGER);
             match store.promote_queued() {
                 Ok(_) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => {}
-                Err(error) => tracing::warn!(error = %chain(&error), "a batch of records was not promoted"),
+                Err(error) => tracing::warn!(error = %chain(&error), "cannot promote a batch of records"),
             }
         }
         let (now, reads) = (clock.monotonic(), store.stats.reads.sum() + store.row_cache.hits());

@@ -76,7 +76,10 @@ pub(crate) fn run_reclaimer(store: &Inner) {
             Ok(()) if pass.skipped => {}
             Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => reclaimed = Some(seen),
             Err(error) => {
-                tracing::warn!(error = %chain(&error), "the space of deleted records is reclaimed after the next write");
+                tracing::warn!(
+                    error = %chain(&error),
+                    "cannot reclaim the space of deleted records; retrying after the next write"
+                );
                 reclaimed = Some(seen);
             }
         }

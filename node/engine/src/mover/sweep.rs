@@ -40,10 +40,13 @@ struct Part {
 pub(crate) fn run_sweep(inner: &Inner) {
     match inner.sweep_last_tier() {
         Ok(0) => {}
-        Ok(removed) => tracing::info!(removed, "tombstones that hide nothing are gone from the last tier"),
+        Ok(removed) => tracing::info!(removed, "removed obsolete tombstones from the slowest tier"),
         Err(_) if inner.is_closing() => {}
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "tombstones stay in the last tier until the store opens next");
+            tracing::warn!(
+                error = %chain(&error),
+                "cannot remove obsolete tombstones from the slowest tier; retrying when the store is next opened"
+            );
         }
     }
 }
@@ -129,7 +132,7 @@ impl Inner {
             let mut removed = 0;
             return self.drop_by_version(lease, tombstones, &mut removed).map(|()| removed);
         }
-        let _effect = lease.effect("deleting tombstones that hide nothing")?;
+        let _effect = lease.effect("deleting obsolete tombstones")?;
         let (mut batch, mut removed) = (WriteBatch::default(), 0);
         for tombstone in tombstones {
             // A value may have been moved over it since it was read.
@@ -138,7 +141,7 @@ impl Inner {
                 removed += 1;
             }
         }
-        self.database.write(&batch, &self.database.wal, "delete tombstones that hide nothing")?;
+        self.database.write(&batch, &self.database.wal, "delete obsolete tombstones")?;
         Ok(removed)
     }
 }

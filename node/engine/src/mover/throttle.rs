@@ -188,7 +188,7 @@ impl Inner {
 
     fn check_damage(&self, to: usize) -> Result<()> {
         match self.database.damage(to) {
-            Some(detail) => Err(self.tier_damaged("nothing moves there", to, &detail)),
+            Some(detail) => Err(self.tier_damaged("tier moves are refused", to, &detail)),
             None => Ok(()),
         }
     }

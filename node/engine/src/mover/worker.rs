@@ -99,7 +99,7 @@ pub(crate) fn run_mover(inner: &Inner) {
         if now.saturating_sub(stored) >= STORE_EVERY {
             stored = now;
             if let Err(error) = inner.heat.store() {
-                tracing::warn!(%error, "heat could not be stored");
+                tracing::warn!(%error, "cannot persist heat statistics");
             }
         }
     }
@@ -108,7 +108,7 @@ pub(crate) fn run_mover(inner: &Inner) {
 fn log_round(inner: &Inner, round: Result<Moved>) {
     match round {
         Err(error) if !inner.is_closing() => {
-            tracing::warn!(error = %crate::error::chain(&error), "a round of moves was not carried out wholly");
+            tracing::warn!(error = %crate::error::chain(&error), "some planned tier moves failed");
         }
         _ => {}
     }
@@ -179,7 +179,7 @@ impl Inner {
                 }
                 // A damaged block stops the moves of its range only, a damaged tier that is full those into it.
                 Err(error @ (EngineError::Corrupt { .. } | EngineError::TierDamaged { .. })) => {
-                    tracing::error!(%error, "a range cannot be moved");
+                    tracing::error!(%error, "cannot move a range between tiers");
                 }
                 // The next one may have another target, and not moving it would fill the tier it is in.
                 Err(error) => failed = failed.and(Err(error)),
@@ -250,7 +250,7 @@ impl Inner {
     pub(super) fn lease_into(&self, to: usize, range: &KeyRange) -> Result<RangeLease> {
         let lease = self.lease_for_move(range)?;
         if self.tiers[to].is_leaving() {
-            return Err(EngineError::LeaseLost { before: "moving into a tier that was emptied" });
+            return Err(EngineError::LeaseLost { before: "moving into a drained tier" });
         }
         Ok(lease)
     }

@@ -50,7 +50,9 @@ impl Inner {
     ) -> Result<Vec<WriteOutcome>> {
         if durability == Durability::Buffered {
             return Err(EngineError::Invalid(
-                "a replicated batch is applied with Sync or Wal: its log entry must not outlive it".to_owned(),
+                "a replicated batch must be applied with Sync or Wal durability, because its log entry may be purged \
+                 afterwards"
+                    .to_owned(),
             ));
         }
         entries.iter().try_for_each(|entry| check_version(entry.version))?;
@@ -78,7 +80,7 @@ impl Inner {
         for entry in entries {
             if entry.version <= highest {
                 return Err(EngineError::Invalid(format!(
-                    "versions of a batch ascend; {} follows {highest}",
+                    "versions in a batch must ascend, but {} follows {highest}",
                     entry.version
                 )));
             }

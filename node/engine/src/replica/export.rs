@@ -112,7 +112,7 @@ impl Inner {
 
 /// The manifest is there only once all else is synced.
 fn write_parts(folder: &Path, mut next_part: impl FnMut() -> Result<Option<ExportPart>>) -> Result<ExportManifest> {
-    fs::create_dir(folder).on("create the export folder", folder)?;
+    fs::create_dir(folder).on("create the export directory", folder)?;
     let mut written = BTreeSet::<PathBuf>::new();
     while let Some(ExportPart { file, offset, content }) = next_part()? {
         let path = folder.join(&file);

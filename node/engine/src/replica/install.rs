@@ -36,7 +36,11 @@ impl Inner {
         if lease.covers(&manifest.range) {
             return Ok(());
         }
-        Err(EngineError::Invalid(format!("the export has {:?}, the lease covers {:?}", manifest.range, lease.range())))
+        Err(EngineError::Invalid(format!(
+            "the export covers {:?}, but the lease covers {:?}",
+            manifest.range,
+            lease.range()
+        )))
     }
 
     /// Brings an export into the leased range, which it replaces, with the caller's records, atomically: after a crash

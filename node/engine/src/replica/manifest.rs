@@ -54,7 +54,7 @@ impl ExportManifest {
     pub fn read(folder: &Path) -> Result<Self> {
         let manifest: Option<Self> = identity::read(&folder.join(FILE))?;
         let manifest = manifest.ok_or_else(|| {
-            EngineError::Invalid(format!("{} has no {FILE}: it is no finished export", folder.display()))
+            EngineError::Invalid(format!("{} has no {FILE}, so it is not a finished export", folder.display()))
         })?;
         if manifest.format != FORMAT {
             return Err(EngineError::Invalid(format!(

@@ -146,7 +146,7 @@ impl Packing {
             highest_version: self.highest_version,
         };
         let manifest = serde_json::to_vec_pretty(&manifest);
-        let manifest = manifest.map_err(|error| EngineError::Invalid(format!("encode a manifest: {error}")))?;
+        let manifest = manifest.map_err(|error| EngineError::Invalid(format!("cannot encode a manifest: {error}")))?;
         let part = |file: &str, offset, content: Vec<u8>| ExportPart {
             file: file.to_owned(),
             offset,

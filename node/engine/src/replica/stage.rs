@@ -64,7 +64,7 @@ impl Inner {
                 .map(|file| self.stage_file(folder, &manifest, file, &mut breaks))
                 .collect::<Result<Vec<_>>>()
         };
-        let mut files = effort.spend(stage).on("look through", folder)??;
+        let mut files = effort.spend(stage).on("verify", folder)??;
         files.sort_by_key(|file| file.rank);
         let heat = fs::read(folder.join(HEAT_FILE)).ok();
         Ok(StagedExport { manifest, files, heat, store: Arc::downgrade(&self.leases) })
@@ -77,10 +77,10 @@ impl Inner {
         for file in &manifest.files {
             // What is copied counts, whatever the manifest says.
             let source = source(folder, file)?;
-            let bytes = fs::metadata(&source).on("look at the export file", &source)?.len();
+            let bytes = fs::metadata(&source).on("stat the export file", &source)?.len();
             let tier = self.tier_for_rank(file.rank);
             let incoming = self.tiers[tier].layout.incoming();
-            let is_linked = self.environment.probe.is_one_device(&source, &incoming).on("look at", &incoming)?;
+            let is_linked = self.environment.probe.is_one_device(&source, &incoming).on("stat", &incoming)?;
             if !is_linked {
                 needed[tier] = needed[tier].saturating_add(bytes);
             }
@@ -110,7 +110,7 @@ impl Inner {
         let (_, found) = checksum_in_steps(&staged.path, |bytes| breaks.after(bytes / SUMS_FASTER))?;
         if found != file.checksum {
             return Err(EngineError::Invalid(format!(
-                "the export file {} is damaged: its checksum is not the manifest's; export it again",
+                "the export file {} is corrupt: its checksum does not match the manifest; export it again",
                 source.display()
             )));
         }
@@ -133,7 +133,7 @@ impl Inner {
 /// Where a file of an export is.
 fn source(folder: &Path, file: &ExportFile) -> Result<PathBuf> {
     if Path::new(&file.name).file_name() != Some(OsStr::new(&file.name)) {
-        return Err(EngineError::Invalid(format!("the export names the file {:?} outside its folder", file.name)));
+        return Err(EngineError::Invalid(format!("the export names the file {:?} outside its directory", file.name)));
     }
     Ok(folder.join(&file.name))
 }
@@ -183,7 +183,7 @@ fn look_through(
     })?;
     if records != file.records || records != entries {
         return Err(Unfit::Is(format!(
-            "has {records} records among {entries} entries, the manifest says {} and nothing else",
+            "has {records} records among {entries} entries, but the manifest says {} records and no other entries",
             file.records
         )));
     }
@@ -195,7 +195,7 @@ fn check_record(data_key: &[u8], bytes: &[u8], highest_version: u64) -> std::res
     let record =
         record::decode(bytes).map_err(|error| Unfit::Is(format!("has a bad record of key {}: {error}", key())))?;
     if record.kind != RecordKind::Value {
-        return Err(Unfit::Is(format!("has a record of key {} that is no plain value", key())));
+        return Err(Unfit::Is(format!("has a record of key {} that is not a plain value", key())));
     }
     if record.version > highest_version {
         return Err(Unfit::Is(format!(

@@ -37,7 +37,7 @@ impl Inner {
             return Ok(());
         }
         Err(EngineError::Invalid(format!(
-            "the lease on {:?} is one of another store; take one from the store that is to change",
+            "the lease on {:?} belongs to another store; acquire one from the store to be changed",
             lease.range()
         )))
     }
@@ -75,7 +75,7 @@ impl Inner {
         let (start, end) = keys::bounds(range);
         let place = self.database.tier(tier);
         let dropped = self.database.raw().delete_file_in_range_cf(place, &start, &keys::before(&end));
-        self.database.judge(dropped, "give back the files of a wiped range")?;
+        self.database.judge(dropped, "delete the files of a wiped range")?;
         self.drop_range(tier, range)
     }
 }

@@ -61,7 +61,7 @@ impl Database {
             ("disable_auto_compactions", (wanted == Compactions::Manual).to_string()),
         ];
         let options = options.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.raw().set_options_cf(self.tier(tier), &options).attempting("change when a tier is compacted")?;
+        self.raw().set_options_cf(self.tier(tier), &options).attempting("change the compaction trigger of a tier")?;
         *current = wanted;
         Ok(())
     }

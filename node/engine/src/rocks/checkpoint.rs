@@ -32,7 +32,7 @@ pub(crate) struct Kept<'a> {
 impl Drop for Kept<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.database.raw().enable_file_deletions() {
-            tracing::error!(%error, "files that nothing uses stay until the store is reopened");
+            tracing::error!(%error, "cannot re-enable file deletions; obsolete files stay until the store is reopened");
         }
     }
 }
@@ -40,7 +40,7 @@ impl Drop for Kept<'_> {
 impl Database {
     /// Flushes a tier and keeps its files as they are now. Short: the caller may hold up writers meanwhile.
     pub(crate) fn keep_tier(&self, tier: usize) -> Result<Kept<'_>> {
-        self.raw().disable_file_deletions().attempting("keep files for a checkpoint")?;
+        self.raw().disable_file_deletions().attempting("disable file deletions for a checkpoint")?;
         let mut kept = Kept { database: self, files: Vec::new() };
         let flushed = self.raw().flush_cf(self.tier(tier));
         self.judge(flushed, "flush a tier for a checkpoint")?;
@@ -55,7 +55,7 @@ impl Kept<'_> {
     /// Links the files into a new folder; to another file system it copies them.
     pub(crate) fn export(mut self, folder: PathBuf, environment: &Environment) -> Result<Exported> {
         environment.pass(CrashPoint::CheckpointCopying)?;
-        fs::create_dir_all(&folder).on("create the export folder", &folder)?;
+        fs::create_dir_all(&folder).on("create the export directory", &folder)?;
         self.link_files(&folder)?;
         let mut files = ExportImportFilesMetaData::default();
         // RocksDB's name of the byte order, the only one we use.
@@ -84,7 +84,7 @@ impl Database {
     pub(crate) fn meta_records(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let iterator = self.raw().iterator_cf(self.meta(), IteratorMode::Start);
         let records: std::result::Result<Vec<_>, _> = iterator.map(|r| r.map(|(k, v)| (k.into(), v.into()))).collect();
-        records.attempting("read meta")
+        records.attempting("read the meta column family")
     }
 
     /// Makes a database of exported tiers and these records of `meta`.
@@ -100,17 +100,18 @@ impl Database {
         options.create_missing_column_families(true);
         options.set_wal_dir(wal);
         let families = ["default", META].map(|name| ColumnFamilyDescriptor::new(name, tuning::meta()));
-        let mut db = DB::open_cf_descriptors(&options, database, families).attempting("create the copy's database")?;
+        let mut db =
+            DB::open_cf_descriptors(&options, database, families).attempting("create the checkpoint's database")?;
         for (index, (handle, exported)) in tiers.into_iter().enumerate() {
             let TierHandle { column_family, data, profile, size_bytes } = handle;
             let column = tuning::tier(&profile, &Shape::of(&profile, index == 0, size_bytes), &data, self.cache())?;
             let mut import = ImportColumnFamilyOptions::default();
             import.set_move_files(true);
             if exported.files.get_files().is_empty() {
-                db.create_cf(&column_family, &column).attempting("create a tier of the copy")?;
+                db.create_cf(&column_family, &column).attempting("create a tier of the checkpoint")?;
             } else {
                 db.create_column_family_with_import(&column, &column_family, &import, &exported.files)
-                    .attempting("import a tier into the copy")?;
+                    .attempting("import a tier into the checkpoint")?;
             }
             // RocksDB syncs its own folder, not the tier's: the names must be durable before the checkpoint says it is whole.
             identity::sync_folder(&data)?;
@@ -119,8 +120,8 @@ impl Database {
         }
         for (key, value) in meta {
             let Some(family) = db.cf_handle(META) else { continue };
-            db.put_cf(family, key, value).attempting("write the copy's meta")?;
+            db.put_cf(family, key, value).attempting("write the checkpoint's meta column family")?;
         }
-        db.flush_wal(true).attempting("sync the copy")
+        db.flush_wal(true).attempting("sync the checkpoint")
     }
 }

@@ -125,7 +125,7 @@ impl Database {
         let was = damage.refusing.swap(refusing.clone().map(Arc::new));
         match (was, refusing) {
             (None, Some(detail)) => tracing::error!(detail, "writes are refused: the fastest tier cannot be compacted"),
-            (Some(_), None) => tracing::info!("the fastest tier is compacted again: writes go on"),
+            (Some(_), None) => tracing::info!("compaction of the fastest tier has recovered; writes resume"),
             _ => {}
         }
     }

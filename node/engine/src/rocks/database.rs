@@ -134,7 +134,7 @@ impl Database {
         // is known to be empty.
         if occupied.is_empty() && lost.is_none() {
             for tier in &leaving {
-                db.drop_cf(&tier.column_family).attempting("drop the column family of an emptied tier")?;
+                db.drop_cf(&tier.column_family).attempting("drop the column family of a drained tier")?;
             }
         }
         let mut sync = WriteOptions::default();
@@ -289,26 +289,26 @@ impl Database {
             if text.contains("No space left") {
                 self.events.out_of_space.fetch_add(1, Ordering::Relaxed);
             } else if storage {
-                self.events.failure.set(format!("{attempt}: {text}"));
+                self.events.failure.set(format!("cannot {attempt}: {text}"));
             }
         }
         written.attempting(attempt)
     }
 
     pub(crate) fn get_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.raw().get_cf(self.meta(), key).attempting("read from meta")
+        self.raw().get_cf(self.meta(), key).attempting("read from the meta column family")
     }
 
     pub(crate) fn put_meta(&self, key: &[u8], value: &[u8], durable: bool) -> Result<()> {
         let options = if durable { &self.sync } else { &self.wal };
         let written = self.raw().put_cf_opt(self.meta(), key, value, options);
-        self.judge(written, "write to meta")
+        self.judge(written, "write to the meta column family")
     }
 
     pub(crate) fn delete_meta(&self, key: &[u8], durable: bool) -> Result<()> {
         let options = if durable { &self.sync } else { &self.wal };
         let written = self.raw().delete_cf_opt(self.meta(), key, options);
-        self.judge(written, "delete from meta")
+        self.judge(written, "delete from the meta column family")
     }
 
     /// Adds finished files to a tier. They were written on the tier's device, so ingesting links them.
@@ -409,6 +409,6 @@ fn is_empty(db: &DB, name: &str) -> Result<bool> {
     let mut iterator = db.raw_iterator_cf(family);
     iterator.seek_to_first();
     let empty = !iterator.valid();
-    iterator.status().attempting("look into a tier that leaves")?;
+    iterator.status().attempting("inspect a tier that is being removed")?;
     Ok(empty)
 }

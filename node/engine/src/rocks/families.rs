@@ -27,7 +27,8 @@ impl OpenDatabase {
     pub(super) fn of(db: DB, tiers: &[String]) -> Result<Self> {
         Self::try_new(db, |db| {
             let family = |name: &str| {
-                let absent = || EngineError::Invalid(format!("the database was opened without its family {name}"));
+                let absent =
+                    || EngineError::Invalid(format!("the database was opened without its column family {name}"));
                 db.cf_handle(name).ok_or_else(absent)
             };
             Ok(Families { tiers: tiers.iter().map(|name| family(name)).collect::<Result<_>>()?, meta: family(META)? })

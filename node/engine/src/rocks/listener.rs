@@ -70,7 +70,7 @@ impl EventListener for Listener {
         match info.status() {
             Ok(()) => self.0.compacted(&family, info),
             Err(error) if is_unreadable(&error) && self.0.damage.note(&family, error.as_ref()) => {
-                tracing::error!(%error, "a compaction met damaged blocks; restore that range or replace the device");
+                tracing::error!(%error, "a compaction found corrupt blocks; restore that range or replace the device");
             }
             Err(_) => {}
         }
@@ -87,7 +87,7 @@ impl EventListener for Listener {
             status.reset();
         } else if error.as_ref().contains("No space left") {
             // RocksDB goes on by itself when space returns; the space monitor refuses writes meanwhile.
-            tracing::warn!(%error, "a background write found no space");
+            tracing::warn!(%error, "a background write failed: no space left on the device");
             self.0.out_of_space.fetch_add(1, Ordering::Relaxed);
         } else {
             self.0.failure.set(error.to_string());

@@ -37,8 +37,8 @@ pub(crate) struct Lost {
 impl Synced {
     /// Opens the mark of a database that was just opened; the second value is what is missing.
     pub(super) fn open(path: &Path, db: &DB) -> Result<(Self, Option<Lost>)> {
-        let mark = SyncedMark::open(path).on("open the mark of what was synced", path)?;
-        let synced = mark.read().on("read the mark of what was synced", path)?.unwrap_or_default();
+        let mark = SyncedMark::open(path).on("open the sync marker", path)?;
+        let synced = mark.read().on("read the sync marker", path)?.unwrap_or_default();
         let found = db.latest_sequence_number();
         let lost = (synced > found && Guard::SyncedMark.on()).then_some(Lost { synced, found });
         let mut without_waiting = WriteOptions::default();
@@ -83,7 +83,7 @@ impl Database {
         match noted.mark.write(sequence) {
             Ok(()) => noted.sequence = sequence,
             // What was to be synced is. The mark stays behind, which it may.
-            Err(error) => tracing::warn!(%error, path = %self.synced.path.display(), "a sync could not be noted"),
+            Err(error) => tracing::warn!(%error, path = %self.synced.path.display(), "cannot update the sync marker"),
         }
     }
 }

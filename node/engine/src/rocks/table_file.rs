@@ -31,26 +31,27 @@ pub(crate) struct TableFacts {
 impl TableFile {
     /// Opens a file by way of a new folder on its device.
     pub(crate) fn open(file: &Path, scratch: PathBuf) -> Result<Self> {
-        fs::create_dir(&scratch).on("create the folder", &scratch)?;
+        fs::create_dir(&scratch).on("create the directory", &scratch)?;
         // From here on dropping it removes the folder.
         let mut table = Self { database: None, scratch };
         let mut options = Options::default();
         options.create_if_missing(true);
-        let database = DB::open(&options, table.scratch.join("db")).attempting("open a database around a file")?;
+        let database = DB::open(&options, table.scratch.join("db"))
+            .attempting("open a scratch database to inspect a table file")?;
         let database = table.database.insert(database);
         let link = table.scratch.join("link.sst");
         fs::hard_link(file, &link).on("link", &link)?;
         let mut ingest = IngestExternalFileOptions::default();
         // The link is moved, the file stays.
         ingest.set_move_files(true);
-        database.ingest_external_file_opts(&ingest, vec![link]).attempting("look into a file")?;
+        database.ingest_external_file_opts(&ingest, vec![link]).attempting("inspect a table file")?;
         Ok(table)
     }
 
     /// What RocksDB has noted of the file; `None` where it is empty.
     pub(crate) fn facts(&self) -> Result<Option<TableFacts>> {
         let Some(database) = &self.database else { return Ok(None) };
-        let files = database.live_files().attempting("ask for the bounds of a file")?;
+        let files = database.live_files().attempting("read the key bounds of a table file")?;
         let facts = |file: LiveFile| {
             Some(TableFacts { first: file.start_key?, last: file.end_key?, entries: file.num_entries })
         };
@@ -74,7 +75,7 @@ impl TableFile {
             count += 1;
             iterator.next();
         }
-        iterator.status().attempting("read a file")?;
+        iterator.status().attempting("read a table file")?;
         Ok(count)
     }
 }

@@ -43,7 +43,7 @@ impl TableStream {
     pub(crate) fn begin(options: &Options) -> Result<Self> {
         let descriptors = PathBuf::from("/proc/self/fd");
         let made = memfd_create("export", MemfdFlags::CLOEXEC).map_err(std::io::Error::from);
-        let file = File::from(made.on("make a file in memory among", &descriptors)?);
+        let file = File::from(made.on("create an in-memory file in", &descriptors)?);
         let path = descriptors.join(file.as_raw_fd().to_string());
         let mut options = options.clone();
         options.set_compression_options_max_dict_buffer_bytes(DICTIONARY_SAMPLE_BYTES);
@@ -52,7 +52,7 @@ impl TableStream {
         let mut writer = Writer::new((options, in_parts), |(options, in_parts)| {
             SstFileWriter::create_with_env_options(options, in_parts)
         });
-        writer.with_dependent_mut(|_, writer| writer.open(&path)).attempting("begin an export file")?;
+        writer.with_dependent_mut(|_, writer| writer.open(&path)).attempting("start an export file")?;
         Ok(Self { writer, file, path, taken: 0, length: None })
     }
 
@@ -63,8 +63,8 @@ impl TableStream {
 
     /// Adds index and filter: from here on all of it can be taken.
     pub(crate) fn end(&mut self) -> Result<()> {
-        self.writer.with_dependent_mut(|_, writer| writer.finish()).attempting("end an export file")?;
-        self.length = Some(self.file.metadata().on("look at", &self.path)?.len());
+        self.writer.with_dependent_mut(|_, writer| writer.finish()).attempting("finish an export file")?;
+        self.length = Some(self.file.metadata().on("stat", &self.path)?.len());
         Ok(())
     }
 
@@ -80,7 +80,7 @@ impl TableStream {
         let (offset, mut content) = (self.taken, vec![0; bytes as usize]);
         self.file.read_exact_at(&mut content, offset).on("read an export file from", &self.path)?;
         let freed = fallocate(&self.file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, bytes);
-        freed.map_err(std::io::Error::from).on("give back the memory of", &self.path)?;
+        freed.map_err(std::io::Error::from).on("release the memory of", &self.path)?;
         self.taken += bytes;
         Ok(Some((offset, content.into())))
     }

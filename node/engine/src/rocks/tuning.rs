@@ -113,7 +113,7 @@ fn never_stall(rocks: &mut Options) {
 /// Options of one tier's column family.
 pub(crate) fn tier(profile: &Profile, shape: &Shape, data: &Path, cache: &Cache) -> Result<Options> {
     let mut rocks = Options::default();
-    let path = DBPath::new(data, u64::MAX).attempting("name the folder of a tier")?;
+    let path = DBPath::new(data, u64::MAX).attempting("set the directory of a tier")?;
     rocks.set_cf_paths(&[path]);
     let buffer = usize::try_from(profile.write_buffer_bytes).unwrap_or(usize::MAX);
     rocks.set_write_buffer_size(buffer);

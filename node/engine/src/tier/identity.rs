@@ -52,7 +52,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     };
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
         EngineError::Invalid(format!(
-            "the identity file {} is damaged ({error}); restore it from store.json of the store's root folder",
+            "the identity file {} is corrupt ({error}); restore it from store.json in the store's root directory",
             path.display()
         ))
     })
@@ -61,7 +61,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
 /// Writes an identity so that after a power loss either the old or the new one is there.
 pub(crate) fn write<T: Serialize>(path: &Path, identity: &T) -> Result<()> {
     let bytes = serde_json::to_vec_pretty(identity)
-        .map_err(|error| EngineError::Invalid(format!("encode an identity: {error}")))?;
+        .map_err(|error| EngineError::Invalid(format!("cannot encode an identity: {error}")))?;
     replace(path, &bytes)
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn sync_parent(path: &Path) -> Result<()> {
 
 /// Makes the names in `folder` durable.
 pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
-    File::open(folder).and_then(|folder| folder.sync_all()).on("sync the folder", folder)
+    File::open(folder).and_then(|folder| folder.sync_all()).on("sync the directory", folder)
 }
 
 /// Creates a folder, its parents too, and makes their names durable.
@@ -103,11 +103,11 @@ pub(crate) fn create_folder(folder: &Path) -> Result<()> {
         create_folder(parent)?;
         match fs::create_dir(folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                return Err(error).on("create the folder", folder);
+                return Err(error).on("create the directory", folder);
             }
             _ => {}
         }
         return sync_folder(parent);
     }
-    fs::create_dir_all(folder).on("create the folder", folder)
+    fs::create_dir_all(folder).on("create the directory", folder)
 }

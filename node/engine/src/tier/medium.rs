@@ -35,7 +35,7 @@ impl FromStr for Medium {
             "NVMe" => Ok(Self::Nvme),
             "SSD" => Ok(Self::Ssd),
             "HDD" => Ok(Self::Hdd),
-            other => Err(format!("{other:?} is no medium: allowed are NVMe, SSD and HDD")),
+            other => Err(format!("{other:?} is not a medium; allowed: NVMe, SSD or HDD")),
         }
     }
 }

@@ -46,6 +46,6 @@ impl TryFrom<String> for TierId {
     fn try_from(text: String) -> Result<Self, String> {
         u64::from_str_radix(&text, 16)
             .map(Self)
-            .map_err(|_| format!("{text:?} is no tier id: it has 16 hexadecimal digits"))
+            .map_err(|_| format!("{text:?} is not a tier id, which has 16 hexadecimal digits"))
     }
 }

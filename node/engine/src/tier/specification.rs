@@ -67,7 +67,7 @@ impl TierSettings {
     /// Whether the numbers make sense; the message says what is allowed.
     pub(crate) fn check(&self, name: &str) -> Result<(), String> {
         if self.size_bytes < 1 << 20 {
-            return Err(format!("tier {name}: the size is at least 1 MiB"));
+            return Err(format!("tier {name}: the size must be at least 1 MiB"));
         }
         let (low, high) = (self.low_watermark, self.high_watermark);
         if !(low > 0.0 && low < high && high <= 1.0) {
@@ -75,7 +75,7 @@ impl TierSettings {
         }
         if self.throttle_bytes_per_second == Some(0) {
             return Err(format!(
-                "tier {name}: a throttle of 0 bytes per second lets nothing through; leave it out for none"
+                "tier {name}: a throttle of 0 bytes per second would block all tier moves; omit it for no limit"
             ));
         }
         Ok(())

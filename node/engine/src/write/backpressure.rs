@@ -196,7 +196,7 @@ impl Inner {
         if self.wait_while_stalled(LONGEST_STALL, || self.admit_write())? {
             return Ok(());
         }
-        Err(self.refuse_full("demotion has made no room for a minute; check the log and the policy's bytesPerSecond"))
+        Err(self.refuse_full("demotion has freed no space for a minute; check the log and the policy's bytesPerSecond"))
     }
 
     /// Delays replicated entries while the fastest tier is at its limit. The replica lags, and its leader slows down.

@@ -100,7 +100,7 @@ impl Buffered {
                 drop(queue);
                 self.arrived.notify_one();
                 if due && let Err(error) = self.flush(database) {
-                    tracing::warn!(error = %chain(&error), "buffered writes stay queued");
+                    tracing::warn!(error = %chain(&error), "cannot flush buffered writes; they stay queued");
                 }
                 return Ok(());
             }

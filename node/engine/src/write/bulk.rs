@@ -96,7 +96,7 @@ impl BulkLoad {
         check_value(&value)?;
         if self.mode == BulkMode::Sorted && self.last.as_ref().is_some_and(|last| *last >= key) {
             return Err(EngineError::Invalid(format!(
-                "keys of a sorted bulk load ascend; {} does not: sort the input or load it unlogged",
+                "keys of a sorted bulk load must ascend, but {} does not; sort the input or use an unlogged load",
                 printable_key(&key)
             )));
         }
@@ -175,7 +175,11 @@ impl Drop for BulkLoad {
         if let Some(no_moves) = self.no_moves.take()
             && let Err(error) = self.engine.inner().flush_unlogged()
         {
-            tracing::error!(%error, "an unlogged bulk load is in memory only; nothing moves until the store is reopened");
+            tracing::error!(
+                %error,
+                "cannot flush an unlogged bulk load, so it is in memory only; tier moves are suspended until the \
+                 store is reopened"
+            );
             std::mem::forget(no_moves);
         }
     }
@@ -214,8 +218,7 @@ impl Inner {
         self.buffered.flush(&self.database)?;
         if let Some(changed) = self.loads.changed_since(range, version) {
             return Err(EngineError::Invalid(format!(
-                "keys in {changed:?} were written or deleted while the bulk load was under way; nothing was loaded, \
-                 load again"
+                "keys in {changed:?} were written or deleted during the bulk load; nothing was loaded, load again"
             )));
         }
         self.loads.note_range(range, version);

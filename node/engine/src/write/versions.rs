@@ -49,7 +49,7 @@ impl Versions {
                 bytes
                     .as_slice()
                     .try_into()
-                    .map_err(|_| EngineError::Invalid("the stored version ceiling has not 8 bytes".to_owned()))?,
+                    .map_err(|_| EngineError::Invalid("the stored version ceiling is not 8 bytes long".to_owned()))?,
             ),
         };
         let stored = stored.min(MAX_VERSION);

@@ -67,7 +67,7 @@ fn an_export_that_is_not_what_its_manifest_says_is_refused_before_anything_is_to
     refused(folder.path(), &engine, &export, &fewer, "records");
     let mut away = right;
     away.files[0].name = format!("../export/{}", away.files[0].name);
-    refused(folder.path(), &engine, &export, &away, "outside its folder");
+    refused(folder.path(), &engine, &export, &away, "outside its directory");
 
     let hash = engine.logical_hash(&KeyRange::all()).unwrap();
     engine.close().unwrap();

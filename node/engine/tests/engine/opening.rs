@@ -234,5 +234,5 @@ fn a_file_in_a_tiers_place_is_named() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("cold"), "").unwrap();
     let error = refused(options(folder.path(), 2)).to_string();
-    assert!(error.contains("tier cold needs a folder"), "{error}");
+    assert!(error.contains("tier cold needs a directory"), "{error}");
 }

@@ -304,7 +304,7 @@ fn a_damaged_export_is_refused_before_anything_is_touched() {
     std::fs::write(&file, bytes).unwrap();
     let lease = engine.lease_range(&half()).unwrap();
     let refused = engine.install(&lease, &export, &[applied(b"new")]);
-    assert!(refused.unwrap_err().to_string().contains("damaged"));
+    assert!(refused.unwrap_err().to_string().contains("corrupt"));
     assert_eq!(engine.logical_hash(&KeyRange::all()).unwrap(), hash);
     assert_eq!(engine.caller_meta(b"applied").unwrap(), None);
 }

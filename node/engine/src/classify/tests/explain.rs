@@ -40,7 +40,7 @@ fn a_key_that_leaves_for_a_tier_above_its_class_says_why_it_goes_no_further() {
         "{}",
         answer.decision
     );
-    assert!(answer.decision.contains("by the factor of"), "{}", answer.decision);
+    assert!(answer.decision.contains("by the hysteresis factor of"), "{}", answer.decision);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_key_nobody_reads_is_explained_by_its_range() {
     let answer = ask(None, &range("", "", 0, 0.0, None), Some(0), |_| {});
     assert_eq!(answer.class, "cold");
     assert!(
-        answer.rule.contains("cold takes what is under the threshold warm: more than 100 reads in 24 h"),
+        answer.rule.contains("cold holds the data under the threshold of warm: more than 100 reads in 24 h"),
         "{}",
         answer.rule
     );
@@ -64,7 +64,7 @@ fn every_reason_to_stay_is_told() {
     let unread = range("", "", 0, 0.0, None);
     let decision = |range: &RangeInput, placed: Option<usize>| ask(None, range, placed, |_| {}).decision;
     assert_eq!(decision(&unread, None), "nothing to move: no tier has this key");
-    assert_eq!(decision(&unread, Some(2)), "stays in cold: that is where the policy wants it");
+    assert_eq!(decision(&unread, Some(2)), "stays in cold: the policy assigns it to this tier");
     let mut moved = unread.clone();
     moved.heat.moved_ago = Some(minutes(5));
     assert_eq!(
@@ -72,9 +72,9 @@ fn every_reason_to_stay_is_told() {
         "stays in hot for now: its range was moved 5 min ago and stays for at least 10 min"
     );
     let between = range("", "", 0, 600_000.0, Some(minutes(5)));
-    assert!(decision(&between, Some(0)).contains("not by the factor of 2"));
+    assert!(decision(&between, Some(0)).contains("not by the hysteresis factor of 2"));
     let frozen = ask(None, &unread, Some(0), |input| input.frozen = true).decision;
-    assert!(frozen.contains("read alike"), "{frozen}");
+    assert!(frozen.contains("reads are spread evenly"), "{frozen}");
     let paused_policy = ValidPolicy { paused: true, ..policy() };
     let tiers = tiers(ROOMY, [0; 3]);
     let input = ExplainInput {

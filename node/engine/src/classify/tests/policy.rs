@@ -37,9 +37,12 @@ fn defaults_fit_one_to_four_tiers_of_any_name() {
 fn a_refused_field_is_named_with_what_is_allowed() {
     assert_eq!(
         refused(|policy| policy.temperatures[1].tier = "tepid".to_owned()),
-        "policy.temperatures[1].tier is \"tepid\"; allowed is one of hot, warm (the slowest tier takes the rest)"
+        "policy.temperatures[1].tier is \"tepid\"; allowed: one of hot, warm (the slowest tier holds the remaining data)"
     );
-    assert!(refused(|policy| policy.temperatures[1].tier = "cold".to_owned()).contains("slowest tier takes the rest"));
+    assert!(
+        refused(|policy| policy.temperatures[1].tier = "cold".to_owned())
+            .contains("slowest tier holds the remaining data")
+    );
     assert!(refused(|policy| policy.temperatures[1].tier = "hot".to_owned()).contains("each tier once"));
     assert!(refused(|policy| policy.temperatures.swap(0, 1)).contains("fastest first"));
     assert!(refused(|policy| policy.temperatures[0].reads = f64::NAN).contains("policy.temperatures[0].reads is NaN"));
