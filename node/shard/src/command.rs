@@ -124,10 +124,10 @@ pub struct Split {
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// They are no message of this kind.
-    #[error("decode a command of the log")]
+    #[error("cannot decode a Raft log command")]
     Message(#[from] prost::DecodeError),
     /// The message lacks something, or has what nobody writes.
-    #[error("a command of the log has {0}")]
+    #[error("a Raft log command has {0}")]
     Content(&'static str),
 }
 
@@ -176,7 +176,7 @@ impl Command {
             }
             Some(wire::command::Kind::Job(change)) => {
                 let known = JobChange::of(change);
-                Ok(Self::Job(known.ok_or(DecodeError::Content("a job that this version does not know"))?))
+                Ok(Self::Job(known.ok_or(DecodeError::Content("a job type that this version does not support"))?))
             }
             Some(wire::command::Kind::Verify(wire::Verify { replicas })) => {
                 Ok(Self::Verify(replicas.into_iter().map(ReplicaId).collect()))
@@ -187,7 +187,7 @@ impl Command {
             Some(wire::command::Kind::Freeze(freeze)) => Ok(Self::Freeze(freeze.try_into()?)),
             Some(wire::command::Kind::Thaw(thaw)) => Ok(Self::Thaw(thaw.into())),
             Some(wire::command::Kind::Absorb(absorb)) => Ok(Self::Absorb(absorb.try_into()?)),
-            None => Err(DecodeError::Content("a kind that this version does not know")),
+            None => Err(DecodeError::Content("a type that this version does not support")),
         }
     }
 }
@@ -203,7 +203,7 @@ impl TryFrom<wire::Writes> for Writes {
 
     fn try_from(writes: wire::Writes) -> Result<Self, DecodeError> {
         if writes.writes.len() > MAX_WRITES_PER_ENTRY {
-            return Err(DecodeError::Content("more writes than an entry may"));
+            return Err(DecodeError::Content("more writes than one entry allows"));
         }
         let decoded = writes.writes.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
         Ok(Self { at_millis: writes.at_millis, writes: decoded })
@@ -263,7 +263,7 @@ fn known_condition(condition: v1::Condition) -> Result<Condition, DecodeError> {
         Some(Expected::Exists(true)) => Ok(Condition::Exists(condition.key)),
         Some(Expected::VersionEquals(version)) => Ok(Condition::VersionEquals(condition.key, version)),
         Some(Expected::Absent(false) | Expected::Exists(false)) | None => {
-            Err(DecodeError::Content("a condition that expects nothing"))
+            Err(DecodeError::Content("a condition without an expected state"))
         }
     }
 }
@@ -282,7 +282,7 @@ fn known_mutation(mutation: v1::Mutation) -> Result<Mutation, DecodeError> {
     match mutation.kind {
         Some(Kind::Put(put)) => Ok(Mutation::Put { key: put.key, value: put.value }),
         Some(Kind::Delete(delete)) => Ok(Mutation::Delete { key: delete.key }),
-        None => Err(DecodeError::Content("a mutation that changes nothing")),
+        None => Err(DecodeError::Content("a mutation that is neither a put nor a delete")),
     }
 }
 

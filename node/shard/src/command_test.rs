@@ -55,17 +55,20 @@ fn values_are_not_copied_out_of_a_command() {
 #[test]
 fn what_no_version_wrote_is_refused_instead_of_half_understood() {
     let refused = |command: wire::Command| Command::decode(command.encode_to_vec().into()).unwrap_err().to_string();
-    assert!(refused(wire::Command { kind: None }).contains("does not know"));
+    assert!(refused(wire::Command { kind: None }).contains("does not support"));
     let of = |write: wire::Write| wire::Command {
         kind: Some(wire::command::Kind::Writes(wire::Writes { at_millis: 0, writes: vec![write] })),
     };
     let id = v1::RequestId { client: Bytes::from_static(b"short"), sequence: 1 };
     assert!(refused(of(wire::Write { request_id: Some(id), ..Default::default() })).contains("16 bytes"));
     let nothing = v1::Condition { key: Bytes::new(), expected: None };
-    assert!(refused(of(wire::Write { conditions: vec![nothing], ..Default::default() })).contains("expects nothing"));
+    assert!(
+        refused(of(wire::Write { conditions: vec![nothing], ..Default::default() }))
+            .contains("without an expected state")
+    );
     assert!(
         refused(of(wire::Write { mutations: vec![v1::Mutation::default()], ..Default::default() }))
-            .contains("changes nothing")
+            .contains("neither a put nor a delete")
     );
     assert!(Command::decode(Bytes::from_static(b"\xff\xff")).is_err());
 }

@@ -58,7 +58,7 @@ impl TryFrom<wire::Descriptor> for ShardDescriptor {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SplitError {
     /// The shard was split or merged since.
-    #[error("split by epoch {asked}, but the shard is at {now}: read its descriptor again")]
+    #[error("the split was requested at {asked}, but the shard is at {now}; read its descriptor again")]
     Epoch {
         /// The epoch that the split was decided by.
         asked: Epoch,
@@ -66,13 +66,13 @@ pub enum SplitError {
         now: Epoch,
     },
     /// One of the parts would have no keys.
-    #[error("a shard is split at a key inside of it, behind its first one")]
+    #[error("the split key must be inside the shard's range and after its start key")]
     Key,
 }
 
 /// Two shards that are no neighbours.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{right} does not begin where {left} ends")]
+#[error("{right} does not start where {left} ends")]
 pub struct NotAdjacent {
     /// The one.
     pub left: ShardId,

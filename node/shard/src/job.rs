@@ -1,4 +1,4 @@
-//! Changes of a shard's members that its leader carries out, whoever that is (design section 5).
+//! Changes of a shard's members that its leader carries out, whoever that is.
 //!
 //! Part of a shard's replicated state: a job begins, is controlled and ends by entries of the log, so that neither a lost
 //! operator nor a lost leader leaves it half done, and a cancellation and a cut-over that race are ordered. Pure; what the
@@ -217,19 +217,19 @@ pub enum JobChange {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JobRefusal {
     /// One at a time.
-    #[error("job {running} of the shard is under way; wait for it, or cancel it")]
+    #[error("job {running} of the shard is in progress; wait for it, or cancel it")]
     Running {
         /// The one under way.
         running: u64,
     },
     /// It has ended, or never began.
-    #[error("job {job} is not under way")]
+    #[error("job {job} is not in progress")]
     NotRunning {
         /// Which.
         job: u64,
     },
     /// Too late.
-    #[error("job {job} has changed the shard already: it can be followed by another one, not be cancelled")]
+    #[error("job {job} has already changed the shard and cannot be cancelled; start another job after it ends")]
     CutOver {
         /// Which.
         job: u64,
@@ -241,7 +241,7 @@ pub enum JobRefusal {
         job: u64,
     },
     /// The shard is about to become a part of its neighbour.
-    #[error("the shard is being merged into {into}: wait until that has ended, or cancel it there")]
+    #[error("the shard is being merged into {into}; wait for the merge to finish, or cancel it on that shard")]
     Frozen {
         /// The neighbour.
         into: ShardId,

@@ -23,7 +23,7 @@ impl Upkeep {
     /// Does some of it until it ends by itself.
     pub async fn go_on<Work: Future<Output = ()>>(self, what: &'static str, begin: impl Fn() -> Work) {
         while AssertUnwindSafe(begin()).catch_unwind().await.is_err() {
-            tracing::error!(what, "a part of the node's upkeep panicked and is begun again; please report it");
+            tracing::error!(what, "a background task panicked and is being restarted; please report this bug");
             self.0.lock().insert(what, Instant::now());
             tokio::time::sleep(PAUSE).await;
         }

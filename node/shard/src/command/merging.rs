@@ -22,7 +22,7 @@ impl TryFrom<wire::Freeze> for Freeze {
     type Error = DecodeError;
 
     fn try_from(message: wire::Freeze) -> Result<Self, DecodeError> {
-        let unknown = DecodeError::Content("a role that this version does not know");
+        let unknown = DecodeError::Content("a role that this version does not support");
         let place = |place: &wire::Place| Some((NodeId(place.node), Role::known(place.role())?));
         let members = message.members.iter().map(place).collect::<Option<_>>().ok_or(unknown)?;
         let (epoch, left_epoch) = (Epoch(message.epoch), Epoch(message.left_epoch));

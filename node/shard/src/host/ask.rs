@@ -22,7 +22,7 @@ pub enum AskError {
         reason: String,
     },
     /// It tried and could not: it may be asked again.
-    #[error("{node} could not do it: {reason}")]
+    #[error("the request failed on {node}: {reason}")]
     Failed {
         /// Which.
         node: NodeId,
@@ -30,7 +30,7 @@ pub enum AskError {
         reason: String,
     },
     /// It refuses: asked again it will do so again.
-    #[error("{node} refuses: {reason}")]
+    #[error("{node} refused the request: {reason}")]
     Refused {
         /// Which.
         node: NodeId,

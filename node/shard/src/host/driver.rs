@@ -30,13 +30,13 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Why a step was not done; it is tried again.
 #[derive(Debug, thiserror::Error)]
 enum StepError {
-    #[error("ask another node")]
+    #[error("a request to another node failed")]
     Ask(#[from] AskError),
-    #[error("ask the group")]
+    #[error("a Raft proposal failed")]
     Group(#[from] ProposeError),
-    #[error("hash the shard")]
+    #[error("cannot hash the shard")]
     Hash(#[from] HashError),
-    #[error("{replica} holds something else than the leader's replica: {theirs:032x} instead of {ours:032x}")]
+    #[error("the data of {replica} differs from the leader's: hash {theirs:032x}, expected {ours:032x}")]
     Differs { replica: ReplicaId, ours: u128, theirs: u128 },
     #[error("the step took longer than {STEP:?}")]
     Slow,
@@ -147,13 +147,7 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
         let taken = tokio::time::timeout(STEP, self.try_step(&step)).await.unwrap_or(Err(StepError::Slow));
         if let Err(error) = taken {
             let error = super::chain(&error);
-            tracing::warn!(
-                replica = replica.0,
-                job = self.job.id,
-                ?step,
-                error,
-                "a step of a job failed; it is tried again"
-            );
+            tracing::warn!(replica = replica.0, job = self.job.id, ?step, error, "a job step failed; retrying");
             tokio::time::sleep(PAUSE).await;
         }
         (replica, self.job.id, self.done)
@@ -174,7 +168,7 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
                     job = self.job.id,
                     replica = replica.0,
                     node = node.0,
-                    "a new replica is given up: its node is lost"
+                    "abandoning a new replica because its node is lost"
                 );
                 self.done.given_up.insert(*replica);
                 Ok(())
@@ -239,7 +233,7 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
         if is_first {
             return self.end(JobOutcome::Failed, reason).await;
         }
-        tracing::warn!(job = self.job.id, replica = at.replica.0, reason, "a job cannot go on and is taken back");
+        tracing::warn!(job = self.job.id, replica = at.replica.0, reason, "a job cannot continue; rolling it back");
         self.done.undone_for = Some(reason);
         let cancel = JobControl { job: self.job.id, cancel: true, ..JobControl::default() };
         self.say(JobChange::Control(cancel)).await
@@ -264,8 +258,12 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
         let (ours, theirs) = hashed?;
         if ours != theirs {
             let differs = StepError::Differs { replica: new.replica, ours: ours.hash, theirs: theirs.hash };
-            tracing::error!(job = self.job.id, error = %differs, "a copy is not what it was copied from; it is given up");
-            self.done.undone_for = Some("the copy was not what it was copied from".to_owned());
+            tracing::error!(
+                job = self.job.id,
+                error = %differs,
+                "a new replica's data differs from the leader's; abandoning the replica"
+            );
+            self.done.undone_for = Some("the new replica's data differed from the leader's".to_owned());
             let cancel = JobControl { job: self.job.id, cancel: true, ..JobControl::default() };
             return self.say(JobChange::Control(cancel)).await;
         }

@@ -180,7 +180,12 @@ async fn say<S: ShardStore, R: Replica>(resident: Arc<Resident<S, R>>, release: 
     if !release.lacking.is_empty() {
         let lacking: Vec<u64> = release.lacking.iter().map(|replica| replica.0).collect();
         let shard = resident.shard().0;
-        tracing::warn!(shard, ?lacking, upto = release.upto, "the log goes on without replicas: they need a snapshot");
+        tracing::warn!(
+            shard,
+            ?lacking,
+            upto = release.upto,
+            "purging log entries that lagging replicas have not received; they will need a snapshot"
+        );
     }
     let said = tokio::time::timeout(AGREED, resident.replica().propose(&Command::Release(release))).await;
     if !matches!(said, Ok(Ok(_))) {

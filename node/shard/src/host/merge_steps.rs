@@ -31,27 +31,27 @@ pub struct Merging {
 /// What the leader does next, which has `waited` for so long.
 pub(super) fn next_merge_step(job: &Job, group: &GroupView, merging: &Merging, waited: Duration) -> Step {
     if job.cut_over {
-        return Step::End(JobOutcome::Done, "the shards are one");
+        return Step::End(JobOutcome::Done, "the shards were merged");
     }
     if job.cancelled {
         return match (merging.thawed, &merging.refused) {
             (false, _) => Step::Thaw(members(group)),
-            (true, Some(_)) => Step::End(JobOutcome::Failed, "it could not be done"),
-            (true, None) => Step::End(JobOutcome::Cancelled, "cancelled before the shards were one"),
+            (true, Some(_)) => Step::End(JobOutcome::Failed, "the merge failed"),
+            (true, None) => Step::End(JobOutcome::Cancelled, "cancelled before the shards were merged"),
         };
     }
     if merging.refused.is_some() {
-        return Step::Cancel("it is refused");
+        return Step::Cancel("the merge was refused");
     }
     if waited >= PATIENCE {
-        return Step::Cancel("not all members of both shards have answered in time");
+        return Step::Cancel("not all members of both shards responded in time");
     }
     let answers = |replica: &ReplicaId| {
         let lately = group.answered_within(LATELY, *replica);
         *replica == group.replica || (lately && group.lag(*replica).is_some_and(|lag| lag <= NEAR))
     };
     if !group.members.keys().all(answers) {
-        return Step::Wait("a member does not answer or lags");
+        return Step::Wait("a member is not responding or is lagging");
     }
     let stores = group.members.values().filter(|member| member.role == Role::Data).map(|member| member.node);
     let lacking: BTreeSet<NodeId> = stores.filter(|node| !merging.frozen.contains_key(node)).collect();

@@ -66,7 +66,7 @@ pub enum MergingError {
         reason: String,
     },
     /// The group did not agree.
-    #[error("ask the group of {shard}")]
+    #[error("a Raft proposal to {shard} failed")]
     Group {
         /// Which.
         shard: ShardId,
@@ -74,7 +74,7 @@ pub enum MergingError {
         source: ProposeError,
     },
     /// What the replica knows cannot be synced.
-    #[error("sync what the replica of {shard} knows")]
+    #[error("cannot sync the replica state of {shard}")]
     Sync {
         /// Which.
         shard: ShardId,
@@ -160,13 +160,13 @@ pub struct MergeSide {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MergeRefusal {
     /// The index of all shards stays alone.
-    #[error("shard 0 holds the index of all shards and stays alone")]
+    #[error("shard 0 is the meta shard and cannot be merged")]
     Meta,
     /// They are no neighbours.
     #[error(transparent)]
     NotAdjacent(#[from] crate::NotAdjacent),
     /// They are not on the same nodes.
-    #[error("{left} and {right} do not have the same members: move them to the same nodes first")]
+    #[error("{left} and {right} do not have the same members; move them to the same nodes first")]
     Members {
         /// The one.
         left: ShardId,
@@ -174,13 +174,13 @@ pub enum MergeRefusal {
         right: ShardId,
     },
     /// Members are changing.
-    #[error("the members of {shard} are changing: wait for that")]
+    #[error("a membership change of {shard} is in progress; wait for it to finish")]
     Changing {
         /// Whose.
         shard: ShardId,
     },
     /// One at a time.
-    #[error("job {job} of {shard} is under way: wait for it, or cancel it")]
+    #[error("job {job} of {shard} is in progress; wait for it, or cancel it")]
     Job {
         /// Whose.
         shard: ShardId,

@@ -73,13 +73,13 @@ pub struct HostPlace<S> {
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// A record cannot be read or written.
-    #[error("read or write what the node knows of its replicas")]
+    #[error("cannot read or write the node's replica metadata")]
     Store(#[from] EngineError),
     /// A record is not what was written.
-    #[error("read what the node knows of its replicas")]
+    #[error("cannot decode the node's replica metadata")]
     Record(#[from] crate::machine::RecordError),
     /// A replica does not start.
-    #[error("start {replica}")]
+    #[error("cannot start {replica}")]
     Start {
         /// Which.
         replica: ReplicaId,
@@ -87,7 +87,7 @@ pub enum HostError {
         source: StartError,
     },
     /// A group is not begun.
-    #[error("begin the group of {replica}")]
+    #[error("cannot bootstrap the Raft group of {replica}")]
     Begin {
         /// Its first replica.
         replica: ReplicaId,
@@ -95,7 +95,7 @@ pub enum HostError {
         source: ProposeError,
     },
     /// The log of a replica cannot be removed.
-    #[error("remove the log of {replica}")]
+    #[error("cannot remove the Raft log of {replica}")]
     Log {
         /// Whose.
         replica: ReplicaId,
@@ -104,7 +104,8 @@ pub enum HostError {
     },
     /// The keys are another replica's, on this node.
     #[error(
-        "{replica} on this node still has keys of the range: it has not heard yet that they went, or is to be removed first"
+        "{replica} on this node still overlaps the key range: it has not applied the range change yet, or must be \
+         removed first"
     )]
     Overlap {
         /// Which.
@@ -175,7 +176,11 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         for (replica, residence) in residences {
             if residence.leaving {
                 if let Err(error) = host.remove(replica).await {
-                    tracing::warn!(replica = replica.0, error = chain(&error), "a replica that is to go is still here");
+                    tracing::warn!(
+                        replica = replica.0,
+                        error = chain(&error),
+                        "cannot delete a replica that is marked for removal"
+                    );
                 }
             } else {
                 host.start(replica, residence).await;
@@ -364,7 +369,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         };
         let started = match cleared {
             Ok(()) => self.consensus.start_replica(place).await.map_err(|error| chain(&error)),
-            Err(error) => Err(format!("make its staging folder: {error}")),
+            Err(error) => Err(format!("cannot create its staging directory: {error}")),
         };
         let mut residents = self.residents.write();
         match started {
@@ -374,7 +379,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
                 residents.by_id.insert(replica, Arc::new(resident));
             }
             Err(reason) => {
-                tracing::error!(replica = replica.0, shard = residence.shard.0, reason, "a replica does not start");
+                tracing::error!(replica = replica.0, shard = residence.shard.0, reason, "cannot start a replica");
                 residents.failed.insert(replica, (residence, reason));
             }
         }

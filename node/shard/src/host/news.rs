@@ -22,7 +22,11 @@ pub(super) async fn hear<S: ShardStore, C: Consensus<S>>(
         if news.split
             && let Err(error) = host.start_new().await
         {
-            tracing::error!(replica = news.replica.0, error = chain(&error), "a shard that split off is not started");
+            tracing::error!(
+                replica = news.replica.0,
+                error = chain(&error),
+                "cannot start the new shard after a split"
+            );
         }
         host.index();
         if news.absorbed {
@@ -32,7 +36,7 @@ pub(super) async fn hear<S: ShardStore, C: Consensus<S>>(
                     tracing::warn!(
                         replica = news.replica.0,
                         error = chain(&error),
-                        "a neighbour that is absorbed is still here"
+                        "cannot remove the replica of a merged shard"
                     );
                 }
             });
@@ -79,7 +83,11 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         for (replica, residence) in self.residences()? {
             let is_to_go = residence.absorbed || (residence.leaving && self.resident(replica).is_some());
             if is_to_go && let Err(error) = self.remove(replica).await {
-                tracing::warn!(replica = replica.0, error = chain(&error), "a replica that is to go is still here");
+                tracing::warn!(
+                    replica = replica.0,
+                    error = chain(&error),
+                    "cannot delete a replica that is marked for removal"
+                );
             }
         }
         Ok(())

@@ -32,7 +32,7 @@ const UNDER_WAY: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Another replica leads; nothing was done.
-    #[error("{replica} does not lead its group")]
+    #[error("{replica} is not the leader")]
     NotLeader {
         /// Who was asked.
         replica: ReplicaId,
@@ -40,13 +40,13 @@ pub enum WriteError {
         leader: Option<ReplicaId>,
     },
     /// Too many writes wait; nothing was done.
-    #[error("{replica} has {QUEUE} writes waiting: write less at once, or to more shards")]
+    #[error("{replica} has {QUEUE} queued writes; reduce write concurrency, or spread writes over more shards")]
     Busy {
         /// Who was asked.
         replica: ReplicaId,
     },
     /// The replica stopped; whether the write is applied is not known.
-    #[error("{replica} stopped before the write was answered")]
+    #[error("{replica} stopped before the write completed")]
     Stopped {
         /// Who was asked.
         replica: ReplicaId,

@@ -59,7 +59,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             if let Err(error) = std::fs::remove_dir_all(&folder)
                 && error.kind() != std::io::ErrorKind::NotFound
             {
-                tracing::warn!(folder = %folder.display(), %error, "files of a replica that was removed are still there");
+                tracing::warn!(folder = %folder.display(), %error, "cannot delete the files of a removed replica");
             }
         }
         // One that nobody ever spoke to has no vote or entry that the same number could go back on.
@@ -116,7 +116,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     async fn forget_log(&self, replica: ReplicaId) -> Result<(), HostError> {
         let (sender, receiver) = oneshot::channel();
         self.place.logs.remove(replica, Box::new(move |outcome| drop(sender.send(outcome))));
-        let closed = |_| Err(std::io::Error::other("the log was closed before it answered"));
+        let closed = |_| Err(std::io::Error::other("the Raft log store closed before the request completed"));
         receiver.await.unwrap_or_else(closed).map_err(|error| log_error(replica, error))
     }
 

@@ -41,7 +41,7 @@ pub enum Consistency {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// Another replica leads.
-    #[error("{replica} does not lead its group")]
+    #[error("{replica} is not the leader")]
     NotLeader {
         /// Who was asked.
         replica: ReplicaId,
@@ -49,7 +49,7 @@ pub enum ReadError {
         leader: Option<ReplicaId>,
     },
     /// The shard no longer has all of the keys.
-    #[error("{shard} does not have all of the keys")]
+    #[error("{shard} does not contain all of the keys")]
     OutOfRange {
         /// Which.
         shard: ShardId,
@@ -61,13 +61,13 @@ pub enum ReadError {
         shard: ShardId,
     },
     /// The replica's state was replaced, or went, meanwhile.
-    #[error("the state of {replica} is being replaced, or was during the read")]
+    #[error("the state of {replica} is being replaced, or was replaced during the read")]
     Replaced {
         /// Which.
         replica: ReplicaId,
     },
     /// The replica does not lead, and does not know how old its state is.
-    #[error("{replica} does not know whether its state is new enough")]
+    #[error("{replica} cannot confirm that its state is recent enough")]
     Unproven {
         /// Which.
         replica: ReplicaId,

@@ -42,7 +42,11 @@ pub(super) async fn revive<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>
             (known.last, known.pause) = (now, (known.pause * 2).min(LONGEST_PAUSE));
             if residence.leaving {
                 if let Err(error) = host.remove(replica).await {
-                    tracing::warn!(replica = replica.0, error = chain(&error), "a replica that is to go is still here");
+                    tracing::warn!(
+                        replica = replica.0,
+                        error = chain(&error),
+                        "cannot delete a replica that is marked for removal"
+                    );
                 }
             } else {
                 host.open_anew(replica, residence).await;
@@ -75,7 +79,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             residents.by_id.remove(&replica)
         };
         if let Some(resident) = running {
-            tracing::warn!(replica = replica.0, shard = residence.shard.0, "a replica has stopped; it is opened anew");
+            tracing::warn!(replica = replica.0, shard = residence.shard.0, "a replica has stopped; reopening it");
             // What is read by the new one is counted anew.
             resident.replica().replaced().begin();
             resident.replica().stop().await;

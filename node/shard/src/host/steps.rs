@@ -97,7 +97,7 @@ pub fn next_step(job: &Job, group: &GroupView, progress: &Progress) -> Step {
             return step;
         }
         if !others_vote {
-            return Step::End(JobOutcome::Failed, "the node of a new replica was lost: the members are as before");
+            return Step::End(JobOutcome::Failed, "the node of a new replica was lost; the membership is unchanged");
         }
     }
     if coming.iter().any(|new| !group.votes(new.replica)) {
@@ -110,13 +110,13 @@ pub fn next_step(job: &Job, group: &GroupView, progress: &Progress) -> Step {
     if let Some((leaving, node)) = departures.iter().find(|(leaving, _)| !progress.cleared.contains(leaving)) {
         return Step::Clear(*leaving, *node);
     }
-    Step::End(JobOutcome::Done, "the members changed")
+    Step::End(JobOutcome::Done, "the membership changed")
 }
 
 /// Up to where the new replicas vote.
 fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival]) -> Step {
     if job.cancelled {
-        let cancelled = Step::End(JobOutcome::Cancelled, "cancelled before the members changed");
+        let cancelled = Step::End(JobOutcome::Cancelled, "cancelled before the membership changed");
         return take_back(group, progress, arrivals).unwrap_or(cancelled);
     }
     if job.cut_over
@@ -129,12 +129,18 @@ fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival])
     }
     if matches!(job.kind, JobKind::Exchange { .. }) && !job.cut_over && remaining_data(job, group).is_empty() {
         // It would have to vote beside the new witness, on one node.
-        return Step::End(JobOutcome::Failed, "no other data replica leads while the only one is exchanged");
+        return Step::End(
+            JobOutcome::Failed,
+            "the shard's only data replica cannot be exchanged, because no other data replica can lead meanwhile",
+        );
     }
     for new in arrivals.iter().filter(|new| !group.votes(new.replica)) {
         if !group.members.contains_key(&new.replica) {
             if is_taken(job, group, new.node) {
-                return Step::End(JobOutcome::Failed, "the node has a replica of the shard: two would fall together");
+                return Step::End(
+                    JobOutcome::Failed,
+                    "the node already has a replica of the shard; two replicas on one node would fail together",
+                );
             }
             let created = progress.created.contains(&new.replica);
             return if created { Step::Learn(*new) } else { Step::Create(*new) };
@@ -145,11 +151,11 @@ fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival])
         // Whoever logged the cut-over had compared them: the one that it hands the lead to does not read the shard once more.
         if new.role == Role::Data && !progress.verified && !job.cut_over {
             let answers = answers(group, new.replica);
-            return if answers { Step::Verify(*new) } else { Step::Wait("the new replica does not answer") };
+            return if answers { Step::Verify(*new) } else { Step::Wait("the new replica is not responding") };
         }
     }
     if matches!(job.kind, JobKind::AddReader { .. }) {
-        return Step::End(JobOutcome::Done, "the new replica answers reads");
+        return Step::End(JobOutcome::Done, "the new replica serves reads");
     }
     if !job.cut_over {
         return Step::CutOver;
@@ -194,7 +200,7 @@ fn is_lost(group: &GroupView, progress: &Progress, replica: ReplicaId) -> bool {
 /// To the first of these that can lead at once; `None` where there is nobody at all.
 fn hand_over(group: &GroupView, heirs: &[ReplicaId]) -> Option<Step> {
     let ready = heirs.iter().find(|id| group.can_be_asked_to_lead(**id));
-    let wait = || heirs.first().map(|_| Step::Wait("whoever is to lead next does not answer"));
+    let wait = || heirs.first().map(|_| Step::Wait("the target of the leadership transfer is not responding"));
     ready.map(|heir| Step::HandOver(*heir)).or_else(wait)
 }
 
@@ -217,7 +223,7 @@ fn remaining_data(job: &Job, group: &GroupView) -> Vec<ReplicaId> {
 fn leave(job: &Job, group: &GroupView, leaving: ReplicaId) -> Step {
     if matches!(job.kind, JobKind::Remove { .. }) && !job.cut_over {
         return if job.cancelled {
-            Step::End(JobOutcome::Cancelled, "cancelled before the members changed")
+            Step::End(JobOutcome::Cancelled, "cancelled before the membership changed")
         } else {
             Step::CutOver
         };
@@ -228,7 +234,7 @@ fn leave(job: &Job, group: &GroupView, leaving: ReplicaId) -> Step {
     let others = group.other_data_voters(leaving);
     let stores = group.members.get(&leaving).is_some_and(|member| member.role == Role::Data);
     match hand_over(group, &others) {
-        None if stores => Step::End(JobOutcome::Failed, "no other replica of the shard has its data"),
+        None if stores => Step::End(JobOutcome::Failed, "the shard has no other data replica"),
         Some(step) if group.replica == leaving => step,
         _ => {
             let mut voters = group.wanted_voters();

@@ -111,7 +111,7 @@ fn a_move_copies_compares_changes_the_members_and_only_then_removes_the_old_copy
             Step::CutOver,
             Step::Voters(set(&[ONE, WITNESS, NEW])),
             Step::Clear(TWO, node(TWO)),
-            Step::End(JobOutcome::Done, "the members changed"),
+            Step::End(JobOutcome::Done, "the membership changed"),
         ]
     );
 }
@@ -122,7 +122,7 @@ fn a_leader_that_leaves_hands_over_before_the_members_change() {
     let handed = steps.iter().position(|step| *step == Step::HandOver(TWO)).unwrap();
     let changed = steps.iter().position(|step| *step == Step::Voters(set(&[TWO, WITNESS, NEW]))).unwrap();
     assert!(handed < changed, "{steps:?}");
-    assert_eq!(steps.last(), Some(&Step::End(JobOutcome::Done, "the members changed")));
+    assert_eq!(steps.last(), Some(&Step::End(JobOutcome::Done, "the membership changed")));
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_cancelled_move_leaves_the_members_as_they_were() {
         let learning = group(ONE, &[ONE, TWO, WITNESS], &[NEW]);
         assert_eq!(next_step(&cancelled, &learning, &progress), Step::Forget(NEW));
         let steps = play(cancelled, learning);
-        let end = Step::End(JobOutcome::Cancelled, "cancelled before the members changed");
+        let end = Step::End(JobOutcome::Cancelled, "cancelled before the membership changed");
         assert_eq!(steps, [Step::Forget(NEW), Step::Clear(NEW, node(NEW)), end]);
     }
 }
@@ -187,7 +187,7 @@ fn a_replica_that_alone_has_the_data_is_not_removed() {
     let kind = JobKind::Remove { leaving: ONE, leaving_node: node(ONE) };
     let remove = Job { kind, ..move_of(ONE) };
     let steps = play(remove, group(ONE, &[ONE, WITNESS], &[]));
-    assert_eq!(steps.last(), Some(&Step::End(JobOutcome::Failed, "no other replica of the shard has its data")));
+    assert_eq!(steps.last(), Some(&Step::End(JobOutcome::Failed, "the shard has no other data replica")));
     let witness = Job { kind: JobKind::Remove { leaving: WITNESS, leaving_node: node(WITNESS) }, ..move_of(ONE) };
     assert!(play(witness, group(ONE, &[ONE, WITNESS], &[])).contains(&Step::Voters(set(&[ONE]))));
 }
@@ -196,7 +196,7 @@ fn a_replica_that_alone_has_the_data_is_not_removed() {
 fn a_reader_is_copied_and_compared_and_then_stays_without_a_vote() {
     let kind = JobKind::AddReader { replica: NEW, node: node(NEW) };
     let add = Job { kind, ..move_of(ONE) };
-    let end = Step::End(JobOutcome::Done, "the new replica answers reads");
+    let end = Step::End(JobOutcome::Done, "the new replica serves reads");
     let steps = play(add, group(ONE, &[ONE, TWO, WITNESS], &[]));
     assert_eq!(steps, [Step::Create(new()), Step::Learn(new()), Step::Verify(new()), end]);
     let cancelled = play(Job { cancelled: true, ..add }, group(ONE, &[ONE, TWO, WITNESS], &[NEW]));
@@ -223,7 +223,7 @@ fn an_exchange_with_the_witness_is_one_change_of_the_members_and_never_puts_two_
         assert!(verified < steps.iter().position(|step| step == voters[0]).unwrap());
         assert_eq!(steps.contains(&Step::HandOver(ONE)), leader == TWO, "{steps:?}");
         let cleared = [Step::Clear(TWO, node(TWO)), Step::Clear(WITNESS, node(WITNESS))];
-        let end = Step::End(JobOutcome::Done, "the members changed");
+        let end = Step::End(JobOutcome::Done, "the membership changed");
         assert_eq!(steps[steps.len() - 3..], [&cleared[..], &[end]].concat());
     }
 }
@@ -243,7 +243,7 @@ fn a_leader_that_leaves_does_not_wait_for_a_lost_replica_to_take_over_but_has_th
                 &Step::Voters(set(&[ONE, TWO, NEW])),
                 &Step::HandOver(NEW),
                 &Step::Voters(set(&[TWO, NEW, NEW_WITNESS])),
-                &Step::End(JobOutcome::Done, "the members changed"),
+                &Step::End(JobOutcome::Done, "the membership changed"),
             ]
         );
         let moved = play(move_of(ONE), group);
@@ -253,7 +253,7 @@ fn a_leader_that_leaves_does_not_wait_for_a_lost_replica_to_take_over_but_has_th
                 &Step::Voters(set(&[ONE, TWO, WITNESS, NEW])),
                 &Step::HandOver(NEW),
                 &Step::Voters(set(&[TWO, WITNESS, NEW])),
-                &Step::End(JobOutcome::Done, "the members changed"),
+                &Step::End(JobOutcome::Done, "the membership changed"),
             ]
         );
     }
@@ -281,7 +281,7 @@ fn a_cancelled_exchange_takes_back_both_new_replicas() {
         Step::Forget(NEW_WITNESS),
         Step::Clear(NEW, node(WITNESS)),
         Step::Clear(NEW_WITNESS, node(TWO)),
-        Step::End(JobOutcome::Cancelled, "cancelled before the members changed"),
+        Step::End(JobOutcome::Cancelled, "cancelled before the membership changed"),
     ];
     assert_eq!(steps, expected);
 }
@@ -301,7 +301,7 @@ fn a_new_replica_whose_node_is_lost_after_the_cut_over_holds_up_the_shard_for_a_
         Step::Forget(NEW_WITNESS),
         Step::Clear(NEW, node(WITNESS)),
         Step::Clear(NEW_WITNESS, node(TWO)),
-        Step::End(JobOutcome::Failed, "the node of a new replica was lost: the members are as before"),
+        Step::End(JobOutcome::Failed, "the node of a new replica was lost; the membership is unchanged"),
     ];
     assert_eq!(play(exchange, learning), expected);
 }

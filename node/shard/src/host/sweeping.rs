@@ -71,7 +71,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
 
     async fn sweep_away(&self, replica: ReplicaId) {
         if let Err(error) = self.remove(replica).await {
-            tracing::warn!(replica = replica.0, error = chain(&error), "a replica that was let go is still here");
+            tracing::warn!(replica = replica.0, error = chain(&error), "cannot remove an orphaned replica");
         }
     }
 

@@ -134,7 +134,11 @@ fn a_shard_begins_once_and_takes_no_write_before() {
     let applied = machine.apply(steps, &Three).unwrap();
     assert_eq!(applied[0], Applied::Writes(vec![Answer::WrongEpoch { now: Epoch(0) }]));
     assert_eq!(applied[1], Applied::Nothing);
-    assert!(matches!(&applied[2], Applied::Refused(reason) if reason.contains("begun")), "{:?}", applied[2]);
+    assert!(
+        matches!(&applied[2], Applied::Refused(reason) if reason.contains("already initialized")),
+        "{:?}",
+        applied[2]
+    );
     assert_eq!(machine.descriptor(), Some(&shard()));
 }
 
@@ -196,7 +200,11 @@ fn a_split_that_comes_twice_or_is_not_possible_changes_nothing() {
     let applied = applied.unwrap();
     assert!(matches!(&applied[0], Applied::Split { .. }));
     assert!(matches!(&applied[1], Applied::Refused(reason) if reason.contains("epoch 1")), "{:?}", applied[1]);
-    assert!(matches!(&applied[2], Applied::Refused(reason) if reason.contains("inside of it")), "{:?}", applied[2]);
+    assert!(
+        matches!(&applied[2], Applied::Refused(reason) if reason.contains("inside the shard's range")),
+        "{:?}",
+        applied[2]
+    );
     assert_eq!(machine.descriptor().unwrap().epoch, Epoch(2));
 }
 
@@ -225,7 +233,7 @@ fn a_replica_that_joined_after_a_split_is_told_of_it_by_the_log_like_the_others(
 fn a_split_for_other_members_than_the_shard_has_is_refused_by_all_of_them() {
     let mut machine = machine(MemoryStore::default());
     let applied = machine.apply(vec![step(1, &split("m", 1))], &Others).unwrap();
-    assert!(matches!(&applied[0], Applied::Refused(reason) if reason.contains("other members")), "{applied:?}");
+    assert!(matches!(&applied[0], Applied::Refused(reason) if reason.contains("different membership")), "{applied:?}");
     assert_eq!(machine.descriptor().unwrap().epoch, Epoch(1));
 }
 
@@ -246,7 +254,7 @@ fn an_entry_of_a_later_version_ends_the_replica_instead_of_being_passed_over() {
     let command = Some(Bytes::from_static(b"\xfa\x3e\x00"));
     let unknown = Step { index: 7, election: LED, command, applied: Bytes::new(), membership: None };
     let error = machine.apply(vec![unknown], &Three).unwrap_err();
-    assert_eq!(error.to_string(), "read entry 7 of the log of replica 5");
+    assert_eq!(error.to_string(), "cannot decode Raft log entry 7 of replica 5");
 }
 
 /// The rule of replication: equal logs, equal state and equal answers, whatever is applied together.

@@ -17,12 +17,14 @@ use crate::{Epoch, NodeId, ReplicaId, Role, ShardId};
 impl<S: ShardStore> Machine<S> {
     /// Why a job that merges does not begin, as far as the left shard knows.
     pub(super) fn cannot_merge(&self, right: ShardId, epoch: Epoch) -> Option<String> {
-        let Some(descriptor) = &self.descriptor else { return Some("the shard has not begun".to_owned()) };
+        let Some(descriptor) = &self.descriptor else { return Some("the shard is not initialized".to_owned()) };
         if descriptor.shard == ShardId::META || right == ShardId::META {
-            return Some("shard 0 holds the index of all shards and stays alone".to_owned());
+            return Some("shard 0 is the meta shard and cannot be merged".to_owned());
         }
         let now = descriptor.epoch;
-        (now != epoch).then(|| format!("merge decided by {epoch}, but the shard is at {now}: look again"))
+        (now != epoch).then(|| {
+            format!("the merge was requested at {epoch}, but the shard is at {now}; read its current epoch and retry")
+        })
     }
 
     /// From here on the shard takes nothing. Its epoch grows, so that a delayed entry of a merge that was given up does nothing.
@@ -35,17 +37,19 @@ impl<S: ShardStore> Machine<S> {
     ) -> Applied {
         let Freeze { into, job, epoch, left_epoch, .. } = *freeze;
         let Some(descriptor) = &self.descriptor else {
-            return Applied::Refused("the shard has not begun".to_owned());
+            return Applied::Refused("the shard is not initialized".to_owned());
         };
         if self.jobs.is_frozen_for(into, job) {
             return Applied::Nothing;
         }
         if descriptor.epoch != epoch {
             let now = descriptor.epoch;
-            return Applied::Refused(format!("merge decided by {epoch}, but the shard is at {now}: look again"));
+            return Applied::Refused(format!(
+                "the merge was requested at {epoch}, but the shard is at {now}; read its current epoch and retry"
+            ));
         }
         if places.as_ref() != Some(&freeze.members) {
-            return Applied::Refused("the shard does not have the same members".to_owned());
+            return Applied::Refused("the shards do not have the same members".to_owned());
         }
         if let Err(refusal) = self.jobs.freeze(Frozen { into, job, index, left_epoch }) {
             return Applied::Refused(refusal.to_string());
@@ -57,7 +61,7 @@ impl<S: ShardStore> Machine<S> {
     /// The shard goes on by itself, and cannot be frozen by that job any more.
     pub(super) fn thaw(&mut self, thaw: Thaw, batch: &mut Batch) -> Applied {
         let Some(descriptor) = &self.descriptor else {
-            return Applied::Refused("the shard has not begun".to_owned());
+            return Applied::Refused("the shard is not initialized".to_owned());
         };
         if self.jobs.is_frozen_for(thaw.into, thaw.job) {
             self.jobs.thaw();
@@ -82,7 +86,7 @@ impl<S: ShardStore> Machine<S> {
     /// neighbour is frozen wherever it has data.
     pub(super) fn absorb(&mut self, absorb: &Absorb, batch: &mut Batch) -> Result<Applied, MachineError> {
         let Some(descriptor) = &self.descriptor else {
-            return Ok(Applied::Refused("the shard has not begun".to_owned()));
+            return Ok(Applied::Refused("the shard is not initialized".to_owned()));
         };
         let merged = match descriptor.absorb(&absorb.right, absorb.frozen_at) {
             Ok(merged) => merged,

@@ -143,7 +143,7 @@ fn a_delayed_freeze_of_a_merge_that_was_given_up_freezes_nothing() {
         for command in early {
             assert_eq!(both.right(command), Applied::Nothing);
         }
-        refused(&both.right(freeze()), "look again");
+        refused(&both.right(freeze()), "read its current epoch");
         assert_eq!(both.right.jobs().frozen(), None);
     }
 }
@@ -173,7 +173,7 @@ fn a_shard_with_other_members_another_epoch_or_a_job_of_its_own_is_not_frozen() 
         left_epoch: Epoch(2),
         members: Three.places().unwrap().unwrap(),
     };
-    refused(&both.right(Command::Freeze(old)), "look again");
+    refused(&both.right(Command::Freeze(old)), "read its current epoch");
     let job = Job { id: 9, kind: JobKind::Remove { leaving: BESIDE, leaving_node: NodeId(1) }, ..running() };
     both.right(Command::Job(JobChange::Begin(job)));
     refused(&both.right(freeze()), "job 9");
@@ -223,9 +223,9 @@ fn a_cancellation_and_an_absorption_are_ordered_by_the_log_and_the_first_one_hol
     refused(&both.left(absorb), "cancelled");
     assert_eq!(both.left.descriptor().unwrap().epoch, Epoch(2));
     let mut both = Neighbours::merged(Role::Data);
-    refused(&both.left(cancel()), "changed the shard already");
+    refused(&both.left(cancel()), "already changed the shard");
     let again = both.absorb();
-    refused(&both.left(again), "does not begin where");
+    refused(&both.left(again), "does not start where");
     assert_eq!(both.begin(), Applied::Nothing, "asked for again it is no refusal");
 }
 
@@ -234,7 +234,7 @@ fn a_neighbour_is_absorbed_for_its_own_job_alone() {
     let mut both = Neighbours::of(Role::Data);
     both.right(freeze());
     let absorb = both.absorb();
-    refused(&both.left(absorb.clone()), "not under way");
+    refused(&both.left(absorb.clone()), "not in progress");
     let job = Job { kind: JobKind::Remove { leaving: REPLICA, leaving_node: NodeId(1) }, ..running() };
     both.left(Command::Job(JobChange::Begin(job)));
     refused(&both.left(absorb), "does not merge");
@@ -243,10 +243,10 @@ fn a_neighbour_is_absorbed_for_its_own_job_alone() {
 #[test]
 fn a_merge_that_was_decided_by_another_epoch_does_not_begin() {
     let mut both = Neighbours::of(Role::Data);
-    refused(&both.left(merge(Epoch(1))), "look again");
+    refused(&both.left(merge(Epoch(1))), "read its current epoch");
     let meta =
         Job { kind: JobKind::Merge { right: ShardId::META, left_epoch: Epoch(2), right_epoch: Epoch(1) }, ..running() };
-    refused(&both.left(Command::Job(JobChange::Begin(meta))), "stays alone");
+    refused(&both.left(Command::Job(JobChange::Begin(meta))), "cannot be merged");
     assert_eq!(both.left.jobs().running(), None);
 }
 

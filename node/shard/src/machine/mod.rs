@@ -58,7 +58,7 @@ pub struct Step {
 #[derive(Debug, thiserror::Error)]
 pub enum MachineError {
     /// Storage failed or refused.
-    #[error("apply entries to {replica}")]
+    #[error("cannot apply entries to {replica}")]
     Store {
         /// Whose.
         replica: ReplicaId,
@@ -66,7 +66,7 @@ pub enum MachineError {
         source: EngineError,
     },
     /// An entry is not understood.
-    #[error("read entry {index} of the log of {replica}")]
+    #[error("cannot decode Raft log entry {index} of {replica}")]
     Entry {
         /// Whose.
         replica: ReplicaId,
@@ -76,7 +76,7 @@ pub enum MachineError {
         source: DecodeError,
     },
     /// How far it is cannot be read.
-    #[error("read how far {replica} is")]
+    #[error("cannot read the applied position of {replica}")]
     Position {
         /// Whose.
         replica: ReplicaId,
@@ -84,7 +84,7 @@ pub enum MachineError {
         source: std::io::Error,
     },
     /// The thread that took a snapshot ended without one.
-    #[error("wait for a snapshot of {replica}")]
+    #[error("the snapshot thread of {replica} ended unexpectedly")]
     Taking {
         /// Whose.
         replica: ReplicaId,
@@ -92,7 +92,7 @@ pub enum MachineError {
         source: std::io::Error,
     },
     /// The members do not allow a group beside theirs.
-    #[error("begin a group beside {replica}")]
+    #[error("cannot bootstrap the new Raft group in a split of {replica}")]
     Beside {
         /// Whose group splits.
         replica: ReplicaId,
@@ -100,7 +100,7 @@ pub enum MachineError {
         source: std::io::Error,
     },
     /// The neighbour's replica on this node is not at the entry that froze it: its data is not what the shard is to go on from.
-    #[error("absorb {right}: its replica beside {replica} is not frozen for that")]
+    #[error("cannot merge {right} into the shard of {replica}: its replica on this node is not frozen for this merge")]
     NotFrozen {
         /// Whose shard absorbs.
         replica: ReplicaId,
@@ -108,7 +108,7 @@ pub enum MachineError {
         right: ShardId,
     },
     /// The replica that a snapshot was to be taken of went on meanwhile.
-    #[error("a snapshot for {replica} is of a later entry than it was asked for")]
+    #[error("the snapshot for {replica} is at a later log entry than requested")]
     SnapshotMoved {
         /// Whose.
         replica: ReplicaId,
@@ -117,7 +117,7 @@ pub enum MachineError {
     #[error(transparent)]
     Snapshot(SnapshotError),
     /// The replica's own records are not what was written.
-    #[error("read the records of {replica}")]
+    #[error("cannot read the metadata of {replica}")]
     Record {
         /// Whose.
         replica: ReplicaId,
@@ -286,7 +286,7 @@ impl<S: ShardStore> Machine<S> {
     /// Begins the shard; what begins it again changes nothing.
     fn begin(&mut self, descriptor: ShardDescriptor, batch: &mut Batch) -> Applied {
         if let Some(known) = &self.descriptor {
-            return Applied::Refused(format!("{} has begun already", known.shard));
+            return Applied::Refused(format!("{} is already initialized", known.shard));
         }
         let record = records::encode_descriptor(&descriptor);
         batch.records.push((key(records::DESCRIPTOR, self.replica), Some(record)));

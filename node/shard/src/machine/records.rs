@@ -32,7 +32,7 @@ pub(crate) const REMOVED: u8 = 8;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// It is no message of its kind.
-    #[error("decode the {record} of {replica}")]
+    #[error("cannot decode the {record} of {replica}")]
     Message {
         /// Which record.
         record: &'static str,
@@ -73,7 +73,7 @@ pub(crate) fn encode_descriptor(descriptor: &ShardDescriptor) -> Bytes {
 pub(crate) fn decode_descriptor(replica: ReplicaId, bytes: Bytes) -> Result<ShardDescriptor, RecordError> {
     let record = "descriptor";
     let message = wire::Descriptor::decode(bytes).map_err(|source| RecordError::Message { record, replica, source })?;
-    let problem = "of a range that ends before it starts";
+    let problem = "invalid: its range ends before it starts";
     message.try_into().map_err(|_| RecordError::Content { record, replica, problem })
 }
 
@@ -108,14 +108,14 @@ pub(crate) fn encode_residence(residence: Residence) -> Bytes {
 pub(crate) fn decode_residence(replica: ReplicaId, bytes: Bytes) -> Result<Residence, RecordError> {
     let record = "residence";
     let message = wire::Resident::decode(bytes).map_err(|source| RecordError::Message { record, replica, source })?;
-    let problem = "of a role that this version does not know";
+    let problem = "invalid: this version does not support its role";
     let role = Role::known(message.role()).ok_or(RecordError::Content { record, replica, problem })?;
     let wire::Resident { shard, role: _, leaving, absorbed } = message;
     Ok(Residence { shard: ShardId(shard), role, leaving, absorbed })
 }
 
 pub(crate) fn decode_jobs(replica: ReplicaId, bytes: &[u8]) -> Result<Jobs, RecordError> {
-    let problem = "not one that this version knows";
+    let problem = "in a format that this version does not support";
     Jobs::decode(bytes).ok_or(RecordError::Content { record: "list of jobs", replica, problem })
 }
 
@@ -167,9 +167,10 @@ fn decode_session(replica: ReplicaId, key: &[u8], value: Bytes) -> Result<Stored
     use wire::remembered::Outcome;
     let record = "session";
     let content = |problem| RecordError::Content { record, replica, problem };
-    let client = key.get(9..25).and_then(|bytes| bytes.try_into().ok()).ok_or_else(|| content("without a client"))?;
+    let client =
+        key.get(9..25).and_then(|bytes| bytes.try_into().ok()).ok_or_else(|| content("missing its client id"))?;
     let message = wire::Remembered::decode(value).map_err(|source| RecordError::Message { record, replica, source })?;
-    let outcome = match message.outcome.ok_or_else(|| content("without an outcome"))? {
+    let outcome = match message.outcome.ok_or_else(|| content("missing its outcome"))? {
         Outcome::Written(version) => WriteOutcome::Written(version),
         Outcome::ConditionFailed(failed) => {
             WriteOutcome::ConditionFailed { index: failed.index as usize, actual: failed.actual }

@@ -46,7 +46,7 @@ pub struct Installed {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// Reading or writing failed.
-    #[error("{attempt} of {replica}")]
+    #[error("cannot {attempt} of {replica}")]
     Store {
         /// What was attempted.
         attempt: &'static str,
@@ -56,16 +56,16 @@ pub enum SnapshotError {
         source: EngineError,
     },
     /// The records are not what was written.
-    #[error("read the records of a snapshot")]
+    #[error("cannot read the metadata of a snapshot")]
     Record(#[from] RecordError),
     /// Nothing was applied yet.
-    #[error("{0} has applied nothing: there is nothing to take a snapshot of")]
+    #[error("cannot take a snapshot of {0}: it has not applied any entries")]
     Empty(ReplicaId),
     /// A snapshot of it was installed by half.
-    #[error("{0} has no data: a snapshot of it was not wholly installed")]
+    #[error("{0} has no data: a snapshot was only partly installed")]
     HalfInstalled(ReplicaId),
     /// Installed, it would leave a replica without the data that it is there for.
-    #[error("{into} stores data and refuses the snapshot of the witness {of}, which has none")]
+    #[error("{into} is a data replica and cannot install a snapshot from the witness {of}, which has no data")]
     OfWitness {
         /// The data replica.
         into: ReplicaId,
@@ -118,7 +118,7 @@ impl<S: ShardStore> Machine<S> {
             return Err(SnapshotError::OfWitness { into, of: snapshot.of });
         }
         let sessions = records::decode_sessions(snapshot.of, snapshot.sessions.iter().cloned())?;
-        let unread = |source| SnapshotError::Store { attempt: "read the records", replica: into, source };
+        let unread = |source| SnapshotError::Store { attempt: "read the metadata", replica: into, source };
         let mut changes = self.changed_to(snapshot, &sessions).map_err(unread)?;
         let leaving = self.absorbed_by(snapshot)?;
         let installed = Installed { absorbed: !leaving.is_empty() };
@@ -148,7 +148,8 @@ impl<S: ShardStore> Machine<S> {
     fn absorbed_by(&self, snapshot: &Snapshot) -> Result<Vec<CallerRecord>, SnapshotError> {
         let Some(new) = &snapshot.descriptor else { return Ok(Vec::new()) };
         let into = self.replica;
-        let unread = |source| SnapshotError::Store { attempt: "read the neighbours' records", replica: into, source };
+        let unread =
+            |source| SnapshotError::Store { attempt: "read the neighbouring shards' metadata", replica: into, source };
         let mut leaving = Vec::new();
         for (key, value) in self.store.records(&[DESCRIPTOR]).map_err(unread)? {
             let Some(other) = replica_of(&key) else { continue };

@@ -28,13 +28,15 @@ impl<S: ShardStore> Machine<S> {
         batch: &mut Batch,
     ) -> Result<Applied, MachineError> {
         let Some(begin) = begin else {
-            return Ok(Applied::Refused("the split is made for other members than the shard has".to_owned()));
+            return Ok(Applied::Refused(
+                "the split was prepared for a different membership than the shard has now".to_owned(),
+            ));
         };
         let Some(descriptor) = &self.descriptor else {
-            return Ok(Applied::Refused("the shard has not begun".to_owned()));
+            return Ok(Applied::Refused("the shard is not initialized".to_owned()));
         };
         if let Some(job) = self.jobs.running() {
-            return Ok(Applied::Refused(format!("job {} of the shard is under way", job.id)));
+            return Ok(Applied::Refused(format!("job {} of the shard is in progress", job.id)));
         }
         if let Some(frozen) = self.jobs.frozen() {
             return Ok(Applied::Refused(format!("the shard is being merged into {}", frozen.into)));

@@ -160,7 +160,7 @@ impl ShardStore for Engine {
         };
         // Low in number: one for each replica that joins. It may read for minutes, which no shared thread should.
         if let Err(error) = std::thread::Builder::new().name("shard-hash".to_owned()).spawn(hash) {
-            tracing::warn!(%error, "a shard is not hashed; its leader asks again");
+            tracing::warn!(%error, "cannot start the thread that hashes a shard; the leader will retry");
         }
     }
 
@@ -188,7 +188,7 @@ impl ShardStore for Engine {
                 Self::apply(self, &batch, Durability::Sync).map(drop)
             }
             ExportedData::Stream(_) | ExportedData::Records(_) => {
-                Err(EngineError::Invalid("an engine installs an export whose files are all there".to_owned()))
+                Err(EngineError::Invalid("the engine can install only an export whose files are complete".to_owned()))
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::{NodeId, ReplicaId, Role};
 
 /// Bytes that no version wrote, as openraft wants to hear it.
 pub(super) fn unreadable(what: &'static str, why: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("decode {what}: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode {what}: {why}"))
 }
 
 pub(super) fn encode_log_id(id: &LogId) -> Bytes {
@@ -59,7 +59,7 @@ pub(super) fn decode_entry(bytes: Bytes) -> io::Result<Entry> {
         Some(wire::entry::Payload::Blank(wire::Blank {})) => Payload::Blank,
         Some(wire::entry::Payload::Command(command)) => Payload::Normal(EncodedCommand(command)),
         Some(wire::entry::Payload::Membership(membership)) => Payload::Membership(known_membership(membership)?),
-        None => return Err(unreadable("a log entry", "it has a payload that this version does not know")),
+        None => return Err(unreadable("a log entry", "this version does not support its payload")),
     };
     Ok(Entry { log_id: known_log_id(&id), payload })
 }
@@ -158,7 +158,7 @@ mod tests {
     fn an_entry_of_a_later_version_is_refused() {
         let message = wire::Entry { id: Some(log_id(&id(1))), payload: None };
         let error = decode_entry(message.encode_to_vec().into()).unwrap_err();
-        assert!(error.to_string().contains("does not know"), "{error}");
+        assert!(error.to_string().contains("does not support"), "{error}");
     }
 
     #[test]

@@ -72,7 +72,9 @@ impl ReplicaLog {
         let (sender, receiver) = oneshot::channel();
         // A receiver that is gone no longer wants the answer.
         ask(Box::new(move |outcome| drop(sender.send(outcome))));
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the log was closed before it answered")))
+        receiver
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other("the Raft log store closed before the request completed")))
     }
 
     fn state(&self, key: StateKey) -> Option<Bytes> {

@@ -234,7 +234,7 @@ pub fn known_install_request(message: wire::InstallSnapshotRequest) -> io::Resul
     let last_membership = decode_membership_message(required(membership, "membership")?)?;
     let meta = SnapshotMeta { last_log_id: last.as_ref().map(known_log_id), last_membership };
     let state = required(state, "state")?;
-    let role = required(Role::known(state.role()), "role that this version knows")?;
+    let role = required(Role::known(state.role()), "role that this version supports")?;
     let wire::SnapshotState { of, role: _, applied, membership, descriptor, sessions, jobs, data: _ } = state;
     let descriptor = descriptor.map(TryInto::try_into).transpose();
     let snapshot = Snapshot {
@@ -243,7 +243,7 @@ pub fn known_install_request(message: wire::InstallSnapshotRequest) -> io::Resul
         membership,
         descriptor: descriptor.map_err(|error: crate::descriptor::RangeError| unreadable("a snapshot", error))?,
         sessions: sessions.into_iter().map(|pair| (pair.key, pair.value)).collect::<Vec<(Bytes, Bytes)>>(),
-        jobs: required(Jobs::of(jobs.unwrap_or_default()), "jobs that this version knows")?,
+        jobs: required(Jobs::of(jobs.unwrap_or_default()), "jobs that this version supports")?,
         of: ReplicaId(of),
         data: ExportedData::Nothing,
     };

@@ -40,7 +40,7 @@ pub enum TransportError {
         reason: String,
     },
     /// No answer came in time.
-    #[error("{to} did not answer within {after:?}")]
+    #[error("{to} did not respond within {after:?}")]
     Silent {
         /// Who was called.
         to: ReplicaId,
@@ -206,7 +206,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Rpc> {
         if !request.entries.is_empty() && self.unheard.load(Ordering::Relaxed) {
-            let reason = "no quorum answers this leader: it is not to be heard either".to_owned();
+            let reason = "this leader has lost contact with its quorum and has stopped sending entries".to_owned();
             return Err(unreachable(TransportError::Unreachable { to: self.to, reason }).into());
         }
         let (entries, bytes) = (request.entries.len(), bytes_of(&request));
@@ -272,7 +272,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let from = snapshot.meta.last_log_id.as_ref().map_or(0, |id| id.index);
         let SnapshotData::Source(source) = snapshot.snapshot else {
-            let received = std::io::Error::other("a snapshot that was received is not sent on");
+            let received = std::io::Error::other("a received snapshot cannot be forwarded");
             return Err(unreachable(received).into());
         };
         let copying = Arc::clone(&self.copying);

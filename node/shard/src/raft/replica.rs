@@ -460,7 +460,7 @@ impl<S: ShardStore> RaftReplica<S> {
     ) -> Result<SnapshotResponse<TypeConfig>, ProposeError> {
         // Handed on it would end this replica: its state machine refuses it.
         if self.role == Role::Data && snapshot.role == Role::Witness {
-            let reason = "a witness's snapshot has no data for a replica that stores some".to_owned();
+            let reason = "a data replica cannot install a witness's snapshot, which has no data".to_owned();
             return Err(ProposeError::Membership { replica: self.replica, reason });
         }
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
@@ -479,7 +479,7 @@ impl<S: ShardStore> RaftReplica<S> {
             reader.stop();
         }
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(replica = self.replica.0, %error, "a replica ended badly");
+            tracing::warn!(replica = self.replica.0, %error, "a replica did not shut down cleanly");
         }
         // openraft does not wait for the state machine, which finishes what it has begun. The view ends with it.
         let mut view = self.view.clone();

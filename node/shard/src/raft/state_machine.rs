@@ -166,7 +166,7 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         T: Send + 'static,
         F: FnOnce(&mut Machine<S>) -> Result<T, MachineError> + Send + 'static,
     {
-        let gone = || io::Error::other("the state machine failed before: the replica is to be opened anew");
+        let gone = || io::Error::other("the state machine failed earlier; the replica must be reopened");
         let mut machine = self.machine.take().ok_or_else(gone)?;
         let work = move || {
             let done = work(&mut machine);

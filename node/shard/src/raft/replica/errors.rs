@@ -16,7 +16,7 @@ type Cause = Box<dyn Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Another replica leads; nothing was done here.
-    #[error("{replica} does not lead its group; {leader:?} does")]
+    #[error("{replica} is not the leader; the known leader is {leader:?}")]
     NotLeader {
         /// Who was asked.
         replica: ReplicaId,
@@ -24,7 +24,7 @@ pub enum ProposeError {
         leader: Option<ReplicaId>,
     },
     /// The membership does not allow it.
-    #[error("change the members of the group of {replica}: {reason}")]
+    #[error("cannot change the membership of the Raft group of {replica}: {reason}")]
     Membership {
         /// Who was asked.
         replica: ReplicaId,
@@ -52,13 +52,13 @@ impl ProposeError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadIndexError {
     /// Nobody leads, as far as it knows.
-    #[error("{replica} knows of nobody who leads the shard")]
+    #[error("{replica} knows of no leader for the shard")]
     NoLeader {
         /// Who was asked.
         replica: ReplicaId,
     },
     /// Whoever leads did not say up to which entry a read has to see.
-    #[error("{replica} got no answer from {leader}, which leads the shard: {reason}")]
+    #[error("{replica} got no read index from the leader {leader}: {reason}")]
     Unanswered {
         /// Who was asked.
         replica: ReplicaId,
@@ -68,7 +68,7 @@ pub enum ReadIndexError {
         reason: String,
     },
     /// What the leader has does not arrive.
-    #[error("{replica} has not got to entry {index}, which the leader told of, within {within:?}")]
+    #[error("{replica} did not apply the leader's read index {index} within {within:?}")]
     Behind {
         /// Who was asked.
         replica: ReplicaId,
@@ -98,7 +98,7 @@ pub enum RefusalError {
     #[error("the replica has stopped")]
     Stopped(#[from] RaftError<TypeConfig>),
     /// It has no data, and must not seem to.
-    #[error("{replica} takes nothing but a snapshot: it joins, or one was not wholly installed")]
+    #[error("{replica} accepts only a snapshot: it is joining, or a snapshot was only partly installed")]
     AwaitsSnapshot {
         /// Who was asked.
         replica: ReplicaId,
@@ -109,7 +109,7 @@ pub enum RefusalError {
 #[derive(Debug, thiserror::Error)]
 pub enum HashError {
     /// Nobody hashed it then.
-    #[error("{replica} was opened, or hashed much else, since it applied entry {index}")]
+    #[error("{replica} has no hash for entry {index}: it was reopened, or newer hashes replaced it")]
     NotBegun {
         /// Who was asked.
         replica: ReplicaId,
@@ -117,7 +117,7 @@ pub enum HashError {
         index: u64,
     },
     /// It cannot be read.
-    #[error("{replica} could not read what it held at entry {index}: {reason}")]
+    #[error("{replica} could not read its data as of entry {index}: {reason}")]
     Read {
         /// Who was asked.
         replica: ReplicaId,
@@ -132,16 +132,16 @@ pub enum HashError {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The replica has stopped.
-    #[error("ask the group for a snapshot")]
+    #[error("cannot request a snapshot from the Raft group")]
     Group(#[source] Box<RaftError<TypeConfig>>),
     /// Nothing was applied yet.
-    #[error("{replica} has applied nothing yet")]
+    #[error("{replica} has not applied any entries yet")]
     Nothing {
         /// Who was asked.
         replica: ReplicaId,
     },
     /// It cannot be read or written.
-    #[error("take a snapshot")]
+    #[error("cannot take a snapshot")]
     Machine(#[from] MachineError),
 }
 
@@ -149,18 +149,18 @@ pub enum SnapshotError {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Its state machine cannot be opened.
-    #[error("open the state machine")]
+    #[error("cannot open the state machine")]
     Machine(#[from] MachineError),
     /// Its configuration contradicts itself.
-    #[error("configure the group")]
+    #[error("cannot configure the Raft group")]
     Config(#[source] Cause),
     /// The log of a shard that split off cannot be begun.
-    #[error("begin the log")]
+    #[error("cannot initialize the Raft log")]
     Log(std::io::Error),
     /// The log cannot be read.
-    #[error("measure the log")]
+    #[error("cannot read the size of the Raft log")]
     ReadLog(#[source] std::io::Error),
     /// Log or state cannot be read.
-    #[error("start the group")]
+    #[error("cannot start the Raft group")]
     Group(#[source] Cause),
 }

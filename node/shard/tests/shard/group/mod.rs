@@ -211,7 +211,7 @@ async fn a_split_that_was_made_for_other_members_is_refused() {
     let split = |replicas| Split { at: "m".into(), epoch: Epoch(1), right: ShardId(2), replicas };
     for others in [vec![(TWO, ReplicaId(12))], vec![(ONE, ReplicaId(11)), (TWO, ReplicaId(12))]] {
         let applied = group.replica(ONE).propose(&Command::Split(split(others))).await.unwrap();
-        assert!(matches!(&applied, Applied::Refused(reason) if reason.contains("other members")), "{applied:?}");
+        assert!(matches!(&applied, Applied::Refused(reason) if reason.contains("different membership")), "{applied:?}");
     }
     let applied = group.replica(ONE).propose(&Command::Split(split(vec![(ONE, ReplicaId(11))]))).await.unwrap();
     assert!(matches!(applied, Applied::Split { .. }), "{applied:?}");
@@ -293,7 +293,7 @@ async fn a_witness_that_has_the_end_of_the_log_alone_gives_no_data_replica_its_e
     group.settled(&[ONE, TWO, WITNESS]).await;
     let (vote, meta, snapshot) = group.snapshot_of(WITNESS).await;
     let refused = group.replica(TWO).on_snapshot(vote, meta, snapshot).await.unwrap_err();
-    assert!(refused.to_string().contains("witness's snapshot has no data"), "{refused}");
+    assert!(refused.to_string().contains("cannot install a witness's snapshot"), "{refused}");
     group.put("still").await;
     group.settled(&[ONE, TWO]).await;
     assert_eq!(group.hash(ONE).records, 2);
