@@ -36,13 +36,13 @@ pub struct Limits {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AdmissionError {
     /// As many calls wait as may.
-    #[error("the node is overloaded: {waiting} requests wait already; retry later")]
+    #[error("the node is overloaded: {waiting} requests are already queued; retry later")]
     QueueFull {
         /// How many may.
         waiting: usize,
     },
     /// The requests at hand, or the answers on their way, hold as many bytes as they may.
-    #[error("the node is overloaded: {what} may hold {limit} bytes together, and this is more; retry later")]
+    #[error("the node is overloaded: {what} would exceed their limit of {limit} bytes; retry later")]
     BytesFull {
         /// Which of them.
         what: &'static str,
@@ -56,7 +56,7 @@ pub enum AdmissionError {
     #[error("the deadline passed while the request was running; a write may still take effect")]
     ExpiredRunning,
     /// The call panicked or the runtime is shutting down.
-    #[error("the request was ended by an internal failure: {reason}")]
+    #[error("the request failed with an internal error: {reason}")]
     Lost {
         /// What the runtime says.
         reason: String,
@@ -120,8 +120,8 @@ impl AdmissionPool {
                 limits,
                 permits: Arc::new(Semaphore::new(limits.running)),
                 waiting: AtomicUsize::new(0),
-                bytes: bound("requests in hand", limits.bytes),
-                answers: answers("answers on their way", limits.bytes),
+                bytes: bound("in-flight requests", limits.bytes),
+                answers: answers("in-flight responses", limits.bytes),
                 answer_turn: tokio::sync::Mutex::default(),
                 value_sizes: ValueSizes::default(),
                 refused: AtomicU64::new(0),

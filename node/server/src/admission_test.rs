@@ -52,7 +52,7 @@ async fn bytes_in_hand_are_bounded_and_given_back() {
     let (release, running) = occupy(&pool).await;
     assert_eq!(
         pool.run(91, None, || ()).await,
-        Err(AdmissionError::BytesFull { what: "requests in hand", limit: 100 })
+        Err(AdmissionError::BytesFull { what: "in-flight requests", limit: 100 })
     );
     drop(release);
     running.await.unwrap();

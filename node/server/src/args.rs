@@ -25,52 +25,56 @@ const SCAN_BYTES: u64 = 2 << 20;
 /// The Thermocline storage node.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "thermocline-node", version = crate::VERSION, about, long_about = None)]
-#[command(after_help = "Exit codes: 0 stopped as asked, 1 failure, 2 wrong usage or configuration, \
-3 the data folder is in use by another process, 130 and 143 a second SIGINT or SIGTERM cut the stop short (what was \
-acknowledged as sync or wal is kept by the log).")]
+#[command(
+    after_help = "Exit codes: 0 clean shutdown, 1 failure, 2 invalid usage or configuration, 3 the data directory is \
+in use by another process, 130 or 143 a second SIGINT or SIGTERM aborted the shutdown (writes acknowledged as sync or \
+wal are recovered from the log)."
+)]
 pub struct Args {
     /// The configuration file (YAML).
     #[arg(long, env = "THERMOCLINE_CONFIG", value_name = "FILE")]
     pub config: PathBuf,
 
-    /// Check the configuration, print what is wrong with it and exit; nothing is opened.
+    /// Validate the configuration, print any errors and exit without opening the store.
     #[arg(long)]
     pub check_config: bool,
 
-    /// Once serving, write the bound addresses to this file as JSON, in one step.
+    /// Once the node is serving, atomically write its bound addresses to this file as JSON.
     #[arg(long, env = "THERMOCLINE_READY_FILE", value_name = "FILE")]
     pub ready_file: Option<PathBuf>,
 
-    /// How long a stop waits for requests in flight.
+    /// How long a shutdown waits for in-flight requests.
     #[arg(long, env = "THERMOCLINE_GRACE_PERIOD", value_name = "TIME", default_value = "20s", value_parser = length_of_time)]
     pub grace_period: Duration,
 
-    /// How logs are written.
+    /// Log format.
     #[arg(long, env = "THERMOCLINE_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
 
-    /// Which logs are written: a level, or levels by module (`info,thermocline_node=debug`).
+    /// Log filter: a level, or levels by module (`info,thermocline_node=debug`).
     #[arg(long, env = "THERMOCLINE_LOG", value_name = "FILTER", default_value = "info,openraft=error")]
     pub log: String,
 
-    /// Requests that run in the engine at once.
+    /// Maximum number of requests that run in the engine concurrently.
     #[arg(long, env = "THERMOCLINE_MAX_RUNNING", value_name = "N", default_value_t = 64, value_parser = at_least_one)]
     pub max_running: usize,
 
-    /// Requests that wait for their turn; more are refused with RESOURCE_EXHAUSTED.
+    /// Maximum number of queued requests. Further requests are refused with RESOURCE_EXHAUSTED.
     #[arg(long, env = "THERMOCLINE_MAX_WAITING", value_name = "N", default_value_t = 4096)]
     pub max_waiting: usize,
 
-    /// Mebibytes that requests hold together from their first byte on, and as much again answers of BatchGet until they
-    /// have left; more is refused with RESOURCE_EXHAUSTED. `auto`: a sixteenth of the memory limit, at most 256.
+    /// Memory limit in MiB for all in-flight requests, counted from their first byte. Unsent BatchGet responses have a
+    /// separate limit of the same size. Requests over a limit are refused with RESOURCE_EXHAUSTED. `auto`: 1/16 of the
+    /// node's memory limit, at most 256.
     #[arg(long, env = "THERMOCLINE_MAX_REQUEST_MEBIBYTES", value_name = "N", default_value = "auto", value_parser = |text: &str| auto_or(text, at_least_batch))]
     pub max_request_mebibytes: usize,
 
-    /// Scans that run at once; each holds a snapshot and a thread. `auto`: one for each 64Mi of the memory limit, 4 to 32.
+    /// Maximum number of concurrent scans. Each holds a snapshot and a thread. `auto`: one per 64Mi of the memory
+    /// limit, from 4 to 32.
     #[arg(long, env = "THERMOCLINE_MAX_SCANS", value_name = "N", default_value = "auto", value_parser = |text: &str| auto_or(text, at_least_one))]
     pub max_scans: usize,
 
-    /// Overrides any field of the file, e.g. `--set tiers[0].size=2Gi`; may be given more than once.
+    /// Overrides any field of the configuration file, e.g. `--set tiers[0].size=2Gi`. Can be repeated.
     #[arg(long, env = "THERMOCLINE_SET", value_name = "FIELD=VALUE", value_delimiter = ';')]
     pub set: Vec<String>,
 
@@ -96,7 +100,7 @@ pub struct Args {
     #[arg(long, env = "THERMOCLINE_RANGE_END", value_name = "KEY")]
     pub range_end: Option<String>,
     /// Overrides `root`.
-    #[arg(long, env = "THERMOCLINE_ROOT", value_name = "FOLDER")]
+    #[arg(long, env = "THERMOCLINE_ROOT", value_name = "DIR")]
     pub root: Option<String>,
     /// Overrides `durability`.
     #[arg(long, env = "THERMOCLINE_DURABILITY", value_name = "sync|wal|buffered")]
@@ -109,9 +113,9 @@ pub struct Args {
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For a person.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -187,7 +191,7 @@ fn at_least_one(text: &str) -> Result<usize, String> {
 }
 
 fn length_of_time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| format!("is not a length of time; write {LENGTHS_OF_TIME}"))
+    humantime::parse_duration(text).map_err(|_| format!("is not a duration; use {LENGTHS_OF_TIME}"))
 }
 
 const LEAST_MEBIBYTES: usize = MAX_MESSAGE_BYTES >> 20;
@@ -196,7 +200,7 @@ const LEAST_MEBIBYTES: usize = MAX_MESSAGE_BYTES >> 20;
 fn at_least_batch(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(count) if (LEAST_MEBIBYTES..=1 << 20).contains(&count) => Ok(count),
-        Ok(_) => Err(format!("must be {LEAST_MEBIBYTES} (one batch of the largest size, as it arrives) to 1048576")),
+        Ok(_) => Err(format!("must be between {LEAST_MEBIBYTES} (the largest request message) and 1048576")),
         Err(_) => Err("is not a whole number".to_owned()),
     }
 }

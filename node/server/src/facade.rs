@@ -66,10 +66,10 @@ pub struct Facade {
 #[derive(Debug, thiserror::Error)]
 pub enum FacadeError {
     /// The figures do not form a valid text.
-    #[error("the metrics could not be written")]
+    #[error("cannot encode the metrics")]
     Metrics(#[from] prometheus::Error),
     /// The runtime is shutting down.
-    #[error("the figures of the engine could not be read")]
+    #[error("cannot read the engine's statistics")]
     Ended(#[from] tokio::task::JoinError),
 }
 
@@ -145,7 +145,7 @@ impl Facade {
         let panicked = self.upkeep.panicked();
         if health.reason().is_empty() && !panicked.is_empty() {
             return format!(
-                "parts of the upkeep panicked and were begun again, see the node's log: {}",
+                "background tasks panicked and were restarted (see the node's log): {}",
                 panicked.join(", ")
             );
         }

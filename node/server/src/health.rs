@@ -42,7 +42,7 @@ pub enum NodeHealth {
 impl NodeHealth {
     /// The logs of the replicas failed, which then neither vote nor write.
     pub fn without_logs(failure: &StorageFailure) -> Self {
-        Self::NotServing { reason: format!("the logs of the replicas stopped: {}; restart the node", chain(failure)) }
+        Self::NotServing { reason: format!("the Raft log store failed: {}; restart the node", chain(failure)) }
     }
 
     /// Every state as a label.
@@ -68,7 +68,7 @@ impl NodeHealth {
         match self {
             Self::Serving => "",
             Self::ReadOnly { reason } | Self::NotServing { reason } => reason,
-            Self::Draining => "the node is stopping",
+            Self::Draining => "the node is shutting down",
         }
     }
 
@@ -88,11 +88,12 @@ impl From<Health> for NodeHealth {
         match health {
             Health::Serving => Self::Serving,
             Health::ReadOnly { device } => Self::ReadOnly {
-                reason: format!("the device of {device} {UNDER_RESERVE}; writes are refused until space returns"),
+                reason: format!("the device of {device} {UNDER_RESERVE}; writes are refused until space is freed"),
             },
             Health::Damaged { tier, reason } => Self::ReadOnly {
                 reason: format!(
-                    "tier {tier} has damaged blocks and is full: {reason}; writes are refused until that range is restored"
+                    "tier {tier} has corrupt blocks and is full: {reason}; writes are refused until that range is \
+                     restored"
                 ),
             },
             Health::Failed { reason } => {
@@ -142,8 +143,8 @@ impl HealthBoard {
             return;
         }
         match &health {
-            NodeHealth::NotServing { reason } => tracing::error!(reason, "the node no longer takes writes"),
-            NodeHealth::ReadOnly { reason } => tracing::warn!(reason, "the node only reads"),
+            NodeHealth::NotServing { reason } => tracing::error!(reason, "the node no longer accepts writes"),
+            NodeHealth::ReadOnly { reason } => tracing::warn!(reason, "the node is read-only"),
             NodeHealth::Serving | NodeHealth::Draining => {
                 tracing::info!(health = health.label(), "the node's health changed");
             }

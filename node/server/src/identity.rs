@@ -24,7 +24,7 @@ pub struct Owner {
 pub enum IdentityError {
     /// It belongs to another node.
     #[error(
-        "the data folder {} belongs to node {} of cluster {}, not to {} of {}; use that name or another folder",
+        "the data directory {} belongs to node {} of cluster {}, not to {} of {}; use that name or another directory",
         path.display(), found.node, found.cluster, expected.node, expected.cluster
     )]
     Foreign {
@@ -36,7 +36,10 @@ pub enum IdentityError {
         expected: Owner,
     },
     /// The file is not what was once written.
-    #[error("the identity file {} is damaged; restore it, or remove it if the data is this node's", path.display())]
+    #[error(
+        "the identity file {} is corrupt; restore it, or remove it if the data belongs to this node",
+        path.display()
+    )]
     Damaged {
         /// The file.
         path: PathBuf,

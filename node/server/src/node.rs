@@ -54,25 +54,25 @@ pub enum NodeError {
         source: std::io::Error,
     },
     /// The folder is another node's.
-    #[error("the data folder cannot be used")]
+    #[error("cannot use the data directory")]
     Identity(#[from] IdentityError),
     /// Its part in the cluster cannot be taken up.
-    #[error("cannot take part in the cluster")]
+    #[error("cannot join the cluster")]
     Cluster(#[from] ClusterError),
     /// The store does not open.
     #[error("cannot open the store")]
     Open(#[source] Box<OpenError>),
     /// The store does not close.
-    #[error("the store did not close cleanly; what was acknowledged as buffered may be lost")]
+    #[error("the store did not close cleanly; writes acknowledged as buffered may be lost")]
     Close(#[source] Box<thermocline_engine::EngineError>),
     /// The metrics contradict themselves.
-    #[error("the metrics cannot be set up")]
+    #[error("cannot register the metrics")]
     Metrics(#[from] prometheus::Error),
     /// The descriptor set cannot be served.
-    #[error("reflection cannot be set up")]
+    #[error("cannot set up gRPC reflection")]
     Reflection(#[from] tonic_reflection::server::Error),
     /// A listener ended by itself.
-    #[error("{listener} ended: {reason}")]
+    #[error("{listener} stopped: {reason}")]
     Ended {
         /// Which.
         listener: &'static str,
@@ -81,11 +81,11 @@ pub enum NodeError {
     },
     /// The logs of the replicas take nothing more: none of them can vote or write.
     #[error(
-        "the logs of the replicas cannot be written any more; started again, the node goes on from what is in them"
+        "the Raft log store is no longer writable; after a restart the node recovers from the entries already written"
     )]
     Logs(#[source] Arc<StorageFailure>),
     /// The runtime lost a task.
-    #[error("a task of the node was lost")]
+    #[error("a task of the node panicked or was cancelled")]
     Lost(#[from] tokio::task::JoinError),
 }
 
@@ -230,7 +230,7 @@ impl Node {
         let going_on = if self.addresses.peer.is_some() { 2 } else { 1 };
         while self.servers.len() > going_on {
             if let Some(Ok(Err(error))) = self.servers.join_next().await {
-                tracing::warn!(error = %crate::telemetry::chain(&error), "a listener did not end well");
+                tracing::warn!(error = %crate::telemetry::chain(&error), "a listener failed during shutdown");
             }
         }
         let forever = Duration::from_secs(u32::MAX.into());
@@ -249,7 +249,7 @@ async fn ended(servers: &mut JoinSet<Result<(), NodeError>>) -> NodeError {
     match servers.join_next().await {
         Some(Ok(Err(error))) => error,
         Some(Err(error)) => error.into(),
-        Some(Ok(Ok(()))) => NodeError::Ended { listener: "a listener", reason: "without being asked to".to_owned() },
+        Some(Ok(Ok(()))) => NodeError::Ended { listener: "a listener", reason: "no shutdown was requested".to_owned() },
         None => std::future::pending().await,
     }
 }

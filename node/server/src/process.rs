@@ -51,7 +51,7 @@ impl From<Exit> for ExitCode {
 enum ProcessError {
     #[error("cannot use the configuration")]
     Config(#[from] ConfigError),
-    #[error("cannot set up logs")]
+    #[error("cannot set up logging")]
     Telemetry(#[from] TelemetryError),
     #[error("cannot start the runtime")]
     Runtime(#[source] std::io::Error),
@@ -59,11 +59,12 @@ enum ProcessError {
     Signals(#[source] std::io::Error),
     #[error("the node failed")]
     Node(#[from] NodeError),
-    #[error("the node serves, but cannot say so")]
+    #[error("the node started but cannot report readiness")]
     Ready(#[from] ReadyFileError),
     #[error(
-        "a second {signal} cut the stop short: requests in flight were not answered and the store was not closed; what was \
-         acknowledged as sync or wal is in the log and is there at the next start, the last buffered writes may be lost"
+        "a second {signal} aborted the shutdown: in-flight requests got no response and the store was not closed; \
+         writes acknowledged as sync or wal are recovered from the log at the next start, but the last buffered \
+         writes may be lost"
     )]
     CutShort { signal: StopSignal },
 }
@@ -130,7 +131,11 @@ fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     if let Err(error) = raised {
-        tracing::warn!(limit = limit.current, %error, "the limit of open files stays; fewer table files are kept open");
+        tracing::warn!(
+            limit = limit.current,
+            %error,
+            "cannot raise the open file limit; fewer table files are kept open"
+        );
     }
 }
 
@@ -170,7 +175,7 @@ async fn serve(settings: Settings, args: &Args, limits: RequestLimits) -> Result
     match stopped {
         Stopped::Drained => tracing::info!("stopped"),
         Stopped::CutOff { in_flight } => {
-            tracing::warn!(in_flight, "stopped; the grace period passed before all requests ended");
+            tracing::warn!(in_flight, "stopped; the grace period expired before all requests finished");
         }
     }
     Ok(())

@@ -11,7 +11,8 @@ use crate::args::LogFormat;
 pub enum TelemetryError {
     /// The filter is not one.
     #[error(
-        "`{filter}` is not a log filter; write a level such as info, or levels by module such as info,thermocline_engine=debug"
+        "`{filter}` is not a log filter; use a level such as info, or levels by module such as \
+         info,thermocline_engine=debug"
     )]
     Filter {
         /// As given.
@@ -21,7 +22,7 @@ pub enum TelemetryError {
         source: ParseError,
     },
     /// Somebody set them up before.
-    #[error("logs are set up already")]
+    #[error("logging is already initialized")]
     Twice,
 }
 

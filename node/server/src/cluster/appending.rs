@@ -45,7 +45,7 @@ impl Appending {
         node: NodeId,
         request: wire::AppendRequest,
     ) -> Result<wire::AppendResponse, Status> {
-        let broken = || Status::unavailable("the stream to the node broke");
+        let broken = || Status::unavailable("the replication stream to the node broke");
         let (answer, answered) = oneshot::channel();
         let stream = self.stream(lines, node)?;
         stream.send(Said { request, answer: Some(answer) }).await.map_err(|_| broken())?;
@@ -86,7 +86,7 @@ async fn speak(mut client: PeerClient, queue: mpsc::Receiver<Said>) {
                 let answer = match answer {
                     Some(Answer::Response(response)) => Ok(response),
                     Some(Answer::Refused(reason)) => Err(Status::unavailable(reason)),
-                    None => Err(Status::internal("an answer that this version does not know")),
+                    None => Err(Status::internal("the node sent a response type that this version does not support")),
                 };
                 if let Some(waits) = waiting.remove(&number) {
                     // Whoever is gone no longer wants it.
@@ -96,7 +96,7 @@ async fn speak(mut client: PeerClient, queue: mpsc::Receiver<Said>) {
         }
         Ok::<(), Status>(())
     };
-    let status = heard.await.err().unwrap_or_else(|| Status::unavailable("the node ended the stream"));
+    let status = heard.await.err().unwrap_or_else(|| Status::unavailable("the node closed the replication stream"));
     for waits in std::mem::take(&mut *waiting.lock()).into_values() {
         drop(waits.send(Err(status.clone())));
     }

@@ -16,7 +16,7 @@ use thermocline_proto::replica::v1 as wire;
 #[derive(Debug, thiserror::Error)]
 pub enum ArrivalError {
     /// A file or folder cannot be read or written.
-    #[error("{attempt} {}", path.display())]
+    #[error("cannot {attempt} {}", path.display())]
     Io {
         /// What was attempted.
         attempt: &'static str,
@@ -26,16 +26,16 @@ pub enum ArrivalError {
         source: std::io::Error,
     },
     /// A file cannot be summed.
-    #[error("check a file of a snapshot")]
+    #[error("cannot compute the checksum of a snapshot file")]
     Sum(#[from] EngineError),
     /// A name that is no plain file name.
-    #[error("a snapshot names {name:?}, which is no file name")]
+    #[error("the snapshot contains the invalid file name {name:?}")]
     Name {
         /// The name.
         name: String,
     },
     /// A part that does not follow what has arrived.
-    #[error("a part of {file} begins at {offset}, but {have} bytes of it are here")]
+    #[error("a chunk of {file} starts at offset {offset}, but {have} bytes have been received")]
     Gap {
         /// Of which file.
         file: String,
@@ -45,7 +45,10 @@ pub enum ArrivalError {
         have: u64,
     },
     /// A file is not what was offered.
-    #[error("{file} has {found_bytes} bytes with checksum {found:016x}, {bytes} with {expected:016x} were offered")]
+    #[error(
+        "{file} has {found_bytes} bytes with checksum {found:016x}, expected {bytes} bytes with checksum \
+         {expected:016x}"
+    )]
     Damaged {
         /// Which.
         file: String,
@@ -114,7 +117,7 @@ fn have(path: &Path) -> Result<u64, ArrivalError> {
     match std::fs::metadata(path) {
         Ok(found) => Ok(found.len()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(0),
-        Err(error) => Err(io("look at", path)(error)),
+        Err(error) => Err(io("stat", path)(error)),
     }
 }
 
@@ -158,7 +161,7 @@ pub fn forget(arriving: &Path, to: u64) {
     if let Err(error) = std::fs::remove_dir_all(&of_replica)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(folder = %of_replica.display(), %error, "a snapshot that was installed is still there");
+        tracing::warn!(folder = %of_replica.display(), %error, "cannot remove the files of an installed snapshot");
     }
 }
 

@@ -33,7 +33,10 @@ pub enum BookError {
         source: std::io::Error,
     },
     /// The file is not what was once written.
-    #[error("{} is damaged; restore it: with another number this node would be another one", path.display())]
+    #[error(
+        "{} is corrupt; restore it, because it holds the id that identifies this node in the cluster",
+        path.display()
+    )]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -41,7 +44,10 @@ pub enum BookError {
         source: serde_json::Error,
     },
     /// The folder is a node's of another cluster.
-    #[error("{} is of cluster {found}, not of {expected}; use that cluster's id or another folder", path.display())]
+    #[error(
+        "{} belongs to cluster {found}, not to {expected}; use that cluster's id or another directory",
+        path.display()
+    )]
     Foreign {
         /// The file.
         path: PathBuf,
@@ -208,7 +214,10 @@ impl Book {
         };
         if changed && let Err(error) = self.keep() {
             // What is in memory is enough until the next start, and then others tell it again.
-            tracing::warn!(error = crate::telemetry::chain(&error), "the addresses of the cluster were not kept");
+            tracing::warn!(
+                error = crate::telemetry::chain(&error),
+                "cannot persist the addresses of the cluster's nodes"
+            );
         }
     }
 
@@ -281,7 +290,7 @@ fn write(path: &Path, kept: &Kept) -> Result<(), BookError> {
     file.write_all(&text).and_then(|()| file.sync_all()).map_err(failed("write"))?;
     std::fs::rename(&beside, path).map_err(failed("replace"))?;
     let folder = path.parent().unwrap_or_else(|| Path::new("."));
-    std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the folder of"))
+    std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the directory of"))
 }
 
 #[cfg(test)]

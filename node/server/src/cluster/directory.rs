@@ -33,16 +33,19 @@ const ABSORBED_AT_ONCE: u64 = 16;
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// Nobody told where it is.
-    #[error("no node has told yet where the meta group is: is the cluster initialised, and are the seeds right?")]
+    #[error(
+        "the location of the meta shard is not known yet; check that the cluster is initialized and that the seeds \
+         are correct"
+    )]
     Unknown,
     /// None of its nodes answered.
-    #[error("the meta group does not answer")]
+    #[error("the meta shard is unavailable")]
     Silent(#[source] Box<Status>),
     /// A record is not what was written.
-    #[error("a record of the meta group is damaged: {0}")]
+    #[error("a record of the meta shard is corrupt: {0}")]
     Damaged(&'static str),
     /// Others were always faster.
-    #[error("a record of the meta group changed {RACES} times while it was to be written")]
+    #[error("an update of a meta shard record conflicted with concurrent writes {RACES} times")]
     Raced,
 }
 
@@ -80,9 +83,9 @@ impl Directory {
     /// When the meta group does not answer.
     pub async fn allocate(&self, count: u64) -> Result<u64, DirectoryError> {
         for _ in 0..RACES {
-            let found = self.get(counter()).await?.ok_or(DirectoryError::Damaged("the next number is not there"))?;
+            let found = self.get(counter()).await?.ok_or(DirectoryError::Damaged("the id counter is missing"))?;
             let next = found.value.as_ref().try_into().map(u64::from_be_bytes);
-            let next = next.map_err(|_| DirectoryError::Damaged("the next number does not have 8 bytes"))?;
+            let next = next.map_err(|_| DirectoryError::Damaged("the id counter is not 8 bytes long"))?;
             let after = (next + count).to_be_bytes().to_vec().into();
             if self.put_if(counter(), after, Expected::VersionEquals(found.version)).await? {
                 return Ok(next);
@@ -137,7 +140,7 @@ impl Directory {
                 None => Expected::Absent(true),
                 Some(found) => {
                     let known = wire::IndexedShard::decode(found.value.clone());
-                    let known = known.map_err(|_| DirectoryError::Damaged("a shard of the index"))?;
+                    let known = known.map_err(|_| DirectoryError::Damaged("invalid shard index entry"))?;
                     if !is_newer(route, &known) {
                         return Ok(());
                     }
@@ -160,7 +163,7 @@ impl Directory {
         let end = if by.end.is_empty() { [FIRST_OWN_KEY, b"range0"].concat().into() } else { index_key(&by.end) };
         for record in self.scan(behind.into(), end, false, ABSORBED_AT_ONCE).await? {
             let known = wire::IndexedShard::decode(record.value);
-            let known = known.map_err(|_| DirectoryError::Damaged("a shard of the index"))?;
+            let known = known.map_err(|_| DirectoryError::Damaged("invalid shard index entry"))?;
             // A newer one has split off since.
             if known.route.is_some_and(|known| known.epoch < by.epoch) {
                 let mutation = v1::mutation::Kind::Delete(v1::mutation::Delete { key: record.key.clone() });
@@ -182,7 +185,7 @@ impl Directory {
         let found = self.scan(from, end.into(), false, limit).await?;
         let routes = found.into_iter().map(|record| {
             let indexed = wire::IndexedShard::decode(record.value);
-            indexed.ok().and_then(|indexed| indexed.route).ok_or(DirectoryError::Damaged("a shard of the index"))
+            indexed.ok().and_then(|indexed| indexed.route).ok_or(DirectoryError::Damaged("invalid shard index entry"))
         });
         routes.collect()
     }
@@ -195,7 +198,9 @@ impl Directory {
         let behind = [index_key(key).as_ref(), &[0]].concat();
         let found = self.scan(index_key(&[]), behind.into(), true, 1).await?;
         let Some(record) = found.into_iter().next() else { return Ok(None) };
-        wire::IndexedShard::decode(record.value).map(Some).map_err(|_| DirectoryError::Damaged("a shard of the index"))
+        wire::IndexedShard::decode(record.value)
+            .map(Some)
+            .map_err(|_| DirectoryError::Damaged("invalid shard index entry"))
     }
 
     async fn get(&self, key: Bytes) -> Result<Option<v1::Record>, DirectoryError> {
@@ -269,7 +274,7 @@ impl Directory {
                         return Err(DirectoryError::Silent(Box::new(status)));
                     }
                     Ok(Err(status)) => last = Some(status),
-                    Err(_) => last = Some(Status::deadline_exceeded(format!("{node} did not answer within {CALL:?}"))),
+                    Err(_) => last = Some(Status::deadline_exceeded(format!("{node} did not respond within {CALL:?}"))),
                 }
             }
             if round + 1 < ROUNDS {

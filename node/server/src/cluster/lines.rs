@@ -49,10 +49,10 @@ impl Interceptor for Stamp {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LineError {
     /// Nobody said where the node is.
-    #[error("{0} is not known")]
+    #[error("the address of {0} is unknown")]
     Unknown(NodeId),
     /// What was said is no address.
-    #[error("{address:?} is no host:port")]
+    #[error("{address:?} is not a valid host:port")]
     Address {
         /// What was said.
         address: String,

@@ -81,16 +81,16 @@ pub struct ClusterSettings {
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// Its book cannot be used.
-    #[error("cannot use what the node knows of its cluster")]
+    #[error("cannot load the node's cluster membership file")]
     Book(#[from] BookError),
     /// Its logs cannot be opened.
-    #[error("cannot open the logs of the replicas")]
+    #[error("cannot open the Raft log store")]
     Log(#[from] LogError),
     /// Its replicas cannot be read or written.
-    #[error("cannot run the replicas")]
+    #[error("cannot start the replicas")]
     Host(#[from] HostError),
     /// The cluster's own records cannot be written.
-    #[error("cannot write the first records of the cluster")]
+    #[error("cannot write the cluster's initial records")]
     Directory(#[from] DirectoryError),
 }
 
@@ -261,12 +261,15 @@ impl Cluster {
             most = led.len().max(most);
             if led.is_empty() {
                 if most > 0 {
-                    tracing::info!(shards = most, "handed over the lead");
+                    tracing::info!(shards = most, "transferred leadership");
                 }
                 return;
             }
             if tokio::time::Instant::now() >= until {
-                return tracing::warn!(shards = led.len(), "nobody took the lead in time: writes wait for an election");
+                return tracing::warn!(
+                    shards = led.len(),
+                    "leadership transfer timed out; writes to these shards wait for an election"
+                );
             }
             for (resident, group, heirs) in led {
                 let Some(to) = heirs.into_iter().find(|heir| group.can_be_asked_to_lead(*heir)) else { continue };

@@ -97,7 +97,7 @@ impl Router {
         }
         let routes = self.directory.shards_from(key, AT_ONCE).await?;
         self.remember(routes);
-        self.remembered(key).ok_or(DirectoryError::Damaged("no shard of the index owns the key"))
+        self.remembered(key).ok_or(DirectoryError::Damaged("no shard in the index contains the key"))
     }
 
     /// The shard that owns a key as the meta group has it, whatever a replica here believes. `None` where it does not answer soon, and

@@ -40,22 +40,22 @@ const LOOK: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The shard cannot be read.
-    #[error("export the shard")]
+    #[error("cannot export the shard")]
     Export(#[from] EngineError),
     /// The thread that read it ended without a part.
-    #[error("wait for the export")]
+    #[error("the export thread ended unexpectedly")]
     Thread(#[source] std::io::Error),
     /// What the receiver lost is no longer here.
-    #[error("go on with the snapshot")]
+    #[error("cannot resume the snapshot transfer")]
     Lost(#[from] Lost),
     /// It was paused for too long.
-    #[error("keep a paused snapshot for over {LONGEST_PAUSE:?}")]
+    #[error("the snapshot transfer was paused for more than {LONGEST_PAUSE:?}")]
     Paused,
     /// The receiver is not known.
-    #[error("find the receiver")]
+    #[error("cannot resolve the snapshot's receiver")]
     Line(#[from] LineError),
     /// The receiver refuses it, or cannot be reached.
-    #[error("{attempt}")]
+    #[error("cannot {attempt}")]
     Call {
         /// What was attempted.
         attempt: &'static str,
@@ -63,7 +63,7 @@ pub enum SendError {
         source: Box<Status>,
     },
     /// The answer is not understood.
-    #[error("read the answer to a snapshot")]
+    #[error("cannot decode the response to a snapshot")]
     Answer(#[source] std::io::Error),
 }
 

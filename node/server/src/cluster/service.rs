@@ -69,7 +69,7 @@ impl ReplicasService {
     fn has_room(&self) -> Result<(), Status> {
         match self.engine.health() {
             Health::ReadOnly { device } => Err(Status::resource_exhausted(format!(
-                "{device} {UNDER_RESERVE}; no copy arrives until space returns"
+                "{device} {UNDER_RESERVE}; snapshots are refused until space is freed"
             ))),
             Health::Serving | Health::Damaged { .. } | Health::Failed { .. } => Ok(()),
         }
@@ -92,13 +92,13 @@ pub fn only_for(cluster: String, me: NodeId) -> impl FnMut(Request<()>) -> Resul
         let theirs = said(CLUSTER_METADATA);
         if theirs != Some(cluster.as_str()) {
             let theirs = theirs.map_or_else(|| "no cluster".to_owned(), |theirs| format!("cluster {theirs}"));
-            let why = format!("this node is of cluster {cluster}, the caller of {theirs}");
+            let why = format!("this node belongs to cluster {cluster}, but the caller belongs to {theirs}");
             return Err(Status::failed_precondition(why));
         }
         match said(NODE_METADATA) {
-            Some(meant) if meant != me.0.to_string() => {
-                Err(Status::unavailable(format!("the call is for node {meant}, and here is {me} now")))
-            }
+            Some(meant) if meant != me.0.to_string() => Err(Status::unavailable(format!(
+                "the request is for node {meant}, but this address now belongs to {me}"
+            ))),
             _ => Ok(request),
         }
     }
@@ -268,7 +268,9 @@ impl Replicas for ReplicasService {
         let role = match request.role() {
             wire::Role::Data => Role::Data,
             wire::Role::Witness => Role::Witness,
-            wire::Role::Unspecified => return Err(Status::failed_precondition("this version does not know the role")),
+            wire::Role::Unspecified => {
+                return Err(Status::failed_precondition("this version does not support the replica role"));
+            }
         };
         let (replica, shard) = (ReplicaId(request.replica), ShardId(request.shard));
         let range = KeyRange::new(request.start, request.end);
@@ -294,7 +296,8 @@ impl Replicas for ReplicasService {
         let request = request.into_inner();
         let resident = self.resident(request.replica)?;
         let hash = tokio::time::timeout(HASH, resident.replica().hash_at(request.index)).await;
-        let hash = hash.map_err(|_| Status::unavailable(format!("entry {} is not hashed yet", request.index)))?;
+        let hash =
+            hash.map_err(|_| Status::unavailable(format!("the hash at entry {} is not ready yet", request.index)))?;
         let hash = hash.map_err(|error| Status::internal(chain(&error)))?;
         let sum = hash.hash.to_be_bytes().to_vec().into();
         Ok(Response::new(wire::HashReplicaResponse { sum, records: hash.records, bytes: hash.bytes }))

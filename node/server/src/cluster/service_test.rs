@@ -53,7 +53,7 @@ fn a_table_that_was_damaged_on_its_way_is_refused_before_consensus_has_it() {
     bytes[10] ^= 1;
     std::fs::write(&table, bytes).unwrap();
     let refusal = staged(&engine, &export, Effort::Light).unwrap_err();
-    assert!(refusal.code() == Code::FailedPrecondition && refusal.message().contains("damaged"), "{refusal}");
+    assert!(refusal.code() == Code::FailedPrecondition && refusal.message().contains("corrupt"), "{refusal}");
 }
 
 #[test]

@@ -18,7 +18,7 @@ const EVERY: Duration = Duration::from_secs(2);
 pub async fn sweep(host: Arc<NodeHost>, directory: Directory, stop: CancellationToken) {
     while stop.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
         if let Err(error) = host.sweep(&directory).await {
-            tracing::warn!(error = chain(&error), "replicas that were let go are not looked for");
+            tracing::warn!(error = chain(&error), "cannot check for orphaned replicas");
         }
     }
 }

@@ -12,7 +12,7 @@ const FULL: usize = 16 << 20;
 
 /// The receiver no longer has what it had: a loss of power took it, or it was damaged.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the receiver has {have} bytes of {file} and had {confirmed}")]
+#[error("the receiver has only {have} bytes of {file} after it acknowledged {confirmed}")]
 pub struct Lost {
     file: String,
     have: u64,

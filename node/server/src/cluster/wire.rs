@@ -92,7 +92,7 @@ impl Wire {
                 Err(AskError::Failed { node, reason: status.message().to_owned() })
             }
             Ok(Err(status)) => Err(unreachable(status.to_string())),
-            Err(_) => Err(unreachable(format!("no answer within {within:?}"))),
+            Err(_) => Err(unreachable(format!("no response within {within:?}"))),
         }
     }
 }
@@ -218,7 +218,7 @@ impl Asks for Wire {
         let request = wire::HashReplicaRequest { replica: replica.0, index };
         let answer = self.ask(on, LONG_ASK, |mut client| async move { client.hash_replica(request).await }).await?;
         let sum = answer.sum.as_ref().try_into().map(u128::from_be_bytes);
-        let reason = || "its hash does not have 16 bytes".to_owned();
+        let reason = || "the returned hash is not 16 bytes long".to_owned();
         let hash = sum.map_err(|_| AskError::Unreachable { node: on, reason: reason() })?;
         Ok(LogicalHash { hash, records: answer.records, bytes: answer.bytes })
     }

@@ -37,7 +37,7 @@ pub(super) fn duration(problems: &mut Problems, field: &str, text: &str, least: 
             None
         }
         Err(_) => {
-            problems.add(field, format!("`{text}` is not a length of time"), LENGTHS_OF_TIME);
+            problems.add(field, format!("`{text}` is not a duration"), LENGTHS_OF_TIME);
             None
         }
     }

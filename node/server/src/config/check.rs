@@ -27,19 +27,19 @@ pub fn check(config: &NodeConfig) -> Result<Settings, ConfigError> {
     listeners(&mut problems, &config.listen);
     let range = range(&mut problems, &config.range.start, &config.range.end);
     if config.shards.is_none() && config.listen.peer.is_some() {
-        problems.add("listen.peer", "is stated", "with `shards` only, for the other nodes: leave it out");
+        problems.add("listen.peer", "is set", "only together with `shards`; remove the field");
     }
     let shards = config.shards.as_ref().map(|shards| cluster::check(&mut problems, shards, config));
     let memory_limit =
         config.memory_limit.as_deref().and_then(|text| size(&mut problems, "memoryLimit", text, LEAST_MEMORY));
     let tiers = tier::check(&mut problems, &config.tiers);
     if config.tiers.is_empty() || config.tiers.len() > MOST_TIERS {
-        problems.add("tiers", format!("there are {}", config.tiers.len()), "1 to 4 tiers, fastest first");
+        problems.add("tiers", format!("has {} entries", config.tiers.len()), "1 to 4 tiers, fastest first");
     }
     let policy = config.policy.as_ref().map(|policy| policy::check(&mut problems, policy, &config.tiers));
     let root = match (&config.root, config.tiers.first()) {
         (Some(root), _) if root.as_os_str().is_empty() => {
-            problems.add("root", "is empty", "a folder, or leave the field out");
+            problems.add("root", "is empty", "a directory, or omit the field");
             None
         }
         (Some(root), _) => Some(root.clone()),
@@ -98,7 +98,7 @@ fn name(problems: &mut Problems, field: &str, value: &str) {
         && value.starts_with(|first: char| first.is_ascii_alphanumeric())
         && value.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
     if !good {
-        problems.add(field, format!("`{value}` is not a name"), NAME_ALLOWED);
+        problems.add(field, format!("`{value}` is not a valid name"), NAME_ALLOWED);
     }
 }
 
@@ -112,8 +112,8 @@ fn listeners(problems: &mut Problems, listen: &Listen) {
         if let Some((other, _)) = taken {
             problems.add(
                 *field,
-                format!("{address} is also {other}"),
-                "an address of its own for each listener; port 0 takes a free one",
+                format!("{address} is also used by {other}"),
+                "a separate address for each listener; port 0 selects a free port",
             );
         }
     }
@@ -125,7 +125,7 @@ fn range(problems: &mut Problems, start: &str, end: &str) -> Option<OwnedRange> 
             problems.add(
                 field,
                 format!("is {} bytes long", bound.len()),
-                format!("up to {MAX_KEY_BYTES} bytes, the longest key"),
+                format!("at most {MAX_KEY_BYTES} bytes, the maximum key length"),
             );
             return None;
         }

@@ -9,8 +9,8 @@ use crate::cluster::ClusterSettings;
 
 const ID_ALLOWED: &str = "1 to 63 letters, digits or `-`";
 const ADDRESS_ALLOWED: &str = "host:port of the `listen.peer` of another node";
-const HOST_ALLOWED: &str = "a host name or an address without a port, one of IPv6 in brackets: [::1]";
-const SOURCE_ALLOWED: &str = "one of the machine's own addresses; leave it out where the system may choose";
+const HOST_ALLOWED: &str = "a host name or an IP address without a port; put an IPv6 address in brackets: [::1]";
+const SOURCE_ALLOWED: &str = "an IP address of this host; omit the field to let the system choose";
 
 /// What the node is told of its cluster; `None` after a problem.
 pub fn check(problems: &mut Problems, shards: &ShardsConfig, config: &NodeConfig) -> Option<ClusterSettings> {
@@ -33,13 +33,17 @@ pub fn check(problems: &mut Problems, shards: &ShardsConfig, config: &NodeConfig
         problems.add("shards.source", format!("is {source}"), SOURCE_ALLOWED);
     }
     if config.listen.peer.is_none() {
-        problems.add("listen.peer", "is missing".to_owned(), "an address for the other nodes, since `shards` is there");
+        problems.add(
+            "listen.peer",
+            "is missing".to_owned(),
+            "an address for traffic between nodes, which `shards` requires",
+        );
     }
     if config.range != OwnedRange::default() {
         problems.add(
             "range",
-            "is stated".to_owned(),
-            "with `shards` the shards say which keys are where: leave it out",
+            "is set".to_owned(),
+            "only without `shards`, because shards determine the node's keys; remove the field",
         );
     }
     (problems.count() == before).then(|| ClusterSettings {

@@ -19,7 +19,7 @@ pub enum ConfigError {
     },
     /// It is not YAML, has an unknown field, or lacks one. The parser's text, which names field, line and column, is part
     /// of the message because it is the only thing that helps.
-    #[error("the configuration {origin} is not usable: {problem}")]
+    #[error("the configuration {origin} is invalid: {problem}")]
     Syntax {
         /// Where the text came from.
         origin: String,
@@ -27,7 +27,7 @@ pub enum ConfigError {
         problem: serde_yaml::Error,
     },
     /// An override on the command line or in the environment names no field.
-    #[error("cannot override `{field}`: {problem}; write a path such as tiers[0].size=1Gi")]
+    #[error("cannot override `{field}`: {problem}; use a path such as tiers[0].size=1Gi")]
     Override {
         /// The path as given.
         field: String,
@@ -60,7 +60,7 @@ impl fmt::Display for FieldProblem {
 }
 
 fn list(problems: &[FieldProblem]) -> String {
-    let mut text = String::from("the configuration has values that are not allowed");
+    let mut text = String::from("the configuration has invalid values");
     for problem in problems {
         text.push_str("\n  ");
         text.push_str(&problem.to_string());

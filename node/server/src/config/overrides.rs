@@ -25,7 +25,7 @@ impl Override {
     /// Parses `path=value`; the value is read as YAML, so that numbers and booleans keep their type.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let problem = |problem: &str| ConfigError::Override { field: text.to_owned(), problem: problem.to_owned() };
-        let (field, value) = text.split_once('=').ok_or_else(|| problem("there is no `=`"))?;
+        let (field, value) = text.split_once('=').ok_or_else(|| problem("`=` is missing"))?;
         let value = serde_yaml::from_str(value).map_err(|_| problem("the value is not valid YAML"))?;
         Ok(Self { field: field.trim().to_owned(), value })
     }
@@ -42,17 +42,18 @@ impl Override {
                     }
                     place
                         .as_mapping_mut()
-                        .ok_or_else(|| problem(format!("`{name}` is looked up in something that has no fields")))?
+                        .ok_or_else(|| problem(format!("the parent of `{name}` is not a mapping")))?
                         .entry(Value::String(name))
                         .or_insert(Value::Null)
                 }
                 Step::Index(index) => {
                     let list = place
                         .as_sequence_mut()
-                        .ok_or_else(|| problem(format!("[{index}] is looked up in something that is no list")))?;
+                        .ok_or_else(|| problem(format!("the parent of [{index}] is not a list")))?;
                     let length = list.len();
-                    list.get_mut(index)
-                        .ok_or_else(|| problem(format!("the list has {length} entries, there is no [{index}]")))?
+                    list.get_mut(index).ok_or_else(|| {
+                        problem(format!("index [{index}] is out of range: the list has {length} entries"))
+                    })?
                 }
             };
         }
@@ -79,7 +80,7 @@ fn steps(path: &str) -> Result<Vec<Step>, String> {
             let index = piece
                 .strip_suffix(']')
                 .and_then(|digits| digits.parse().ok())
-                .ok_or_else(|| format!("`[{piece}` is no list index"))?;
+                .ok_or_else(|| format!("`[{piece}` is not a list index"))?;
             steps.push(Step::Index(index));
         }
     }

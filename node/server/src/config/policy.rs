@@ -61,9 +61,12 @@ fn in_order(problems: &mut Problems, field: &str, index: usize, policy: &PolicyC
     let field = format!("{field}.tier");
     let upper: Vec<&str> = tiers.iter().take(tiers.len().saturating_sub(1)).map(|tier| tier.name.as_str()).collect();
     let allowed = if upper.is_empty() {
-        "no temperatures where there is one tier".to_owned()
+        "no temperatures, because there is only one tier".to_owned()
     } else {
-        format!("each once, fastest first: {}; the slowest tier takes the rest", upper.join(", "))
+        format!(
+            "each tier at most once, fastest first: {}; the slowest tier holds the remaining data",
+            upper.join(", ")
+        )
     };
     let previous =
         index.checked_sub(1).and_then(|before| policy.temperatures.get(before)).and_then(|before| place(&before.tier));

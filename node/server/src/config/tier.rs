@@ -28,18 +28,14 @@ fn against_faster(problems: &mut Problems, index: usize, tier: &TierConfig, fast
             problems.add(
                 format!("tiers[{index}].name"),
                 format!("`{}` is also tiers[{other}].name", tier.name),
-                "a name of its own for each tier",
+                "a unique name for each tier",
             );
         }
         if tier.path.starts_with(&earlier.path) || earlier.path.starts_with(&tier.path) {
             problems.add(
                 format!("tiers[{index}].path"),
-                format!(
-                    "{} and {} (tiers[{other}].path) lie in each other",
-                    tier.path.display(),
-                    earlier.path.display()
-                ),
-                "a folder of its own for each tier, none inside another",
+                format!("{} and {} (tiers[{other}].path) overlap", tier.path.display(), earlier.path.display()),
+                "a separate directory for each tier, not nested in another tier's",
             );
         }
     }
@@ -48,8 +44,8 @@ fn against_faster(problems: &mut Problems, index: usize, tier: &TierConfig, fast
     {
         problems.add(
             format!("tiers[{index}].rank"),
-            format!("{} does not come after {}", tier.rank, previous.rank),
-            "ranks that grow from the fastest tier to the slowest, such as 0, 10, 20",
+            format!("{} is not greater than the previous rank {}", tier.rank, previous.rank),
+            "ranks that increase from the fastest tier to the slowest, such as 0, 10, 20",
         );
     }
 }
@@ -70,7 +66,7 @@ fn one(problems: &mut Problems, field: &str, tier: &TierConfig) -> Option<TierSe
         problems.add(format!("{field}.medium"), format!("`{}` is not a medium", tier.medium), "NVMe, SSD or HDD");
     }
     if tier.path.as_os_str().is_empty() {
-        problems.add(format!("{field}.path"), "is empty", "a folder on the tier's device");
+        problems.add(format!("{field}.path"), "is empty", "a directory on the tier's device");
     }
     let size_bytes = size(problems, &format!("{field}.size"), &tier.size, LEAST_SIZE);
     let reserve = reserve(problems, field, tier.reserve.as_deref(), size_bytes);
@@ -101,7 +97,11 @@ fn reserve(problems: &mut Problems, field: &str, text: Option<&str>, size_bytes:
         Some(text) => {
             let reserve = size(problems, &field, text, ByteSize::new(0))?;
             if size_bytes.is_some_and(|size| reserve >= size) {
-                problems.add(field, format!("`{text}` leaves nothing of the tier"), "less than the tier's size");
+                problems.add(
+                    field,
+                    format!("`{text}` leaves no usable space in the tier"),
+                    "less than the tier's size",
+                );
             }
             Some(reserve)
         }
@@ -140,7 +140,7 @@ pub(super) fn profile(problems: &mut Problems, field: &str, profile: &ProfileCon
     if let Some(size) = block_size.filter(|size| !size.bytes().is_power_of_two()) {
         problems.add(
             format!("{field}.blockSize"),
-            format!("{size} is no power of two"),
+            format!("{size} is not a power of two"),
             "1Ki, 2Ki, 4Ki and so on to 256Ki",
         );
     }
@@ -179,7 +179,7 @@ pub(super) fn profile(problems: &mut Problems, field: &str, profile: &ProfileCon
             ("compressionDictionary", compression_dictionary.is_some_and(|size| size.bytes() > 0)),
         ];
         for (name, _) in stated.into_iter().filter(|(_, stated)| *stated) {
-            problems.add(format!("{field}.{name}"), "is stated", "with compression zstd only: leave it out");
+            problems.add(format!("{field}.{name}"), "is set", "only with compression zstd; remove the field");
         }
     }
     ProfileSettings {
@@ -210,7 +210,7 @@ fn filter(problems: &mut Problems, field: &str, text: &str) -> Option<Filter> {
 fn compression(problems: &mut Problems, field: &str, text: &str) -> Option<Compression> {
     let kind = Compression::ALL.into_iter().find(|kind| kind.name() == text);
     if kind.is_none() {
-        problems.add(field, format!("`{text}` is not a compression"), "none, lz4 or zstd");
+        problems.add(field, format!("`{text}` is not a compression type"), "none, lz4 or zstd");
     }
     kind
 }

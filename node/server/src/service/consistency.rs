@@ -25,8 +25,10 @@ pub fn of(options: Option<v1::ReadOptions>) -> Result<Consistency, Rejection> {
     };
     match (known, max_staleness_ms) {
         (v1::Consistency::Stale, 1..=OLDEST) => Ok(Consistency::Stale(Duration::from_millis(max_staleness_ms))),
-        (v1::Consistency::Stale, _) => Err(staleness("with STALE it is from 1 to 3600000; FOLLOWER shows everything")),
-        (_, 1..) => Err(staleness("it is said with STALE alone")),
+        (v1::Consistency::Stale, _) => {
+            Err(staleness("with STALE it must be from 1 to 3600000; use FOLLOWER for reads that are never stale"))
+        }
+        (_, 1..) => Err(staleness("it can be set only with STALE")),
         (v1::Consistency::Unspecified | v1::Consistency::Leader, 0) => Ok(Consistency::Leader),
         (v1::Consistency::Follower, 0) => Ok(Consistency::Follower),
     }
@@ -59,10 +61,12 @@ mod tests {
     #[test]
     fn what_contradicts_itself_is_refused_with_what_is_allowed() {
         assert!(asked(4, 0).unwrap_err().starts_with("read.consistency is 4; 0 or 1 (LEADER)"));
-        assert!(asked(3, 0).unwrap_err().starts_with("read.max_staleness_ms is 0; with STALE it is from 1 to 3600000"));
+        assert!(
+            asked(3, 0).unwrap_err().starts_with("read.max_staleness_ms is 0; with STALE it must be from 1 to 3600000")
+        );
         assert!(asked(3, 3_600_001).unwrap_err().contains("from 1 to 3600000"));
         for other in [0, 1, 2] {
-            assert_eq!(asked(other, 5).unwrap_err(), "read.max_staleness_ms is 5; it is said with STALE alone");
+            assert_eq!(asked(other, 5).unwrap_err(), "read.max_staleness_ms is 5; it can be set only with STALE");
         }
     }
 

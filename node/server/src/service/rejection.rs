@@ -54,13 +54,13 @@ pub enum Rejection {
         actual: usize,
     },
     /// A shard that is not here.
-    #[error("shard {shard} is not on this node: it has no shards yet, send shard 0")]
+    #[error("shard {shard} is not on this node: the node is standalone, use shard 0")]
     UnknownShard {
         /// Which.
         shard: u64,
     },
     /// An epoch that the shard does not have.
-    #[error("epoch {epoch} is not that of shard 0, which is 0: ask for the layout again")]
+    #[error("epoch {epoch} does not match shard 0, whose epoch is 0; refresh the layout")]
     UnknownEpoch {
         /// Which.
         epoch: u64,
@@ -95,22 +95,19 @@ pub enum Rejection {
         range: OwnedRange,
     },
     /// Keys of more than one shard.
-    #[error(
-        "the keys are of more than one shard; those before {} and those from it on are to be asked apart",
-        printable(split)
-    )]
+    #[error("the keys span more than one shard; split the request at key {}", printable(split))]
     SpansShards {
         /// The first key of the next shard.
         split: Vec<u8>,
     },
     /// A key that only the cluster itself may name.
-    #[error("{field} is from FF FF on: those keys are the cluster's own")]
+    #[error("{field} is in the reserved key range, which starts at FF FF")]
     OwnKey {
         /// Where in the request.
         field: String,
     },
     /// An answer that is larger than a message may be.
-    #[error("the answer has more than {limit} bytes; ask for fewer keys at once")]
+    #[error("the response exceeds {limit} bytes; request fewer keys at once")]
     AnswerTooLarge {
         /// The bound.
         limit: usize,
@@ -155,8 +152,8 @@ impl From<Rejection> for Status {
 
 fn shown(range: &OwnedRange) -> String {
     match (range.start(), range.end()) {
-        ([], []) => "which is every key".to_owned(),
-        (start, []) => format!("which begins at {}", printable(start)),
+        ([], []) => "which covers all keys".to_owned(),
+        (start, []) => format!("which starts at {}", printable(start)),
         ([], end) => format!("which ends before {}", printable(end)),
         (start, end) => format!("{} to before {}", printable(start), printable(end)),
     }

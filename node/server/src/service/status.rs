@@ -50,7 +50,7 @@ pub fn of_admission(error: &AdmissionError) -> Status {
         AdmissionError::QueueFull { .. } | AdmissionError::BytesFull { .. } => Code::ResourceExhausted,
         AdmissionError::ExpiredWaiting | AdmissionError::ExpiredRunning => Code::DeadlineExceeded,
         AdmissionError::Lost { .. } => {
-            tracing::error!(%error, "a request was lost");
+            tracing::error!(%error, "a request failed with an internal error");
             Code::Internal
         }
     };

@@ -175,7 +175,7 @@ async fn a_policy_is_put_in_force_and_a_wrong_or_older_one_is_refused() {
     let refused = set(Some(v1::Policy { promote_over_demote: 0.5, ..policy(6) })).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
     let refused = set(None).await.unwrap_err();
-    assert!(refused.message().contains("give the whole policy"), "{refused}");
+    assert!(refused.message().contains("specify the complete policy"), "{refused}");
     let refused = set(Some(policy(4))).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert!(refused.message().contains("generation 4 is older than 5"), "{refused}");

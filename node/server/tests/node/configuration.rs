@@ -30,15 +30,15 @@ fn every_error_names_the_field_and_what_is_allowed_and_the_process_exits_with_2(
         ("cluster=-x", "cluster: ", "letters"),
         ("listen.kv=nowhere", "listen.kv", "expected IP:PORT"),
         ("listen={kv: '127.0.0.1:7400', admin: '127.0.0.1:7400', http: '127.0.0.1:0'}", "listen.admin: ", "port 0"),
-        ("listen.peer='127.0.0.1:0'", "listen.peer: ", "with `shards` only"),
+        ("listen.peer='127.0.0.1:0'", "listen.peer: ", "only together with `shards`"),
         ("shards={clusterId: test, advertise: 'here:7403'}", "shards.advertise: ", "without a port"),
         ("range={start: m, end: b}", "range.end: ", "after range.start"),
         ("durability=never", "durability", "`sync`, `wal`, `buffered`"),
         ("memoryLimit=1Mi", "memoryLimit: ", "at least 64Mi"),
         ("tiers=[]", "tiers: ", "1 to 4"),
         ("tiers[0].name=Hot", "tiers[0].name: ", "lower-case"),
-        ("tiers[1].name=hot", "tiers[1].name: ", "a name of its own"),
-        ("tiers[1].rank=0", "tiers[1].rank: ", "ranks that grow"),
+        ("tiers[1].name=hot", "tiers[1].name: ", "a unique name"),
+        ("tiers[1].rank=0", "tiers[1].rank: ", "ranks that increase"),
         ("tiers[2].medium=Tape", "tiers[2].medium: ", "NVMe, SSD or HDD"),
         ("tiers[1].size=12Q", "tiers[1].size: ", "such as 512Mi"),
         ("tiers[1].sise=1Gi", "tiers[1]", "unknown field `sise`"),
@@ -48,7 +48,7 @@ fn every_error_names_the_field_and_what_is_allowed_and_the_process_exits_with_2(
         (
             "tiers[0].profile={compression: none, compressionLevel: 3}",
             "tiers[0].profile.compressionLevel: ",
-            "compression zstd only",
+            "only with compression zstd",
         ),
         (
             "policy={temperatures: [{tier: hot, reads: 1, per: 24h, readWithin: 1h}, {tier: warm, reads: 2, per: 24h, readWithin: 1h}]}",
@@ -63,7 +63,7 @@ fn every_error_names_the_field_and_what_is_allowed_and_the_process_exits_with_2(
         ("policy.hysteresis=0.5", "policy.hysteresis: ", "1 to 1000"),
         ("policy.evaluationInterval=1ms", "policy.evaluationInterval: ", "at least 100ms"),
         ("tiers[7].size=1Gi", "tiers[7].size", "the list has 3 entries"),
-        ("node", "`node`", "there is no `=`"),
+        ("node", "`node`", "`=` is missing"),
     ];
     for (set, field, allowed) in corpus {
         for checking in [true, false] {
@@ -168,7 +168,7 @@ fn help_and_version_say_what_a_person_needs() {
     let help = command().arg("--help").output().unwrap();
     let text = String::from_utf8(help.stdout).unwrap();
     for part in
-        ["--check-config", "THERMOCLINE_CONFIG", "Exit codes: 0 stopped as asked", "3 the data folder is in use"]
+        ["--check-config", "THERMOCLINE_CONFIG", "Exit codes: 0 clean shutdown", "3 the data directory is in use"]
     {
         let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(one_line.contains(part), "{part}: {text}");

@@ -81,7 +81,7 @@ async fn what_is_in_flight_is_answered_before_the_node_stops_and_nothing_new_beg
     node.signal(Signal::TERM);
     within("the drain", || (node.http("/readyz").0 == 503).then_some(()));
     let (_, reason) = node.http("/readyz");
-    assert_eq!(reason, "draining: the node is stopping\n");
+    assert_eq!(reason, "draining: the node is shutting down\n");
     assert_eq!(node.http("/healthz").0, 200, "it is not to be killed");
     within("the end of the listener", || std::net::TcpStream::connect(kv_address).is_err().then_some(()));
     assert!(!reading.is_finished());
@@ -108,7 +108,7 @@ async fn a_reader_that_never_ends_is_cut_off_after_the_grace_period() {
     let _never_read = kv.scan(v1::ScanRequest::default()).await.unwrap();
     node.signal(Signal::TERM);
     assert_eq!(node.wait().code(), Some(0), "{}", node.log());
-    assert!(node.log().contains("the grace period passed"), "{}", node.log());
+    assert!(node.log().contains("the grace period expired"), "{}", node.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,7 +127,7 @@ async fn a_stop_that_a_second_signal_cuts_short_is_no_success_and_loses_nothing_
         within("the drain", || (node.http("/readyz").0 == 503).then_some(()));
         node.signal(signal);
         assert_eq!(node.wait().code(), Some(code), "{}", node.log());
-        assert!(node.log().contains(&format!("a second {name} cut the stop short")), "{}", node.log());
+        assert!(node.log().contains(&format!("a second {name} aborted the shutdown")), "{}", node.log());
         let node = NodeProcess::start(&folder, &[]);
         let kept = scan(&mut node.kv().await, v1::ScanRequest::default()).await.unwrap();
         assert_eq!(kept.len(), 16);
@@ -206,6 +206,6 @@ async fn a_watcher_of_health_does_not_keep_a_node_from_stopping() {
     let watching = tokio::spawn(async move { while let Ok(Some(_)) = watch.message().await {} });
     node.signal(Signal::TERM);
     assert_eq!(node.wait().code(), Some(0));
-    assert!(!node.log().contains("grace period passed"), "{}", node.log());
+    assert!(!node.log().contains("grace period expired"), "{}", node.log());
     watching.await.unwrap();
 }

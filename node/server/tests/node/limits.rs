@@ -115,7 +115,7 @@ async fn a_batch_of_64_mebibytes_passes_and_one_byte_more_is_refused_with_the_li
     let refused = kv.write(many(250_001)).await.unwrap_err();
     assert_refused(refused, Code::InvalidArgument, &["mutations has 250001", "the limit is 250000"]);
     let refused = kv.write(batch(vec![])).await.unwrap_err();
-    assert_refused(refused, Code::InvalidArgument, &["give at least one mutation or condition"]);
+    assert_refused(refused, Code::InvalidArgument, &["specify at least one mutation or condition"]);
     // What no message may hold is refused by the transport, before the node has it in memory.
     let refused = kv.put(put("k", vec![0; 80 << 20])).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused}");
@@ -135,7 +135,7 @@ async fn a_batch_get_has_at_most_10000_keys_and_64_mebibytes() {
     let repeated = |count: usize| batch_get(std::iter::repeat_n(b"large".to_vec(), count));
     assert_eq!(kv.batch_get(repeated(7)).await.unwrap().into_inner().results.len(), 7);
     let refused = kv.batch_get(repeated(9)).await.unwrap_err();
-    assert_refused(refused, Code::OutOfRange, &["67108864 bytes", "ask for fewer keys"]);
+    assert_refused(refused, Code::OutOfRange, &["67108864 bytes", "request fewer keys"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

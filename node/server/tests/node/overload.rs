@@ -29,7 +29,7 @@ async fn a_request_that_finds_no_room_is_refused_at_once_and_served_when_there_i
     });
     let refused = kv.clone().put(put("key", "lost")).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().contains("1 requests wait already; retry later"), "{refused}");
+    assert!(refused.message().contains("1 requests are already queued; retry later"), "{refused}");
     assert!(!running.is_finished(), "it was refused while the read ran, not after it");
     assert_eq!(node.metric("thermocline_admission_refused_total{pool=\"requests\"}"), Some(1.0));
     // The control plane and the probes have room of their own.
@@ -58,7 +58,7 @@ async fn requests_that_hold_too_many_bytes_together_are_refused() {
     });
     let refused = kv.clone().write(half()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().contains("requests in hand may hold 75497472 bytes together"), "{refused}");
+    assert!(refused.message().contains("in-flight requests would exceed their limit of 75497472 bytes"), "{refused}");
     running.await.unwrap().unwrap();
     waiting.await.unwrap().unwrap();
 }

@@ -95,7 +95,7 @@ impl Admin for AdminService {
         let facade = Arc::clone(&self.facade);
         self.call(deadline, move |engine| policy::apply(engine, &facade.policy, policy)).await??;
         self.facade.changed();
-        tracing::info!(generation, "a new policy is in force");
+        tracing::info!(generation, "applied a new policy");
         Ok(Response::new(v1::SetPolicyResponse { generation }))
     }
 

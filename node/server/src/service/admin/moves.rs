@@ -44,7 +44,7 @@ impl Order {
             limits::at_most(field, "bytes", bound.len(), MAX_KEY_BYTES)?;
         }
         if request.to_tier.is_empty() {
-            return Err(Rejection::Missing { field: "to_tier".to_owned(), allowed: "name the tier" });
+            return Err(Rejection::Missing { field: "to_tier".to_owned(), allowed: "specify a tier name" });
         }
         let whole = KeyRange::new(owned.start(), owned.end()).unwrap_or_else(KeyRange::all);
         let asked = KeyRange::new(request.start.to_vec(), request.end.to_vec());
@@ -113,7 +113,7 @@ impl MoveBoard {
         let running = board.moves.values().filter(|entry| entry.is_running()).count();
         if running >= MOST_RUNNING {
             return Err(Status::resource_exhausted(format!(
-                "{running} moves run already; wait for one to end or cancel one"
+                "{running} tier moves are already running; wait for one to finish or cancel one"
             )));
         }
         let ended: Vec<u64> = board.moves.iter().filter(|(_, entry)| !entry.is_running()).map(|(id, _)| *id).collect();

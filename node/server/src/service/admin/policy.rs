@@ -13,8 +13,8 @@ use crate::service::Rejection;
 /// The policy that the message states; the engine checks it against its tiers. Zero means the default where zero would
 /// make no sense.
 pub(super) fn parse(policy: Option<v1::Policy>) -> Result<Policy, Rejection> {
-    let policy =
-        policy.ok_or_else(|| Rejection::Missing { field: "policy".to_owned(), allowed: "give the whole policy" })?;
+    let policy = policy
+        .ok_or_else(|| Rejection::Missing { field: "policy".to_owned(), allowed: "specify the complete policy" })?;
     let defaults = Policy::default();
     let temperatures = policy.temperatures.into_iter().map(temperature).collect();
     let or_default = |milliseconds: u64, default: Duration| match milliseconds {
@@ -52,7 +52,7 @@ pub(super) fn apply(
     let mut in_force = in_force.lock();
     if policy.generation < in_force.generation {
         return Ok(Err(Status::failed_precondition(format!(
-            "policy generation {} is older than {}, which is in force",
+            "policy generation {} is older than the current generation {}",
             policy.generation, in_force.generation
         ))));
     }

@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// The cluster, or why there is none.
 pub(super) fn cluster(cluster: Option<&Arc<Cluster>>) -> Result<&Arc<Cluster>, Status> {
-    cluster.ok_or_else(|| Status::unimplemented("this node stands alone: its configuration has no `shards`"))
+    cluster.ok_or_else(|| Status::unimplemented("this node is standalone: its configuration has no `shards`"))
 }
 
 /// Begins the cluster here.
@@ -35,12 +35,12 @@ pub(super) async fn initialize(
 ) -> Result<v1::InitializeResponse, Status> {
     if request.cluster_id != cluster.id {
         let (ours, theirs) = (&cluster.id, request.cluster_id);
-        return Err(Status::failed_precondition(format!("this node is of cluster {ours}, not of {theirs}")));
+        return Err(Status::failed_precondition(format!("this node belongs to cluster {ours}, not to {theirs}")));
     }
     let node = cluster.book.me().0;
     let has_joined = cluster.host.of_shard(ShardId::META).is_some() && !cluster.began_here();
     if has_joined || cluster.book.meta_nodes().iter().any(|meta| meta.0 != node) {
-        return Err(Status::failed_precondition("the cluster has begun on another node"));
+        return Err(Status::failed_precondition("the cluster was already bootstrapped on another node"));
     }
     cluster.initialize().await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
     Ok(v1::InitializeResponse { node })
@@ -57,11 +57,12 @@ pub(super) async fn change(
     if request.epoch != 0 && Epoch(request.epoch) != changing.descriptor.epoch {
         let now = changing.descriptor.epoch;
         return Err(Status::failed_precondition(format!(
-            "{shard} is at {now}, not at epoch {}: look again",
+            "{shard} is at {now}, not at epoch {}; read the shard's current epoch and retry",
             request.epoch
         )));
     }
-    let change = request.change.ok_or_else(|| Status::invalid_argument("change is missing; it must say what to do"))?;
+    let change =
+        request.change.ok_or_else(|| Status::invalid_argument("change is missing; specify the change to make"))?;
     match change {
         Change::Split(split) => {
             let new_shard = changing.split(engine, split.at).await?.0;
@@ -128,10 +129,10 @@ impl<'a> Changing<'a> {
             crate::service::kv::with_routes(Status::unavailable(message), routes)
         };
         if !group.leads() || resident.replica().role() == Role::Witness {
-            return Err(elsewhere(format!("another node leads {shard}: ask that one")));
+            return Err(elsewhere(format!("this node is not the leader of {shard}; send the request to the leader")));
         }
         let descriptor = resident.descriptor();
-        let descriptor = descriptor.ok_or_else(|| elsewhere(format!("{shard} has not begun yet; try again")))?;
+        let descriptor = descriptor.ok_or_else(|| elsewhere(format!("{shard} is not initialized yet; try again")))?;
         Ok(Self { cluster, resident, descriptor, group })
     }
 
@@ -149,18 +150,18 @@ impl<'a> Changing<'a> {
         }
         let shard = self.descriptor.shard;
         Err(Status::failed_precondition(format!(
-            "{replica} of {shard} on {node} is a reader: it does not move; remove it and add another one"
+            "{replica} of {shard} on {node} is a read replica and cannot be moved; remove it and add another one"
         )))
     }
 
     /// Two voters of a shard on one node would fall together.
     fn must_be_free(&self, node: NodeId) -> Result<(), Status> {
         if self.cluster.book.node(node).is_none() {
-            return Err(Status::failed_precondition(format!("{node} is not known")));
+            return Err(Status::failed_precondition(format!("{node} is not a known member of the cluster")));
         }
         match self.member_on(node) {
             Ok((replica, _)) => Err(Status::failed_precondition(format!(
-                "{node} has {replica} of {} already: never two on one node",
+                "{node} already has {replica} of {}; a node can hold only one replica of a shard",
                 self.descriptor.shard
             ))),
             Err(_) => Ok(()),
@@ -173,7 +174,8 @@ impl<'a> Changing<'a> {
         if (data, witness) != (Role::Data, Role::Witness) {
             let shard = self.descriptor.shard;
             return Err(Status::failed_precondition(format!(
-                "a data replica is exchanged with the witness: of {shard} {leaving_node} must have the one and {node} the other"
+                "an exchange swaps a data replica with the witness: {leaving_node} must have a data replica of \
+                 {shard} and {node} its witness"
             )));
         }
         let (replica, witness) = (self.new_replica().await?, self.new_replica().await?);
@@ -186,7 +188,7 @@ impl<'a> Changing<'a> {
         let not_here = || {
             let shard = self.descriptor.shard;
             Status::failed_precondition(format!(
-                "{right} has no replica beside that of {shard}: shards that are merged have the same members"
+                "{right} has no replica on the leader node of {shard}; shards must have the same members to be merged"
             ))
         };
         let left = MergeSide::of(&self.resident).ok_or_else(not_here)?;
@@ -200,7 +202,7 @@ impl<'a> Changing<'a> {
         let right_epoch = other.descriptor.epoch;
         if epoch != Epoch(0) && epoch != right_epoch {
             return Err(Status::failed_precondition(format!(
-                "{right} is at {right_epoch}, not at {epoch}: look again"
+                "{right} is at {right_epoch}, not at {epoch}; read the shard's current epoch and retry"
             )));
         }
         may_merge(&left, &other).map_err(refused)?;
@@ -214,7 +216,9 @@ impl<'a> Changing<'a> {
 
     async fn begin(&self, id: u64, kind: JobKind, bytes_per_second: u64) -> Result<(), Status> {
         if id == 0 {
-            return Err(Status::invalid_argument("job is 0; it must be a number that no other job of the shard had"));
+            return Err(Status::invalid_argument(
+                "job is 0; it must be a non-zero id that no other job of the shard has used",
+            ));
         }
         let begun_at_millis = self.cluster.host.now_millis();
         let job = Job { id, kind, bytes_per_second, paused: false, cancelled: false, cut_over: false, begun_at_millis };
@@ -241,19 +245,23 @@ impl<'a> Changing<'a> {
         let (replica, role) = self.member_on(node)?;
         if role == Role::Witness || !self.group.votes(replica) {
             return Err(Status::failed_precondition(format!(
-                "{replica} on {node} has no data or does not vote: it cannot lead"
+                "{replica} on {node} is a witness or a non-voter and cannot become the leader"
             )));
         }
         let raft = self.resident.replica();
         let until = tokio::time::Instant::now() + HAND_OVER;
         while raft.group().leader != Some(replica) {
             if tokio::time::Instant::now() >= until {
-                return Err(Status::unavailable(format!("{node} did not take the lead within {HAND_OVER:?}")));
+                return Err(Status::unavailable(format!(
+                    "the leadership transfer to {node} did not complete within {HAND_OVER:?}"
+                )));
             }
             if raft.group().leads() {
                 // Asked in vain, it leaves the shard without a leader until another one is elected.
                 if !raft.group().can_be_asked_to_lead(replica) {
-                    return Err(Status::unavailable(format!("{node} does not answer: it cannot lead now")));
+                    return Err(Status::unavailable(format!(
+                        "{node} is not responding and cannot become the leader now"
+                    )));
                 }
                 raft.transfer_to(replica).await.map_err(|error| Status::unavailable(chain(&error)))?;
             }
@@ -266,7 +274,7 @@ impl<'a> Changing<'a> {
         limits::at_most("split.at", "bytes", at.len(), thermocline_proto::MAX_KEY_BYTES)?;
         if self.descriptor.shard == ShardId::META {
             // Who looks for a shard asks one group, by key.
-            return Err(Status::failed_precondition("shard 0 holds the index of all shards and stays whole"));
+            return Err(Status::failed_precondition("shard 0 is the meta shard and cannot be split"));
         }
         let at = if at.is_empty() { self.middle(engine).await? } else { at };
         let count = self.group.members.len() as u64;
@@ -284,7 +292,7 @@ impl<'a> Changing<'a> {
         let found = tokio::task::spawn_blocking(move || engine.middle_key(&range)).await;
         let found = found.map_err(|error| Status::internal(error.to_string()))?;
         let found = found.map_err(|error| crate::service::status::of_engine(&error))?;
-        found.ok_or_else(|| Status::failed_precondition("the shard has fewer than two keys: there is nothing to split"))
+        found.ok_or_else(|| Status::failed_precondition("the shard has fewer than two keys and cannot be split"))
     }
 }
 
@@ -331,7 +339,11 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         changing_members: group.is_joint(),
         job: view.jobs.running().map(|running| job_under_way(running, &cluster.copies)),
         ended: view.jobs.ended().map(|(ended, end)| job(ended, Some(end))).collect(),
-        failure: if group.failed { "its consensus has stopped; see the log".to_owned() } else { String::new() },
+        failure: if group.failed {
+            "the replica's Raft instance has stopped; see the node's log".to_owned()
+        } else {
+            String::new()
+        },
         members_changed_at: group.members_changed_at,
         bytes: bytes.map(|(tier, bytes)| v1::TierBytes { tier: (*tier).to_owned(), bytes: *bytes }).collect(),
         records: size.size.records,

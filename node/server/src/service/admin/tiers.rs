@@ -20,7 +20,7 @@ pub(super) async fn set(
     let in_force = service.facade.tiers_generation.load(Ordering::Relaxed);
     if request.generation < in_force {
         return Err(Status::failed_precondition(format!(
-            "tiers generation {} is older than {in_force}, which is in force",
+            "tiers generation {} is older than the current generation {in_force}",
             request.generation
         )));
     }
@@ -41,7 +41,7 @@ pub(super) async fn set(
     }
     service.facade.tiers_generation.fetch_max(generation, Ordering::Relaxed);
     service.facade.changed();
-    tracing::info!(generation, "new tier settings are in force");
+    tracing::info!(generation, "applied new tier settings");
     Ok(v1::SetTiersResponse { generation, needs_restart: plan.needs_restart })
 }
 
@@ -83,7 +83,7 @@ fn check(field: &str, setting: &v1::TierSetting) -> Result<(), Rejection> {
         Err(Rejection::Unknown { field: format!("{field}.{name}"), actual, allowed: allowed.to_owned() })
     };
     if setting.name.is_empty() {
-        return Err(Rejection::Missing { field: format!("{field}.name"), allowed: "name the tier" });
+        return Err(Rejection::Missing { field: format!("{field}.name"), allowed: "specify a tier name" });
     }
     if setting.size_bytes < 1 << 20 {
         return unknown("size_bytes", setting.size_bytes.to_string(), "at least 1 MiB");

@@ -161,7 +161,8 @@ impl Kv for KvService {
     ) -> Result<Response<Self::WriteManyStream>, Status> {
         match &self.plane {
             Plane::Alone(_) => Err(Status::unimplemented(
-                "this node stands alone: each write is a call of its own, or part of a batch",
+                "this node is standalone and does not support WriteMany; send each write as its own request or in a \
+                 batch",
             )),
             Plane::Shards(plane) => Arc::clone(plane).write_many(request.into_inner()).map(Response::new),
         }
@@ -180,9 +181,9 @@ impl Kv for KvService {
 
     async fn route(&self, request: Request<v1::RouteRequest>) -> Result<Response<v1::RouteResponse>, Status> {
         match &self.plane {
-            Plane::Alone(_) => {
-                Err(Status::unimplemented("this node stands alone: it has one range, which its status tells"))
-            }
+            Plane::Alone(_) => Err(Status::unimplemented(
+                "this node is standalone and has no routes; its status reports its key range",
+            )),
             Plane::Shards(plane) => plane.route(request.into_inner()).await.map(Response::new),
         }
     }

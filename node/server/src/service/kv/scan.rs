@@ -94,7 +94,7 @@ pub(super) async fn run(
                 cancel.cancel();
                 Err(match deadline {
                     Some(deadline) if deadline <= Instant::now() => expired_before_the_first_record(),
-                    _ => Status::cancelled("the reader of the scan has gone"),
+                    _ => Status::cancelled("the client closed the scan stream"),
                 })
             }
         };
@@ -106,7 +106,7 @@ pub(super) async fn run(
         future::ready(match ended {
             Ok(Ok(())) => None,
             Ok(Err(status)) => Some(Err(status)),
-            Err(_) => Some(Err(Status::internal("the scan was lost"))),
+            Err(_) => Some(Err(Status::internal("the scan task ended unexpectedly"))),
         })
     });
     let mut stream: ScanStream = Box::pin(ReceiverStream::new(receiver).map(|(chunk, _room)| Ok(chunk)).chain(ending));
@@ -122,7 +122,9 @@ pub(super) async fn run(
 }
 
 fn expired_before_the_first_record() -> Status {
-    Status::deadline_exceeded("the deadline passed before the scan had a record; scan less at once, or retry later")
+    Status::deadline_exceeded(
+        "the deadline passed before the scan returned a record; scan a smaller range, or retry later",
+    )
 }
 
 fn check(plane: &DataPlane, request: v1::ScanRequest) -> Result<(KeyRange, ScanOptions), Rejection> {
@@ -144,7 +146,7 @@ pub(super) fn parse(request: &v1::ScanRequest) -> Result<(KeyRange, ScanOptions)
     let range = range.ok_or_else(|| Rejection::Unknown {
         field: "end".to_owned(),
         actual: "before start".to_owned(),
-        allowed: "a key from start on, or empty for no upper bound".to_owned(),
+        allowed: "a key at or after start, or empty for no upper bound".to_owned(),
     })?;
     let options = ScanOptions {
         reverse: request.reverse,
@@ -223,7 +225,7 @@ impl Reader {
         if self.until <= Instant::now() {
             return Err(self.expired());
         }
-        let gone = || Status::cancelled("the reader of the scan has gone");
+        let gone = || Status::cancelled("the client closed the scan stream");
         let handed = async {
             let bytes = u32::try_from(bytes.min(BYTES_AHEAD)).unwrap_or(u32::MAX);
             let room = tokio::select! {

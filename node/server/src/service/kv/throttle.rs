@@ -52,14 +52,14 @@ pub(super) async fn wait(engine: &Engine, delay: Duration, deadline: Option<Inst
 pub(super) fn has_room(engine: &Engine) -> Result<(), Status> {
     match engine.health() {
         Health::Serving => Ok(()),
-        Health::ReadOnly { device } => {
-            Err(Status::resource_exhausted(format!("{device} {UNDER_RESERVE}; free space, or wait until data moved")))
-        }
+        Health::ReadOnly { device } => Err(Status::resource_exhausted(format!(
+            "{device} {UNDER_RESERVE}; free space, or wait until data has been demoted"
+        ))),
         Health::Damaged { tier, reason } => {
-            Err(Status::failed_precondition(format!("tier {tier} is damaged and takes no more: {reason}")))
+            Err(Status::failed_precondition(format!("tier {tier} is corrupt and accepts no more writes: {reason}")))
         }
-        Health::Failed { reason } => {
-            Err(Status::failed_precondition(format!("storage failed before, and the node must be restarted: {reason}")))
-        }
+        Health::Failed { reason } => Err(Status::failed_precondition(format!(
+            "the node must be restarted after an earlier storage failure: {reason}"
+        ))),
     }
 }

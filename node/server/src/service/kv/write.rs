@@ -157,7 +157,7 @@ pub(super) fn parse(conditions: Vec<v1::Condition>, mutations: Vec<v1::Mutation>
     if mutations.is_empty() && conditions.is_empty() {
         return Err(Rejection::Missing {
             field: "mutations".to_owned(),
-            allowed: "give at least one mutation or condition",
+            allowed: "specify at least one mutation or condition",
         });
     }
     let mutations = mutations

@@ -65,7 +65,7 @@ async fn a_node_whose_replicas_logs_failed_ends_with_the_reason_and_takes_part_a
     cluster.put((leader + 1) % 3, "during", "value").await;
     let (code, said) = cluster.ended(leader);
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("the logs of the replicas cannot be written any more"), "{said}");
+    assert!(said.contains("the Raft log store is no longer writable"), "{said}");
     cluster.restart(leader);
     cluster.put(leader, "after", "value").await;
     cluster.settled(FIRST).await;
@@ -426,7 +426,7 @@ async fn a_node_stops_without_waiting_for_whoever_watches_it() {
     let mut stream = cluster.admin(1).await.status(request).await.unwrap().into_inner();
     let watching = tokio::spawn(async move { while let Ok(Some(_)) = stream.message().await {} });
     let log = cluster.stop_one(1);
-    assert!(!log.contains("the grace period passed"), "{log}");
+    assert!(!log.contains("the grace period expired"), "{log}");
     watching.await.unwrap();
     cluster.stop();
 }
@@ -437,7 +437,7 @@ async fn the_clusters_own_keys_are_refused_to_users_and_a_foreign_cluster_is_not
     let put = v1::PutRequest { key: vec![0xff, 0xff, 1].into(), ..v1::PutRequest::default() };
     let refused = cluster.kv(0).await.put(put).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().contains("the cluster's own"), "{refused:?}");
+    assert!(refused.message().contains("the reserved key range"), "{refused:?}");
     let refused = cluster.admin(1).await.initialize(v1::InitializeRequest { cluster_id: "other".to_owned() }).await;
     assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
     // Begun on another node already.

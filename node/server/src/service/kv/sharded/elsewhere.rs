@@ -51,7 +51,7 @@ impl ShardPlane {
     {
         let away = |message: String| self.misrouted(Status::unavailable(message), key);
         if routed.header.forwarded {
-            return Err(away("the node that sent the call on believed that this one leads the shard".to_owned()));
+            return Err(away("the request was forwarded to this node, which is not the shard's leader".to_owned()));
         }
         let node = self.other_node(key, leader).await?;
         let client = self.cluster.lines.kv(node).map_err(|error| away(error.to_string()))?;
@@ -62,13 +62,13 @@ impl ShardPlane {
             Ok(Err(status)) if never_sent(&status) => {
                 self.cluster.router.forget(key);
                 self.is_away(node);
-                Err(away(format!("{node}, which leads the shard, cannot be reached")))
+                Err(away(format!("the shard's leader on {node} is unreachable")))
             }
             Ok(Err(status)) if status.source().is_some() => {
                 // Broken on the way: what came of it is not known.
                 self.cluster.router.forget(key);
                 Err(Status::unavailable(format!(
-                    "the connection to {node}, which leads the shard, broke: {}",
+                    "the connection to the shard's leader on {node} broke: {}",
                     status.message()
                 )))
             }
@@ -80,7 +80,7 @@ impl ShardPlane {
             }
             Err(_) => {
                 self.is_away(node);
-                Err(Status::deadline_exceeded(format!("{node}, which leads the shard, did not answer in time")))
+                Err(Status::deadline_exceeded(format!("the shard's leader on {node} did not respond in time")))
             }
         }
     }

@@ -132,7 +132,7 @@ impl ShardPlane {
 
     /// The shard of a key is another one than the request was routed by.
     pub(super) fn changed(&self, key: &[u8]) -> Status {
-        let message = format!("the shard of key {} has changed; ask for its route again", printable(key));
+        let message = format!("the shard of key {} has changed; refresh its route", printable(key));
         self.misrouted(Status::failed_precondition(message), key)
     }
 
@@ -180,7 +180,7 @@ impl ShardPlane {
         }
         let others = route.replicas.iter().filter(|replica| !replica.witness && replica.node != me.0);
         others.map(|replica| NodeId(replica.node)).next().ok_or_else(|| {
-            let status = Status::unavailable("no replica of the shard leads, as far as this node knows; try again");
+            let status = Status::unavailable("this node knows of no leader for the shard; try again");
             elsewhere::with_routes(status, vec![route.clone()])
         })
     }

@@ -176,7 +176,7 @@ impl ShardPlane {
         deadline: Option<Instant>,
     ) -> Result<(KeyRange, thermocline_engine::ScanOptions, Reading<Engine>), Status> {
         let not_here = || {
-            let status = Status::unavailable("another node leads the shard: scan there");
+            let status = Status::unavailable("this node is not the shard's leader; send the scan to the leader");
             self.misrouted(status, keys.start())
         };
         match self.place(routed, &keys)? {
@@ -207,9 +207,11 @@ impl ShardPlane {
     ) -> Result<Reading<Engine>, Unread> {
         let begun = match deadline {
             None => resident.begin_read(keys, consistency).await,
-            Some(deadline) => tokio::time::timeout_at(deadline, resident.begin_read(keys, consistency))
-                .await
-                .map_err(|_| Status::deadline_exceeded("no quorum said in time who leads the shard"))?,
+            Some(deadline) => {
+                tokio::time::timeout_at(deadline, resident.begin_read(keys, consistency)).await.map_err(|_| {
+                    Status::deadline_exceeded("a quorum did not confirm the shard's leader before the deadline")
+                })?
+            }
         };
         let on = |leader: Option<ReplicaId>| {
             let group = resident.replica().group();

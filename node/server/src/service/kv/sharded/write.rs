@@ -109,8 +109,11 @@ impl ShardPlane {
                 let answered = match deadline {
                     None => resident.write(write).await,
                     Some(deadline) => {
-                        let late =
-                            |_| Status::deadline_exceeded("no quorum had the write in time; it may still take effect");
+                        let late = |_| {
+                            Status::deadline_exceeded(
+                                "the write did not reach a quorum before the deadline; it may still take effect",
+                            )
+                        };
                         tokio::time::timeout_at(deadline, resident.write(write)).await.map_err(late)?
                     }
                 };
@@ -192,12 +195,12 @@ impl ShardPlane {
             Answer::WrongEpoch { .. } | Answer::OutOfRange => Err(self.changed(key)),
             Answer::Frozen => Err(self.frozen(key)),
             Answer::Expired => Err(Status::aborted(
-                "whether an earlier sending of this request was applied is no longer known; nothing was written now",
+                "the outcome of an earlier attempt of this request is no longer known; this attempt wrote nothing",
             )),
             Answer::TooManyClients => Err(Status::resource_exhausted(
-                "more clients write to the shard than it can remember; nothing was written: use fewer client ids",
+                "the shard has reached its limit of client sessions; nothing was written; use fewer client ids",
             )),
-            Answer::VersionsExhausted => Err(Status::internal("the shard has given out all versions there are")),
+            Answer::VersionsExhausted => Err(Status::internal("the shard has exhausted its version numbers")),
         }
     }
 }

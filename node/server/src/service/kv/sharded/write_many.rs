@@ -242,7 +242,7 @@ impl Call {
     /// Nobody is left who would tell of the others: their replica has stopped, or their time was up.
     fn abandon(&mut self) {
         for number in std::mem::take(&mut self.begun).into_keys() {
-            let unknown = "the write was not answered; it may still take effect";
+            let unknown = "the outcome of the write is unknown; it may still take effect";
             self.end(number, Err(Status::unavailable(unknown)), None);
         }
     }

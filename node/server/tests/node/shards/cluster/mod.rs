@@ -166,7 +166,7 @@ impl TestCluster {
                 Ok(answer) => Some(answer.into_inner()),
                 Err(status) if status.code() == Code::Unavailable => None,
                 // A node that others have not heard of yet.
-                Err(status) if status.message().contains("is not known") => None,
+                Err(status) if status.message().contains("is not a known member") => None,
                 Err(status) => panic!("{status:?}"),
             }
         })

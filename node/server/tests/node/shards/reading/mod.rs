@@ -98,10 +98,10 @@ async fn a_node_without_data_sends_such_a_read_on_and_what_says_two_things_at_on
         assert_eq!(value(answer).as_deref(), Some("before"), "{consistency:?}");
     }
     for (consistency, most, why) in [
-        (Stale, 0, "with STALE it is from 1 to 3600000"),
-        (Stale, HOUR + 1, "with STALE it is from 1 to 3600000"),
-        (Leader, 5, "it is said with STALE alone"),
-        (Follower, 5, "it is said with STALE alone"),
+        (Stale, 0, "with STALE it must be from 1 to 3600000"),
+        (Stale, HOUR + 1, "with STALE it must be from 1 to 3600000"),
+        (Leader, 5, "it can be set only with STALE"),
+        (Follower, 5, "it can be set only with STALE"),
     ] {
         let refused = cluster.read(FOLLOWER, "key", consistency, most).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
