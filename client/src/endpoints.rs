@@ -16,29 +16,29 @@ use serde::Deserialize;
 pub enum EndpointsError {
     /// An entry of a list that is not `host:kvport:adminport`.
     #[error(
-        "the endpoint {text:?} is not understood; write host:kvport:adminport, e.g. 127.0.0.1:7400:7401, or the host alone for these ports, several separated by commas"
+        "invalid endpoint {text:?}; expected a comma-separated list of host:kvport:adminport, e.g. 127.0.0.1:7400:7401, or only the host for these default ports"
     )]
     Entry {
         /// The entry.
         text: String,
     },
     /// No endpoint at all.
-    #[error("no endpoint is given; write host:kvport:adminport, several separated by commas")]
+    #[error("no endpoint is given; expected a comma-separated list of host:kvport:adminport")]
     Empty,
     /// A routing file without nodes.
-    #[error("the cluster has no nodes (the routing file {path:?} names none); a StoragePool gives it some")]
+    #[error("the cluster has no nodes (the endpoints file {path:?} lists none); create a StoragePool to add nodes")]
     NoNodes {
         /// The file.
         path: PathBuf,
     },
     /// Two nodes of one name.
-    #[error("two nodes are named {name:?}; each node needs a name of its own")]
+    #[error("two nodes are named {name:?}; node names must be unique")]
     Duplicate {
         /// The name.
         name: String,
     },
     /// A file that cannot be read.
-    #[error("reading the routing file {path:?} failed")]
+    #[error("cannot read the endpoints file {path:?}")]
     Read {
         /// The file.
         path: PathBuf,
@@ -47,22 +47,20 @@ pub enum EndpointsError {
         source: io::Error,
     },
     /// A file that is not a routing file.
-    #[error("the routing file is not understood; it needs `nodes`, each with `name`, `kv` and `admin` (host:port)")]
+    #[error("invalid endpoints file; it needs `nodes`, each with `name`, `kv` and `admin` (host:port)")]
     Parse {
         /// Why, with the line.
         #[source]
         source: serde_yaml::Error,
     },
     /// Several nodes, of which one has no shards: it has all keys to itself.
-    #[error(
-        "node {name:?} stands alone, without shards, and has all keys to itself; name it as the only endpoint, or leave it out"
-    )]
+    #[error("node {name:?} is a standalone node and owns all keys; use it as the only endpoint, or leave it out")]
     StandsAlone {
         /// Its name.
         name: String,
     },
     /// An address that is no `host:port`.
-    #[error("the {port} address {address:?} of node {name:?} is not usable; write host:port")]
+    #[error("the {port} address {address:?} of node {name:?} is invalid; expected host:port")]
     Address {
         /// The node.
         name: String,

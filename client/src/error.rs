@@ -16,7 +16,7 @@ pub enum Error {
     #[error(transparent)]
     Endpoints(#[from] EndpointsError),
     /// No node told where the keys are.
-    #[error("node {node} at {address} did not say which keys it owns; start it, or correct its address")]
+    #[error("node {node} at {address} did not report its key ranges; start the node or correct its address")]
     Silent {
         /// One of them.
         node: String,
@@ -33,25 +33,22 @@ pub enum Error {
         bytes: usize,
     },
     /// A value that no node takes.
-    #[error("a value of {bytes} bytes is not allowed; values have up to {MAX_VALUE_BYTES} bytes: store it in parts")]
+    #[error("a value of {bytes} bytes is not allowed; the limit is {MAX_VALUE_BYTES} bytes, so store it in parts")]
     ValueLength {
         /// Its length.
         bytes: usize,
     },
     /// A batch that changes nothing.
-    #[error("the batch holds no mutation; add at least one put or delete")]
+    #[error("the batch has no mutations; add at least one put or delete")]
     EmptyBatch,
     /// A batch whose keys belong to more than one shard.
-    #[error(
-        "the batch covers more than one shard; write the keys before {} and the keys from it on as batches of their own",
-        DisplayKey(split)
-    )]
+    #[error("the batch spans more than one shard; split it into the keys before {} and the rest", DisplayKey(split))]
     BatchSpansShards {
         /// The first key of the next shard.
         split: Bytes,
     },
     /// A condition did not hold; nothing was written.
-    #[error("condition {index} of the batch did not hold: {}; nothing was written, read the key again and decide anew", actual_text(*actual_version))]
+    #[error("condition {index} of the batch did not hold: {}; nothing was written, read the key again before you retry", actual_text(*actual_version))]
     ConditionFailed {
         /// Which of the batch's conditions, from 0.
         index: u32,
@@ -60,7 +57,7 @@ pub enum Error {
     },
     /// Time ran out; a write was not applied.
     #[error(
-        "{operation} at node {node} was not answered within {timeout:?}; nothing was changed, try again or allow more time"
+        "{operation} at node {node} timed out after {timeout:?}; nothing was changed, try again or increase the timeout"
     )]
     Deadline {
         /// The call.
@@ -75,7 +72,7 @@ pub enum Error {
     },
     /// No node said in time where the key's shard is; nothing was sent.
     #[error(
-        "{operation}: no node said within {timeout:?} where the key's shard is; nothing was changed, see whether nodes run"
+        "{operation}: no node returned a route for the key within {timeout:?}; nothing was changed, check that the nodes are running"
     )]
     Unrouted {
         /// The call.
@@ -88,7 +85,7 @@ pub enum Error {
     },
     /// This client had too many writes under way for the whole time; nothing was sent.
     #[error(
-        "{operation}: {writes} writes of this client were under way for {timeout:?}; nothing was changed, write less at once"
+        "{operation}: the client stayed at its limit of {writes} concurrent writes for {timeout:?}; nothing was changed, reduce the concurrency"
     )]
     Crowded {
         /// The call.
@@ -100,7 +97,7 @@ pub enum Error {
     },
     /// A write was sent and not answered: it may or may not have been applied.
     #[error(
-        "{operation} was sent to node {node} but not acknowledged; it may or may not have been applied: read the key, or write again if a second time does no harm"
+        "{operation} was sent to node {node} but not acknowledged; it may or may not have been applied: read the key, or retry if the write is idempotent"
     )]
     OutcomeUnknown {
         /// The call.
@@ -113,7 +110,7 @@ pub enum Error {
     },
     /// The node could not be reached in all attempts; nothing was changed.
     #[error(
-        "{operation}: node {node} was not available in {attempts} attempts; nothing was changed, see whether it runs"
+        "{operation}: node {node} is unavailable after {attempts} attempts; nothing was changed, check that the node is running"
     )]
     Unavailable {
         /// The call.
@@ -127,7 +124,7 @@ pub enum Error {
         source: Box<Status>,
     },
     /// The node refused the call in all attempts because it is busy or its device is full; nothing was changed.
-    #[error("{operation}: node {node} took no more work in {attempts} attempts: {}; nothing was changed, send less at once or free space", source.message())]
+    #[error("{operation}: node {node} is overloaded or full after {attempts} attempts: {}; nothing was changed, reduce the load or free disk space", source.message())]
     Overloaded {
         /// The call.
         operation: &'static str,
@@ -149,7 +146,9 @@ pub enum Error {
         source: Box<Status>,
     },
     /// An answer that the contract does not allow.
-    #[error("{operation}: node {node} broke the contract: {detail}; client and node may be of different versions")]
+    #[error(
+        "{operation}: node {node} sent an invalid response: {detail}; the client and the node may have incompatible versions"
+    )]
     Contract {
         /// The call.
         operation: &'static str,
@@ -161,7 +160,7 @@ pub enum Error {
 }
 
 fn actual_text(version: Option<u64>) -> String {
-    version.map_or_else(|| "its key has no record".to_owned(), |version| format!("its key has version {version}"))
+    version.map_or_else(|| "its key does not exist".to_owned(), |version| format!("its key has version {version}"))
 }
 
 fn refusal_text(status: &Status) -> String {

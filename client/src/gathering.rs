@@ -59,7 +59,9 @@ impl KvLine {
         if begins {
             tokio::spawn(send(Arc::clone(self)));
         }
-        answered.await.unwrap_or_else(|_| Err(Status::unavailable("the client ended before the write was answered")))
+        answered
+            .await
+            .unwrap_or_else(|_| Err(Status::unavailable("the client shut down before the write was acknowledged")))
     }
 }
 
@@ -141,9 +143,9 @@ async fn call(line: Arc<KvLine>, writes: Vec<Unsent>, answered: oneshot::Sender<
     let ended = tokio::time::timeout_at(until, told).await;
     drop(answered);
     let status = match ended {
-        Ok(Ok(())) => Status::unavailable("the node ended the call without an answer to the write"),
+        Ok(Ok(())) => Status::unavailable("the node ended the call without an outcome for the write"),
         Ok(Err(status)) => status,
-        Err(_elapsed) => Status::deadline_exceeded("the node did not answer in time"),
+        Err(_elapsed) => Status::deadline_exceeded("the node did not respond in time"),
     };
     answers.into_iter().flatten().for_each(|answer| drop(answer.send(Err(status.clone()))));
 }
@@ -161,6 +163,6 @@ fn known(outcome: v1::WriteOutcome) -> Answered {
             let code = i32::try_from(code).map_or(Code::Unknown, Code::from_i32);
             Err(Status::with_metadata(code, message, metadata))
         }
-        None => Err(Status::internal("the node told an outcome that this version does not know")),
+        None => Err(Status::internal("the node returned an outcome that this client version does not support")),
     }
 }

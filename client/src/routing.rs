@@ -11,7 +11,7 @@ use crate::key::DisplayKey;
 pub enum RangeError {
     /// A range whose end is not after its start.
     #[error(
-        "a range from {} to {} holds no key; its end must be greater than its start, or empty for no bound",
+        "the range from {} to {} is empty; its end must be greater than its start, or empty for no bound",
         DisplayKey(start),
         DisplayKey(end)
     )]

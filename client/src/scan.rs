@@ -227,7 +227,7 @@ impl Scan {
         Err(Error::Contract {
             operation: "scan",
             node: self.client.part_name(part),
-            detail: "it sent records out of order or outside the range asked for".to_owned(),
+            detail: "the records are out of order or outside the requested range".to_owned(),
         })
     }
 }

@@ -75,7 +75,7 @@ impl Client {
         let Some(pause) = attempt.pauses.next() else {
             return Err(exhausted(operation, node, attempt.made, failure, source));
         };
-        tracing::debug!(operation, node, attempt = attempt.made, ?failure, "sending again after a pause");
+        tracing::debug!(operation, node, attempt = attempt.made, ?failure, "retrying after a backoff");
         let late = |node, source| Error::Deadline { operation, node, timeout: self.timeout, source: Some(source) };
         if Instant::now() + pause >= attempt.deadline {
             return Err(late(node, source));

@@ -27,7 +27,7 @@ pub(super) async fn ask_first(
     let asked = nodes.iter().zip(connections).map(|(node, connection)| async move {
         let request = with_deadline(v1::RouteRequest::default(), patience);
         let answer = tokio::time::timeout(patience, async { connection.kv.kv().route(request).await }).await;
-        (node, answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no answer in time"))))
+        (node, answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no response before the deadline"))))
     });
     let mut asked: FuturesUnordered<_> = asked.collect();
     let mut silent = Err(Error::Endpoints(EndpointsError::Empty));

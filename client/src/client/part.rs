@@ -122,7 +122,7 @@ impl Client {
                 Err(Error::Deadline { operation: OPERATION, node, timeout: self.timeout, source: None })
             }
             Place::Shard(_) => {
-                self.after_part_failure(tries, part, Status::deadline_exceeded("no records came in time")).await
+                self.after_part_failure(tries, part, Status::deadline_exceeded("timed out waiting for records")).await
             }
         }
     }

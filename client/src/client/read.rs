@@ -130,7 +130,11 @@ impl Client {
             return Err(Error::Contract {
                 operation: "batch get",
                 node: self.owner_name(&keys[0]),
-                detail: format!("{} keys were asked, {} answered", keys.len(), response.results.len()),
+                detail: format!(
+                    "{} keys were requested, but {} results were returned",
+                    keys.len(),
+                    response.results.len()
+                ),
             });
         }
         let found = response.results.into_iter().map(|result| result.record.map(record)).collect();

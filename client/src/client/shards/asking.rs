@@ -32,7 +32,7 @@ impl ShardRouting {
         let (routing, key) = (Arc::clone(self), key.clone());
         tokio::spawn(async move {
             if let Err(status) = routing.ask(&key, Some(&route), Instant::now() + PATIENCE * 2).await {
-                tracing::debug!(shard = route.shard, %status, "a shard's route could not be learned anew");
+                tracing::debug!(shard = route.shard, %status, "cannot refresh a shard's route");
             }
             routing.refreshing.store(false, Ordering::Relaxed);
         });
@@ -54,7 +54,7 @@ impl ShardRouting {
             };
             if is_told { Ok(()) } else { self.ask_each(key, known).await }
         };
-        let late = |_elapsed| Err(Status::deadline_exceeded("no node said in time which shard owns the key"));
+        let late = |_elapsed| Err(Status::deadline_exceeded("timed out looking up the key's shard"));
         tokio::time::timeout_at(deadline, asked).await.unwrap_or_else(late)
     }
 
@@ -69,7 +69,7 @@ impl ShardRouting {
                 }
             }
         }
-        let mut last = Status::unavailable("no node is known that could be asked");
+        let mut last = Status::unavailable("no node is known to request routes from");
         // What a node has replicas of it knows also while nobody tells it of the neighbours.
         for limit in if known.is_some() { &[1][..] } else { &[NEIGHBOURS, 1] } {
             let first = self.seed.load(Ordering::Relaxed);
@@ -105,11 +105,12 @@ impl ShardRouting {
         let key = Bytes::copy_from_slice(&key[..key.len().min(MAX_KEY_BYTES)]);
         let request = with_deadline(v1::RouteRequest { key: key.clone(), limit }, PATIENCE);
         let answer = tokio::time::timeout(PATIENCE, async { line.kv().route(request).await }).await;
-        let answer = answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no answer in time")));
+        let answer =
+            answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no response before the deadline")));
         let told = answer?.into_inner().shards;
         let owns = |route: &v1::ShardRoute| route.start <= key && (route.end.is_empty() || key < route.end);
         if !told.first().is_some_and(owns) {
-            return Err(Status::internal("the routes do not begin at the key that was asked for"));
+            return Err(Status::internal("the returned routes do not start at the requested key"));
         }
         self.learn(told, None);
         Ok(())

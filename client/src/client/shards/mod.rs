@@ -104,7 +104,7 @@ impl ShardRouting {
                     return Ok(response);
                 }
                 Ok(Err(status)) => status,
-                Err(_elapsed) => Status::deadline_exceeded(format!("no answer within {within:?}")),
+                Err(_elapsed) => Status::deadline_exceeded(format!("no response within {within:?}")),
             };
             self.after_failure(&mut sending, &target, status).await?;
         }
@@ -150,7 +150,7 @@ impl ShardRouting {
 
     pub(super) fn leader_name(&self, key: &[u8]) -> String {
         let leader = self.routes.read().owner(key).and_then(|route| route.leader);
-        leader.map_or_else(|| "of its shard".to_owned(), |leader| leader.to_string())
+        leader.map_or_else(|| "(unknown leader)".to_owned(), |leader| leader.to_string())
     }
 
     /// Takes in routes that a node told; `not_leader` said of itself that it does not lead.

@@ -178,7 +178,7 @@ impl ShardRouting {
                         return Ok(Target { node, name, address, line, route: Arc::clone(&route) });
                     }
                     Err(error) => {
-                        tracing::debug!(%error, "a route names an address that cannot be used");
+                        tracing::debug!(%error, "a route has an invalid address");
                         let node = replica.node;
                         sending.in_vain.push((route.shard, route.epoch, node));
                         continue;
@@ -213,7 +213,7 @@ impl ShardRouting {
         let left = sending.deadline.saturating_duration_since(Instant::now());
         let until = Instant::now() + (left / 2).min(ASKED_AGAIN);
         if let Err(status) = self.ask(key, Some(route), until).await {
-            tracing::debug!(shard = route.shard, %status, "a shard's route could not be learned anew");
+            tracing::debug!(shard = route.shard, %status, "cannot refresh a shard's route");
         }
     }
 
@@ -227,7 +227,7 @@ impl ShardRouting {
         let failure = Failure::of(&status);
         let (operation, node) = (sending.operation, target.name.clone());
         let decision = decide_in_shards(sending.kind, failure, sending.unsure);
-        tracing::debug!(operation, node, ?failure, ?decision, "a sending failed");
+        tracing::debug!(operation, node, ?failure, ?decision, "an attempt failed");
         let asked = (target.route.shard, target.route.epoch, target.node);
         if sending.near && status.code() != Code::FailedPrecondition {
             // Not near, for a while.
