@@ -390,9 +390,10 @@ fn a_pool_whose_tier_was_deleted_goes_on_as_it_was_declared_last_until_its_clust
 
 #[test]
 fn nodes_stay_as_they_are_where_their_objects_come_to_contradict_each_other() {
-    for (from, to, said) in
-        [("rank: 20", "rank: 0", "both have rank 0"), ("reserve: 8Mi", "reserve: 600Mi", "leaves nothing")]
-    {
+    for (from, to, said) in [
+        ("rank: 20", "rank: 0", "both have rank 0"),
+        ("reserve: 8Mi", "reserve: 600Mi", "must be greater than the tier's reserve"),
+    ] {
         let mut memory = Memory::default();
         let before = of(&objects(ALL), &mut memory);
         let after = of(&objects(&ALL.replace(from, to)), &mut memory);

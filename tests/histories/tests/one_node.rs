@@ -99,7 +99,7 @@ async fn a_node_whose_logs_failed_ends_with_the_reason_and_has_all_after_a_resta
         std::thread::sleep(milliseconds(100));
     }
     let said = node.log();
-    assert!(said.contains("the logs of the replicas cannot be written any more"), "{said}");
+    assert!(said.contains("the Raft log store is no longer writable"), "{said}");
     node.fill_up(0, false).unwrap();
     node.kill();
     node.restart();

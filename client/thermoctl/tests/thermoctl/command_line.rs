@@ -416,13 +416,13 @@ async fn every_example_is_valid_alone_and_what_it_needs_besides_is_told() {
         + &fs::read_to_string(examples.join("load/policy.yaml")).unwrap();
     let mistyped = run(THERMOCTL.as_ref(), &["validate", "-f", "-"], &quickstart).await;
     assert!(
-        mistyped.code == 2 && mistyped.stderr.contains("there is none yet"),
+        mistyped.code == 2 && mistyped.stderr.contains("none exists yet"),
         "with its cluster a set is whole: {mistyped:?}"
     );
     // Two of a kind under one name are wrong whatever else there is.
     let tier = "{apiVersion: thermocline.dev/v1alpha1, kind: StorageTier, metadata: {name: hot}, spec: {cluster: c, rank: 0, medium: NVMe, size: 1Gi}}\n";
     let twice = run(THERMOCTL.as_ref(), &["validate", "-f", "-"], &format!("{tier}---\n{tier}")).await;
-    assert!(twice.code == 2 && twice.stderr.contains("stands twice"), "{twice:?}");
+    assert!(twice.code == 2 && twice.stderr.contains("duplicate name"), "{twice:?}");
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ fn what_others_name_is_not_deleted() {
     assert!(error.to_string().contains("StoragePool/main"), "{error}");
     let error = store.delete(Kind::StorageCluster, "demo").unwrap_err().to_string();
     assert!(error.contains("StorageTier/hot: spec.cluster names it"), "{error}");
-    assert!(!error.contains("none yet"), "there is one: {error}");
+    assert!(!error.contains("none exists yet"), "there is one: {error}");
     assert!(store.delete(Kind::StoragePool, "main").unwrap());
     assert!(store.delete(Kind::StorageTier, "hot").unwrap());
     assert!(!store.delete(Kind::StorageTier, "hot").unwrap(), "it is gone");

@@ -34,7 +34,7 @@ fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
     });
     place.wait_for("the logs to end with their pods", || logs.iter().all(JoinHandle::is_finished));
     let logs: String = logs.into_iter().map(|log| log.join().expect("the log is read")).collect();
-    let are_away = logs.contains("handed over the lead") && !logs.contains("nobody took the lead");
+    let are_away = logs.contains("transferred leadership") && !logs.contains("transfer timed out");
     assert!(are_away, "a leader stops only when another one leads: {logs}");
     place.wait_ready();
     assert_eq!(place.field("storagecluster/demo", "{.status.conditions[?(@.type==\"Degraded\")].status}"), "False");

@@ -15,12 +15,12 @@ fn only_who_has_the_verb_approve_approves_a_migration() {
     place.wait_for("the right to edit", || place.tries(&["apply", as_editor, "-f", "-"], PROPOSAL));
     let approve = ["patch", "migration/proposal", "--type=merge", "-p", r#"{"spec":{"approved":true}}"#];
     let refused = place.refused(&[&approve[..], &[as_editor]].concat());
-    assert!(refused.contains("the right to approve"), "{refused}");
+    assert!(refused.contains("requires the RBAC verb approve"), "{refused}");
     let approved = PROPOSAL
         .replace("reason: Rebalance", "reason: Rebalance, approved: true")
         .replace("name: proposal", "name: other");
     let refused = place.refusal(&["create", as_editor, "-f", "-"], &approved).expect("approved from the beginning");
-    assert!(refused.contains("the right to approve"), "{refused}");
+    assert!(refused.contains("requires the RBAC verb approve"), "{refused}");
     place.kubectl(&["create", "rolebinding", "admin", "--clusterrole=admin", "--serviceaccount=approval:editor"]);
     place.wait_for("an admin of the namespace to approve", || place.tries(&[&approve[..], &[as_editor]].concat(), ""));
 }

@@ -129,7 +129,7 @@ fn what_no_definition_can_see_is_told_by_the_object_that_says_it() {
         ("together-no-cluster", "there is no StorageCluster"),
         ("together-other-cluster", "there is no StorageCluster"),
         ("together-rank-twice", "every tier"),
-        ("together-pool-size-under-reserve", "leaves nothing after the tier's reserve"),
+        ("together-pool-size-under-reserve", "must be greater than the tier's reserve"),
         ("together-pool-without-its-tier", "there is no StorageTier hot"),
         ("together-policy-names-the-slowest", "is the slowest tier"),
         ("together-policy-without-its-pool", "no StoragePool"),

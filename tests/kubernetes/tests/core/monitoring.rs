@@ -10,7 +10,7 @@ use crate::place::Place;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Panels that are empty where all is well.
-const OF_TROUBLE: [&str; 1] = ["Requests that failed"];
+const OF_TROUBLE: [&str; 1] = ["Errors by gRPC code"];
 
 fn file(path: &str) -> PathBuf {
     Path::new(ROOT).join(path)

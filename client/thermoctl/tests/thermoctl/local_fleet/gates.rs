@@ -108,7 +108,7 @@ async fn a_node_on_the_disks_of_another_cluster_does_not_serve_and_leaves_them_a
     std::fs::rename(&mine, fleet.folder.path().join("mine")).unwrap();
     copy(&theirs, &mine);
     kill(pid);
-    until_told(&fleet, &["tcn", name], "is of cluster").await;
+    until_told(&fleet, &["tcn", name], "belongs to cluster").await;
     // Its members are made anew on the node that is left, and nothing of the others' is touched.
     for shard in [0, FIRST] {
         whole(&fleet, shard).await;
