@@ -286,7 +286,7 @@ impl<H: Home> Controller<H> {
             if roster::is_struck_off(&self.memory.rosters, gone) {
                 // Disks that are only away are the second copy until there is another one.
                 if self.migrations.is_counted_on(gone) && !matches!(self.home.kept(gone).await, Ok(None)) {
-                    let why = "its volumes stay until its shards are elsewhere; where the new node finds no others, delete them";
+                    let why = "the lost node's volumes are kept until its shards are re-replicated; delete them if the new node can get no other volumes";
                     self.failed(Kind::StorageNode, gone, "DisksKept", why).await;
                     continue;
                 }
@@ -304,7 +304,7 @@ impl<H: Home> Controller<H> {
             if let (true, Presence::Absent { ended: Some(ended) }) = (ran, &node.presence)
                 && !ended.asked
             {
-                tracing::warn!(node = name, reason = ended.reason, "a node ended by itself and is started again");
+                tracing::warn!(node = name, reason = ended.reason, "node exited unexpectedly; restarting it");
                 self.warn(Kind::StorageNode, name, "Ended", &ended.reason).await;
             }
         }
@@ -325,8 +325,8 @@ impl<H: Home> Controller<H> {
         if let Action::Stop(name) = action {
             self.home.stop(name).await?;
             let why = match roster::is_struck_off(&self.memory.rosters, name) {
-                true => "it has given away everything",
-                false => "its pool is gone; what is on its disks stays",
+                true => "stopping the node: it is drained",
+                false => "stopping the node: its pool was deleted; its data is kept",
             };
             self.note(Kind::StorageNode, name, "Stopping", why).await;
             return Ok(());
@@ -337,13 +337,19 @@ impl<H: Home> Controller<H> {
         let uri = self.watches.heard_at(name).unwrap_or_else(|| admin_uri(&node.run));
         match action {
             Action::Run(_) if self.has_lost_disks(name, objects).await => {
-                self.give_up(name, desired, "nothing is on its disks any more").await;
+                self.give_up(name, desired, "the node's data is missing from its disks").await;
             }
             // Not fatal: an address, a program or space that is missing now may be there at the next attempt.
             Action::Run(_) => match self.run(node, plan.held.contains_key(name)).await {
                 Ok(run) => {
                     self.unstarted.remove(name);
-                    self.note(Kind::StorageNode, name, "Started", &format!("at {}", run.config.listen.kv)).await;
+                    self.note(
+                        Kind::StorageNode,
+                        name,
+                        "Started",
+                        &format!("started the node at {}", run.config.listen.kv),
+                    )
+                    .await;
                 }
                 Err(error) => {
                     let reason = chain(&error);
@@ -354,11 +360,11 @@ impl<H: Home> Controller<H> {
             Action::Replace(_) => match self.home.replace(&node.run).await {
                 Ok(()) => {
                     self.unstarted.remove(name);
-                    let why = "its configuration changed in what only a start can change";
+                    let why = "restarting the node to apply a configuration change";
                     self.note(Kind::StorageNode, name, "Restarting", why).await;
                 }
                 Err(error) => {
-                    let reason = format!("it goes on as it was: {}", chain(&error));
+                    let reason = format!("the node keeps running with its previous configuration: {}", chain(&error));
                     self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
                     self.unstarted.insert(name.clone(), reason);
                 }
@@ -366,7 +372,7 @@ impl<H: Home> Controller<H> {
             Action::SetPolicy(_) => match set_policy(&uri, &node.policy).await {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.policy_generation = generation);
-                    let words = format!("generation {generation} is in force");
+                    let words = format!("the node applied generation {generation} of its policy");
                     self.note(Kind::StorageNode, name, "PolicySet", &words).await;
                 }
                 Err(reason) => self.failed(Kind::StorageNode, name, "PolicyRefused", &reason).await,
@@ -374,7 +380,7 @@ impl<H: Home> Controller<H> {
             Action::SetTiers(_) => match set_tiers(&uri, &node.tiers).await {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.tiers_generation = generation);
-                    let words = format!("generation {generation} is in force");
+                    let words = format!("the node applied generation {generation} of its tier settings");
                     self.note(Kind::StorageNode, name, "TiersSet", &words).await;
                 }
                 Err(reason) => self.failed(Kind::StorageNode, name, "TiersRefused", &reason).await,
@@ -431,7 +437,7 @@ impl<H: Home> Controller<H> {
     /// An event that cannot be kept, such as on a full device, keeps nothing from being done.
     async fn keep(&self, event: Event) {
         if let Err(error) = self.home.event(event).await {
-            tracing::error!(error = %chain(&error), "an event is not kept");
+            tracing::error!(error = %chain(&error), "cannot record an event");
         }
     }
 
@@ -473,7 +479,7 @@ async fn set_policy(uri: &str, policy: &v1::Policy) -> Result<u64, String> {
     match tokio::time::timeout(CALL, call).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().generation),
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("no answer within {CALL:?}")),
+        Err(_) => Err(format!("no response within {CALL:?}")),
     }
 }
 
@@ -482,7 +488,7 @@ async fn set_tiers(uri: &str, request: &v1::SetTiersRequest) -> Result<u64, Stri
     match tokio::time::timeout(CALL, client.set_tiers(request.clone())).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().generation),
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("no answer within {CALL:?}")),
+        Err(_) => Err(format!("no response within {CALL:?}")),
     }
 }
 

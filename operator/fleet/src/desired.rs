@@ -285,7 +285,7 @@ fn misfit(
     let next = told.iter().find_map(|(number, node)| Some((*number, held_tiers::undeclared(node, tiers)?)));
     let is_declared = |name: &str| tiers.iter().any(|tier| tier.name.as_str() == name);
     match roster.displace(next.filter(|_| may_begin), is_declared) {
-        Some((number, tier)) => Some((number, format!("{tier} was taken from its pool, and held records"))),
+        Some((number, tier)) => Some((number, format!("tier {tier} was removed from the pool while it held records"))),
         None => roster.numbers().find_map(|number| Some((number, placement.misfit(&node_name(pool, number), tiers)?))),
     }
 }
@@ -326,7 +326,7 @@ pub fn refusals(objects: &[Object]) -> Vec<String> {
     let mut refused = Vec::new();
     if clusters.len() > 1 {
         refused.push(format!(
-            "a fleet holds one StorageCluster, these are {}: give the other a fleet of its own (--home DIR)",
+            "a local cluster has one StorageCluster, but found {}: give each its own state directory (--home DIR)",
             clusters.join(", ")
         ));
     }

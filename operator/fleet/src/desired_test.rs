@@ -341,7 +341,7 @@ fn nodes_that_hold_records_in_a_tier_that_was_taken_away_are_replaced_one_after_
     assert!(leaving(&of(&with(&without, [7, 0]), &mut memory)).is_empty(), "and comes first");
     let first = of(&with(&without, [7, 7]), &mut memory);
     assert_eq!((first.nodes.len(), leaving(&first)), (3, vec!["main-0"]));
-    assert!(first.nodes["main-0"].misfit.as_ref().unwrap().starts_with("cold was taken"));
+    assert!(first.nodes["main-0"].misfit.as_ref().unwrap().starts_with("tier cold was removed"));
     let mut memory: Memory = serde_json::from_str(&serde_json::to_string(&memory).unwrap()).unwrap();
     let mut emptied = of(&with(&without, [0, 7]), &mut memory);
     assert_eq!(leaving(&emptied), ["main-0"], "it has emptied the tier by going, and goes on");

@@ -41,7 +41,7 @@ pub fn refusals(pool: &ValidatedPool, objects: &[Object]) -> Vec<String> {
     });
     lost.map(|(node, tier, keys)| {
         format!(
-            "StoragePool/{}: the tier {tier} cannot be taken away: on {node} it holds {keys} keys; move them with a Migration to a slower tier first; what the slowest one holds cannot leave it yet",
+            "StoragePool/{}: cannot remove tier {tier}: it holds {keys} keys on {node}; first move them to a slower tier with a Migration (moving keys out of the slowest tier is not supported yet)",
             pool.name
         )
     })

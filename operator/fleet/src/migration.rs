@@ -91,7 +91,7 @@ pub fn step(desired: Desired, parts: &BTreeMap<String, Part>) -> Step {
         }
         Desired::Cancel if running.is_empty() => {
             step.phase = MigrationPhase::Cancelled;
-            step.outcome = Some(format!("cancelled; {} bytes had moved and stay where they are", step.bytes));
+            step.outcome = Some(format!("cancelled; the {} bytes already moved are not moved back", step.bytes));
         }
         Desired::Cancel => step.cancel = running,
         // The other nodes end what they do first, so that the outcome says all of it.

@@ -150,7 +150,7 @@ impl Moves {
     /// How a move ended. Its id stays known if the node did not tell the end.
     async fn follow(&self, place: &Place, uri: &str, request: v1::MoveRangeRequest) -> Part {
         let Ok(mut client) = watch::admin(uri) else {
-            return Part::Failed { reason: format!("{uri} is no address") };
+            return Part::Failed { reason: format!("{uri} is not a valid address") };
         };
         let mut stream = match client.move_range(request).await {
             Ok(answer) => answer.into_inner(),
@@ -180,7 +180,7 @@ pub async fn cancel(uri: &str, id: u64) -> Result<(), tonic::Status> {
     let mut client = watch::admin(uri).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
     let call = client.cancel_move(v1::CancelMoveRequest { move_id: id });
     let answer = tokio::time::timeout(CALL, call).await;
-    match answer.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded(format!("no answer within {CALL:?}")))) {
+    match answer.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded(format!("no response within {CALL:?}")))) {
         Ok(_) => Ok(()),
         Err(status) if status.code() == Code::NotFound => Ok(()),
         Err(status) => Err(status),

@@ -83,7 +83,7 @@ impl<'a> Parts<'a> {
         tiers.sort_by_key(|tier| tier.rank);
         if let Some([one, other]) = tiers.array_windows().find(|[one, other]| one.rank == other.rank) {
             return Err(format!(
-                "{} and {} both have rank {}: every tier needs its own",
+                "{} and {} both have rank {}: every tier needs a unique rank",
                 one.name, other.name, one.rank
             ));
         }

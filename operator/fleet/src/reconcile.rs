@@ -182,7 +182,7 @@ fn lost_tier(name: &str, node: &DesiredNode, facts: Facts<'_>) -> Option<String>
     let stays = |name: &str| node.run.config.tiers.iter().any(|tier| tier.name == name);
     let (tier, keys) = held.into_iter().find(|(tier, keys)| !stays(tier) && *keys > 0)?;
     Some(format!(
-        "{tier} is not taken away from {name}: it holds {keys} keys, so another node takes its place when it is its turn; naming the tier again takes that back"
+        "tier {tier} is not removed from {name}: it holds {keys} keys, so the node will be replaced in its turn; add the tier to the pool again to cancel this"
     ))
 }
 

@@ -41,12 +41,12 @@ pub enum Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Copies(shard) => write!(out, "another voter of shard {shard} is away or lags"),
-            Self::Replicas(shard) => write!(out, "shard {shard} has fewer replicas than are declared"),
-            Self::Leader(shard) => write!(out, "nobody leads shard {shard}"),
+            Self::Copies(shard) => write!(out, "another voter of shard {shard} is unreachable or lagging"),
+            Self::Replicas(shard) => write!(out, "shard {shard} has fewer replicas than declared"),
+            Self::Leader(shard) => write!(out, "shard {shard} has no leader"),
             Self::Failed(shard) => write!(out, "another voter of shard {shard} has failed"),
-            Self::Job(shard) => write!(out, "a job of shard {shard} is under way"),
-            Self::Arrival(shard) => write!(out, "a copy of shard {shard} is arriving"),
+            Self::Job(shard) => write!(out, "a move, merge or membership change of shard {shard} is in progress"),
+            Self::Arrival(shard) => write!(out, "the node is receiving a replica of shard {shard}"),
         }
     }
 }

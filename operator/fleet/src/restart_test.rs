@@ -56,7 +56,7 @@ fn the_only_replica_of_a_new_shard_is_not_taken_away_before_there_are_others() {
         only.leads = true;
         only.members.retain(|member| member.node == 1);
     };
-    assert_eq!(reason(NOW, alone), why("shard 7 has fewer replicas than are declared"));
+    assert_eq!(reason(NOW, alone), why("shard 7 has fewer replicas than declared"));
     assert_eq!(reason(PATIENCE, alone), None, "nobody gives it any");
 }
 
@@ -72,7 +72,7 @@ fn a_node_whose_shards_are_whole_can_be_restarted_also_where_it_leads_them() {
 
 #[test]
 fn a_node_is_not_restarted_while_it_has_the_only_copy_however_long_that_takes() {
-    let lacks = why("another voter of shard 7 is away or lags");
+    let lacks = why("another voter of shard 7 is unreachable or lagging");
     for waited in [NOW, PATIENCE * 9] {
         assert_eq!(reason(waited, |statuses| of(statuses, "main-2").members[2].lag = Some(128)), lacks);
         assert_eq!(reason(waited, |statuses| of(statuses, "main-2").members[2].lag = None), lacks, "nobody knows");
@@ -93,20 +93,20 @@ fn a_missing_copy_is_told_before_anything_else_for_patience_with_the_rest_begins
         statuses.get_mut("main-1").unwrap().shards.insert(0, unled);
         of(statuses, "main-2").members[2].lag = None;
     };
-    assert_eq!(reason(NOW, both), why("another voter of shard 7 is away or lags"));
+    assert_eq!(reason(NOW, both), why("another voter of shard 7 is unreachable or lagging"));
 }
 
 #[test]
 fn a_leader_and_the_end_of_a_job_are_waited_for_but_not_for_ever() {
     let unled = |statuses: &mut BTreeMap<String, v1::NodeStatus>| of(statuses, "main-2").leads = false;
-    assert_eq!(reason(NOW, unled), why("nobody leads shard 7"));
+    assert_eq!(reason(NOW, unled), why("shard 7 has no leader"));
     assert_eq!(reason(PATIENCE, unled), None, "it may be for want of this restart");
     let busy = |paused: bool| {
         move |statuses: &mut BTreeMap<String, v1::NodeStatus>| {
             of(statuses, "main-2").job = Some(v1::ShardJob { paused, ..v1::ShardJob::default() });
         }
     };
-    assert_eq!(reason(NOW, busy(false)), why("a job of shard 7 is under way"));
+    assert_eq!(reason(NOW, busy(false)), why("a move, merge or membership change of shard 7 is in progress"));
     assert_eq!(reason(PATIENCE, busy(false)), None);
     assert_eq!(reason(NOW, busy(true)), None, "a person has paused it");
 }
@@ -122,7 +122,7 @@ fn a_node_that_is_being_given_a_copy_is_left_alone_but_not_for_ever() {
             of(statuses, "main-2").job = Some(v1::ShardJob { to, paused, ..v1::ShardJob::default() });
         }
     };
-    assert_eq!(reason(NOW, arrives(1, false)), why("a copy of shard 7 is arriving"));
+    assert_eq!(reason(NOW, arrives(1, false)), why("the node is receiving a replica of shard 7"));
     assert_eq!(reason(PATIENCE, arrives(1, false)), None);
     assert_eq!(reason(NOW, arrives(3, false)), None, "another node gets it");
     assert_eq!(reason(NOW, arrives(1, true)), None, "a person has paused it");
@@ -148,7 +148,7 @@ fn a_replica_that_failed_is_no_copy_whatever_its_leader_says_and_may_itself_wait
     let leader = |statuses: &mut BTreeMap<String, v1::NodeStatus>| {
         of(statuses, "main-2").failure = "its consensus has stopped".to_owned();
     };
-    assert_eq!(reason(NOW, leader), why("nobody leads shard 7"), "it says so, and cannot");
+    assert_eq!(reason(NOW, leader), why("shard 7 has no leader"), "it says so, and cannot");
 }
 
 #[test]

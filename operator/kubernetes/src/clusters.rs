@@ -87,7 +87,7 @@ async fn keep(
                 if is_settled { jittered(CALM, &key) } else { busy }
             }
             Err(error) => {
-                tracing::warn!(namespace = key.0, cluster = key.1, error = %chain(&error), "a round failed and is tried again");
+                tracing::warn!(namespace = key.0, cluster = key.1, error = %chain(&error), "reconcile failed; retrying");
                 pause = (pause * 2).min(LONGEST_PAUSE);
                 // Whatever is heard: it may be the API server that has too much to do.
                 tokio::time::sleep(jittered(pause, &key)).await;
@@ -121,7 +121,7 @@ async fn round(
     settings: &Settings,
 ) -> Result<bool, HomeError> {
     if home.is_gone() {
-        let why = "there is no StorageCluster of the name that spec.cluster has, in this namespace: apply it";
+        let why = "there is no StorageCluster in this namespace with the name in spec.cluster: apply it";
         return home.tell_unfollowed(Reason::ReferenceNotFound, why).await.map(|()| true);
     }
     // Kubernetes removes or lets go of what it owns: nothing is made again, and nothing is given to it again.

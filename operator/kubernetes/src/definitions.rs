@@ -24,22 +24,22 @@ const LOOKS: u32 = 600;
 #[derive(Debug, thiserror::Error)]
 pub enum DefinitionError {
     /// Its file cannot be read.
-    #[error("read {}", .0.display())]
+    #[error("cannot read {}", .0.display())]
     Read(PathBuf, #[source] std::io::Error),
     /// Its file holds no object.
-    #[error("parse {}", .0.display())]
+    #[error("cannot parse {}", .0.display())]
     Parse(PathBuf, #[source] serde_yaml::Error),
     /// The API server does not take it.
-    #[error("apply the definition {0}")]
+    #[error("cannot apply CRD {0}")]
     Apply(String, #[source] Box<kube::Error>),
     /// The API server takes it, and does not serve it.
-    #[error("{0} is not established: `kubectl describe crd {0}` says why")]
+    #[error("CRD {0} is not established: see `kubectl describe crd {0}`")]
     NotEstablished(String),
     /// The API server does not show it.
-    #[error("read the definition {0}")]
+    #[error("cannot read CRD {0}")]
     Get(String, #[source] Box<kube::Error>),
     /// It is older than this operator.
-    #[error("the definition {0} has no field {1}: apply files/crds of this operator's chart, or set crds.install")]
+    #[error("CRD {0} has no field {1}: apply files/crds of this operator's chart, or set crds.install")]
     Outdated(String, String),
 }
 
@@ -56,7 +56,7 @@ pub async fn define(client: Client, file: &Path, version: &Version) -> Result<()
     let api = api(client);
     let installed = api.get_opt(&name).await.map_err(failed)?;
     if let Some(newer) = installed.as_ref().and_then(chart_version).filter(|installed| installed > version) {
-        tracing::info!(name, %newer, "the definition of a newer chart stays");
+        tracing::info!(name, %newer, "keeping the CRD of a newer chart");
         return Ok(());
     }
     // Only over the one that was compared.
@@ -65,7 +65,7 @@ pub async fn define(client: Client, file: &Path, version: &Version) -> Result<()
     api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&definition)).await.map_err(failed)?;
     for _ in 0..LOOKS {
         if is_established(&api.get(&name).await.map_err(failed)?) {
-            tracing::info!(name, %version, "defined");
+            tracing::info!(name, %version, "applied the CRD");
             return Ok(());
         }
         tokio::time::sleep(LOOK).await;

@@ -70,7 +70,7 @@ impl Election {
             match self.look(&mut seen).await {
                 Ok(Decision::Renew) => return,
                 Ok(_) => {}
-                Err(error) => tracing::warn!(%error, lease = self.name, "the lease cannot be read or written"),
+                Err(error) => tracing::warn!(%error, lease = self.name, "cannot read or update the leader lease"),
             }
             tokio::time::sleep(EVERY).await;
         }
@@ -104,7 +104,7 @@ impl Election {
             && held(&lease).is_some_and(|held| held.by == self.me)
             && let Err(error) = self.write(lease, "").await
         {
-            tracing::warn!(%error, lease = self.name, "the lease is not given up: it runs out by itself");
+            tracing::warn!(%error, lease = self.name, "cannot release the leader lease; it will expire");
         }
     }
 

@@ -26,41 +26,41 @@ const CHECK: Duration = Duration::from_secs(30);
 /// buffers, and hundreds of stores would all ask at once.
 const REQUESTS: usize = 16;
 
-/// The Thermocline operator.
+/// The Kubernetes operator for Thermocline clusters.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// Follow the objects of this namespace alone; by default those of all.
+    /// Watch only this namespace. Default: all namespaces.
     #[arg(long, env = "THERMOCLINE_OPERATOR_NAMESPACE")]
     namespace: Option<String>,
-    /// The image of the nodes, where a StorageCluster names none; {version} is its version.
+    /// Node image for a StorageCluster that sets no spec.image. {version} is replaced with its spec.version.
     #[arg(long, env = "THERMOCLINE_NODE_IMAGE", default_value = "thermocline/thermocline:{version}")]
     node_image: String,
-    /// The namespace of the lease by which one of several operators acts.
+    /// Namespace of the Lease for leader election.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     lease_namespace: String,
-    /// The lease; operators that follow other namespaces have another one.
+    /// Name of the Lease. Operators that watch different namespaces need different Leases.
     #[arg(long, env = "THERMOCLINE_OPERATOR_LEASE", default_value = "thermocline-operator")]
     lease: String,
-    /// This operator's name among them.
+    /// Identity of this operator instance in leader election and events.
     #[arg(long, env = "POD_NAME", required_unless_present_any = ["rights", "define"])]
     identity: Option<String>,
-    /// Where metrics and health are told.
+    /// Listen address for metrics and health probes.
     #[arg(long, env = "THERMOCLINE_OPERATOR_HTTP", default_value = "0.0.0.0:8080")]
     http: SocketAddr,
-    /// Only check that everything can be read that the operator needs, and end.
+    /// Check that the CRDs are up to date and that all watched resources can be listed, then exit.
     #[arg(long)]
     check: bool,
-    /// Print the rights that the operator needs, and end.
+    /// Print the RBAC rules that the operator needs, then exit.
     #[arg(long)]
     rights: bool,
-    /// Apply the definitions of kinds in these files, unless those of a newer chart are there, and end.
+    /// Apply the CRDs in these files, then exit. A CRD that a newer chart installed is kept.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     define: Vec<PathBuf>,
-    /// The version of the chart that they are of.
+    /// Version of the chart that contains the CRDs of --define.
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     chart_version: semver::Version,
-    /// Which logs are written.
+    /// Log filter: a level such as debug, or per-module directives as in `RUST_LOG`.
     #[arg(long, env = "THERMOCLINE_LOG", default_value = "info")]
     log: String,
 }
@@ -78,7 +78,7 @@ async fn main() -> ExitCode {
     match run(arguments).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "the operator ends");
+            tracing::error!(error = format!("{error:#}"), "the operator is exiting");
             ExitCode::FAILURE
         }
     }
@@ -87,8 +87,8 @@ async fn main() -> ExitCode {
 async fn run(arguments: Arguments) -> Result<()> {
     let metrics = Arc::new(Metrics::new()?);
     // Of its own: the lease is renewed in time however many requests of the stores wait.
-    let for_lease = client(&metrics).await.context("find the API server")?;
-    let client = client(&metrics).await.context("find the API server")?;
+    let for_lease = client(&metrics).await.context("cannot configure the Kubernetes client")?;
+    let client = client(&metrics).await.context("cannot configure the Kubernetes client")?;
     if !arguments.define.is_empty() {
         for file in &arguments.define {
             define(client.clone(), file, &arguments.chart_version).await?;
@@ -113,27 +113,30 @@ async fn run(arguments: Arguments) -> Result<()> {
     if arguments.check {
         check_definitions(client.clone()).await?;
         let read = tokio::time::timeout(CHECK, Cache::watch(&client, &scope)).await;
-        return read.context("not everything can be read; the log says what")?.map(drop).context("read the objects");
+        return read
+            .context("timed out listing the required resources; see the log for the failed requests")?
+            .map(drop)
+            .context("cannot list the required resources");
     }
     let (read, is_read) = watch::channel(false);
     let work = async {
         // The others watch too, so that whoever takes over knows everything at once.
-        let cache = Cache::watch(&client, &scope).await.context("read the objects")?;
+        let cache = Cache::watch(&client, &scope).await.context("cannot list the required resources")?;
         check_definitions(client.clone()).await?;
         read.send_replace(true);
         election.win().await;
         metrics.leader.set(1);
         metrics.tell_clusters(Arc::clone(&cache))?;
-        tracing::info!("this operator acts");
+        tracing::info!("acquired the leader lease");
         tokio::select! {
-            ended = keep_clusters(client.clone(), cache, settings) => Err(ended).context("look after a cluster"),
+            ended = keep_clusters(client.clone(), cache, settings) => Err(ended).context("a cluster's reconcile loop failed"),
             lost = election.hold() => Err(lost.into()),
         }
     };
     tokio::select! {
         ended = work => return ended,
         ended = serve(arguments.http, Arc::clone(&metrics), is_read) => {
-            return ended.with_context(|| format!("tell metrics and health on {}", arguments.http));
+            return ended.with_context(|| format!("cannot serve metrics and health probes on {}", arguments.http));
         }
         _ = term.recv() => {}
         _ = interrupt.recv() => {}

@@ -192,24 +192,24 @@ fn within_budget(view: &View<'_>, ledger: &Ledger, policy: &Policy, candidate: &
             let sends = |node: &crate::NodeId| view.fleet.node(*node).is_some_and(|node| !node.is_silent());
             if let Some((node, counts)) = count(from.filter(sends)) {
                 let open = if critical { counts.critical_out } else { counts.moves_out };
-                node_has(node, "moves out of it", open, budget.moves_out)?;
+                node_has(node, "outgoing moves", open, budget.moves_out)?;
             }
             if let Some((node, counts)) = count(to) {
                 let open = if critical { counts.critical_in } else { counts.moves_in };
-                node_has(node, "moves into it", open, budget.moves_in)?;
+                node_has(node, "incoming moves", open, budget.moves_in)?;
             }
         }
         Change::ChangeTier { .. } => {
             if let Some((node, counts)) = count(from) {
-                node_has(node, "moves out of it", counts.moves_out, budget.moves_out)?;
+                node_has(node, "outgoing moves", counts.moves_out, budget.moves_out)?;
             }
         }
         Change::TransferLeader { .. } => {
             if let Some((node, counts)) = count(from) {
-                node_has(node, "leaders leaving it", counts.leaders_out, budget.leader_moves)?;
+                node_has(node, "outgoing leadership transfers", counts.leaders_out, budget.leader_moves)?;
             }
             if let Some((node, counts)) = count(to) {
-                node_has(node, "leaders coming to it", counts.leaders_in, budget.leader_moves)?;
+                node_has(node, "incoming leadership transfers", counts.leaders_in, budget.leader_moves)?;
             }
         }
         Change::SplitShard { .. } | Change::MergeShards { .. } => {

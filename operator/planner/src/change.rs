@@ -193,7 +193,7 @@ impl fmt::Display for Change {
                 write!(formatter, "remove the {role} replica of {shard} from {from}")
             }
             Self::TransferLeader { shard, from, to } => {
-                write!(formatter, "lead {shard} from {to} instead of {from}")
+                write!(formatter, "transfer leadership of {shard} from {from} to {to}")
             }
             Self::SplitShard { shard, .. } => write!(formatter, "split {shard}"),
             Self::MergeShards { left, right } => write!(formatter, "merge {right} into {left}"),

@@ -68,10 +68,10 @@ impl fmt::Display for Figure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::DiskPercent => "disk usage",
-            Self::TierPercent(rank) => return write!(formatter, "usage of the tier of {rank}"),
+            Self::TierPercent(rank) => return write!(formatter, "tier usage at {rank}"),
             Self::CpuPercent => "CPU usage",
             Self::IoPercent => "device utilisation",
-            Self::Members => "members",
+            Self::Members => "replica count",
             Self::ReadReplicas => "read replicas",
             Self::LatencyMillis => "latency",
             Self::ShardBytes => "size",

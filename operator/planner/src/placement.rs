@@ -30,13 +30,13 @@ pub(crate) fn ready(view: &View<'_>, place: usize, shard: &Shard, cannot_wait: b
     let node = &view.fleet.nodes()[place];
     let not_ready = |why| Err(Refusal::TargetNotReady { node: node.id, why });
     if node.is_silent() {
-        return not_ready("it is silent");
+        return not_ready("it is unreachable");
     }
     if node.is_draining() {
         return not_ready("it is being drained");
     }
     if node.read_only {
-        return not_ready("it takes no writes");
+        return not_ready("it is read-only");
     }
     if node.pool != shard.pool {
         return not_ready("it is in another pool");

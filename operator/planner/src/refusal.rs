@@ -36,88 +36,88 @@ macro_rules! refusals {
 refusals! {
     /// The policy is paused.
     Paused { /** The pool. */ pool: PoolName }
-        "moves of pool {pool} are paused by its policy";
+        "moves in pool {pool} are paused by its policy";
     /// The policy has nothing done for the reason.
     Disabled { /** The pool. */ pool: PoolName, /** The reason. */ reason: Reason }
-        "the policy of pool {pool} has nothing moved for {reason}";
+        "the policy of pool {pool} disables moves for {reason}";
     /// The move can wait, and no window is open.
     OutsideWindows { /** The pool. */ pool: PoolName }
-        "no window of the policy of pool {pool} is open, and the move can wait";
+        "the policy of pool {pool} has no open window, and the move is not urgent";
     /// Nobody could carry it out.
     NotPossible { /** What is missing. */ what: &'static str, /** The move. */ change: Change }
-        "this version does not have {what}, so this is not done: {change}";
+        "this version does not support {what}, so it cannot {change}";
     /// Something else is done to the shard.
     ShardBusy { /** The shard. */ shard: ShardId }
-        "{shard} has an open move; it has one at a time";
+        "{shard} already has an open move; a shard can have only one at a time";
     /// The shard moved a moment ago.
     MinResidency { /** The shard. */ shard: ShardId, /** How long it stays. */ left: Duration }
-        "{shard} moved a short while ago and stays as it is for {} s more", left.as_secs();
+        "{shard} moved recently and cannot move again for {} s", left.as_secs();
     /// The shard has moved often enough.
     MovesPerShard { /** The shard. */ shard: ShardId, /** How many moves a day has. */ limit: u32 }
-        "{shard} was moved {limit} times within a day, as often as the policy allows";
+        "{shard} has reached the policy's limit of {limit} moves per day";
     /// A node's figures are older than its last move.
     Cooldown { /** The node. */ node: NodeId, /** How long it waits. */ left: Duration }
-        "load moved from or to {node} a moment ago; it is left alone for {} s more, until it was measured again", left.as_secs();
+        "load recently moved from or to {node}; it is in cooldown for another {} s, until its load is measured again", left.as_secs();
     /// A node has as many moves as it may.
     NodeBudget { /** The node. */ node: NodeId, /** Which moves. */ what: &'static str, /** How many. */ limit: u32 }
-        "{node} has {limit} {what} under way, as many as the policy allows";
+        "{node} has reached the policy's limit of {limit} concurrent {what}";
     /// The cluster has as many moves as it may.
     ClusterBudget { /** Which moves. */ what: &'static str, /** How many. */ limit: u32 }
-        "the cluster has {limit} {what} open, as many as the policy allows";
+        "the cluster has reached the policy's limit of {limit} open {what}";
     /// The day has no bytes left.
     DailyBytes { /** Bytes it would take. */ bytes: u64, /** Bytes a day has. */ limit: u64 }
-        "moving {bytes} bytes would exceed the {limit} bytes that the policy allows for a day";
+        "moving {bytes} bytes would exceed the policy's limit of {limit} bytes per day";
     /// A member of the shard is not sound.
     ReplicaUnsound { /** The shard. */ shard: ShardId, /** The member. */ replica: ReplicaId, /** Where it is. */ node: NodeId }
-        "{replica} of {shard} on {node} is not healthy or not caught up; a shard is changed only while all its other members are";
+        "{replica} of {shard} on {node} is unhealthy or lagging; a shard is changed only while all its other replicas are healthy and caught up";
     /// Nobody leads the shard.
     NoLeader { /** The shard. */ shard: ShardId }
-        "{shard} has no leader that could carry out a move";
+        "{shard} has no leader to carry out a move";
     /// Its leader has not said yet what the shard holds.
     NotMeasured { /** The shard. */ shard: ShardId }
-        "it is not known yet what {shard} holds";
+        "the size of {shard} is not known yet";
     /// More nodes are silent than one.
     SeveralNodesLost { /** How many. */ silent: usize }
-        "{silent} nodes that hold members are silent; members are replaced only where exactly one looks lost, so this needs a person (or the nodes back)";
+        "{silent} nodes with replicas are unreachable; replicas are replaced automatically only when exactly one node is lost, so bring the nodes back or intervene manually";
     /// A node is silent, but not for long.
     NotYetLost { /** The node. */ node: NodeId, /** How long it has. */ left: Duration }
-        "{node} is silent; it counts as lost in {} s", left.as_secs();
+        "{node} is unreachable; it counts as lost in {} s", left.as_secs();
     /// No other copy is left.
     NoCopyLeft { /** The shard. */ shard: ShardId, /** The node that is lost. */ node: NodeId }
-        "the members of {shard} without the one on {node} are no majority; it cannot be rebuilt from them";
+        "{shard} has no quorum without its replica on {node}, so that replica cannot be rebuilt";
     /// The pool has fewer nodes than a shard has members.
     TooFewNodes { /** The pool. */ pool: PoolName, /** Nodes that members need. */ wanted: u32, /** Nodes it has. */ nodes: u32 }
-        "pool {pool} has {nodes} nodes for members, but its replication needs {wanted}";
+        "pool {pool} has {nodes} nodes available for replicas, but its replication factor needs {wanted}";
     /// No node can take the member.
     NoTarget { /** The shard. */ shard: ShardId, /** Why the most promising one cannot. */ because: Option<Box<Refusal>> }
-        "no node of its pool can take a member of {shard}{}", because.as_ref().map_or_else(String::new, |refusal| format!(": {refusal}"));
+        "no node in the pool can take a replica of {shard}{}", because.as_ref().map_or_else(String::new, |refusal| format!(": {refusal}"));
     /// Nothing on a node can go where it would be better.
     NoRelief { /** The node. */ node: NodeId, /** What it has too much of. */ figure: Figure }
-        "nothing that is on {node} would lower its {figure} without making another node worse";
+        "no move from {node} would lower its {figure} without making another node worse";
     /// The target is not there, is leaving, or is another pool's.
     TargetNotReady { /** The node. */ node: NodeId, /** What it lacks. */ why: &'static str }
-        "{node} cannot take anything: {why}";
+        "{node} cannot be the target of a move: {why}";
     /// The target is not well.
     TargetUnhealthy { /** The node. */ node: NodeId, /** Its score. */ points: u8 }
-        "{node} has a health score of {points}, too low to be given anything";
+        "{node} has a health score of {points}, too low for the target of a move";
     /// The target has a member already.
     TwoMembers { /** The shard. */ shard: ShardId, /** The node. */ node: NodeId }
-        "{node} already has a member of {shard}; two on one node would fail together";
+        "{node} already has a replica of {shard}; two on one node would fail together";
     /// A node has as many replicas as it may.
     TooManyReplicas { /** The node. */ node: NodeId, /** How many. */ limit: u32 }
-        "{node} has {limit} replicas, as many as consensus is good for on one node; the pool needs more nodes";
+        "{node} has reached the limit of {limit} replicas per node; the pool needs more nodes";
     /// The members would be in fewer zones.
     FewerZones { /** The shard. */ shard: ShardId, /** The node. */ node: NodeId }
-        "with a member on {node} the members of {shard} would be in fewer zones than now";
+        "moving a replica to {node} would spread {shard} over fewer zones";
     /// A tier of the target would be too full.
     NoRoom { /** The node. */ node: NodeId, /** The shard. */ shard: ShardId }
         "no tier of {node} can take {shard} and stay under its high watermark";
     /// The target would be overloaded.
     WouldOverload { /** The node. */ node: NodeId, /** What of it. */ figure: Figure, /** How much it would be. */ percent: f64 }
-        "the {figure} of {node} would be {percent:.0} %, over its trigger";
+        "the {figure} of {node} would be {percent:.0} %, over its trigger threshold";
     /// The move would not bring two nodes nearer to each other.
     WouldBeWorse { /** The node that gives. */ from: NodeId, /** The node that takes. */ to: NodeId, /** What it is about. */ figure: Figure }
-        "{to} would be worse off in {figure} than {from}, which the move is to help";
+        "a move from {from} to {to} would not even out their {figure}";
     /// The move would raise the imbalance.
     WouldUnbalance { /** The node that would deviate. */ node: NodeId, /** What it is about. */ figure: Figure, /** By how much it would deviate from the mean. */ percent: f64 }
         "the {figure} of {node} would deviate by {percent:.0} % from the mean, more than any node does now";
@@ -126,19 +126,19 @@ refusals! {
         "{shard} should be split, but no key is known that leaves at least a quarter on each side";
     /// Neighbours that could be merged are not on the same nodes.
     MembersDiffer { /** The left one. */ left: ShardId, /** The right one. */ right: ShardId }
-        "{left} and {right} are small and idle, but their members are not on the same nodes in the same roles";
+        "{left} and {right} are small and idle, but their replicas are not on the same nodes in the same roles";
     /// Neighbours that could be merged are too young.
     TooYoung { /** The shard. */ shard: ShardId, /** How long it waits. */ left: Duration }
-        "{shard} is small and idle, but can be merged in {} s only", left.as_secs();
+        "{shard} is small and idle, but cannot be merged for another {} s", left.as_secs();
     /// What the move was for is no longer so.
     NotNeeded { /** The move. */ change: Change }
-        "what was to be mended is so no longer: {change}";
+        "the move is no longer needed: {change}";
     /// The shard has changed since.
     Changed { /** The shard. */ shard: ShardId, /** What of it. */ what: &'static str }
         "the {what} of {shard} has changed since the move was planned";
     /// The shard or node is gone.
     Gone { /** The move. */ change: Change }
-        "the shard, member or node is no longer there: {change}";
+        "the shard, replica or node no longer exists: {change}";
 }
 
 /// Refusals of a plan: all are counted, some of each kind are kept.

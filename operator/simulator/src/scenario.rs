@@ -240,7 +240,7 @@ pub struct PolicySettings {
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
     /// Not the form of a scenario.
-    #[error("the scenario cannot be read: {0}")]
+    #[error("cannot parse the scenario: {0}")]
     Form(#[from] serde_yaml::Error),
     /// A figure that makes no fleet.
     #[error("{field} is {value}; it must be {allowed}")]
@@ -283,7 +283,12 @@ impl Scenario {
             figure("the number of zones", group.zones.len() as f64, !group.zones.is_empty(), "at least 1")?;
             figure("the number of tiers", group.tiers.len() as f64, (1..=4).contains(&group.tiers.len()), "1 to 4")?;
             let rising = group.tiers.windows(2).all(|pair| pair[0].rank < pair[1].rank);
-            figure("the rank of a tier", f64::from(group.tiers[0].rank), rising, "less than that of the next one")?;
+            figure(
+                "the rank of a tier",
+                f64::from(group.tiers[0].rank),
+                rising,
+                "less than the rank of the next tier",
+            )?;
         }
         for group in &self.shards {
             figure("operations", group.operations, group.operations >= 0.0, "at least 0")?;
@@ -297,9 +302,9 @@ impl Scenario {
             share("amplitude", curve.amplitude)?;
         }
         for spot in &self.load.hot_spots {
-            share("from of a hot spot", spot.from)?;
-            share("width of a hot spot", spot.width)?;
-            figure("factor of a hot spot", spot.factor, spot.factor >= 0.0, "at least 0")?;
+            share("`from` of a hot spot", spot.from)?;
+            share("`width` of a hot spot", spot.width)?;
+            figure("`factor` of a hot spot", spot.factor, spot.factor >= 0.0, "at least 0")?;
         }
         let in_fleet = |failure: &&Failure| !(1..=nodes).contains(&failure.node);
         match self.failures.iter().find(in_fleet) {

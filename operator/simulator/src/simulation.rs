@@ -28,7 +28,7 @@ const HOT_KEYS: u64 = 1_000;
 #[derive(Debug, thiserror::Error)]
 pub enum SimulationError {
     /// The fleet contradicts itself.
-    #[error("the simulated fleet contradicts itself after {second} s")]
+    #[error("the simulated cluster's state is inconsistent after {second} s")]
     Fleet {
         /// Simulated seconds since the beginning.
         second: u64,

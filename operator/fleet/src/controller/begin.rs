@@ -39,7 +39,10 @@ impl<H: Home> Controller<H> {
             Begin::Initialize(node) => {
                 let id = cluster.metadata.uid.clone().unwrap_or_default();
                 match self.initialize(&node, id).await {
-                    Ok(()) => self.note(Kind::StorageCluster, &name, "Begun", &format!("on {node}")).await,
+                    Ok(()) => {
+                        self.note(Kind::StorageCluster, &name, "Begun", &format!("bootstrapped the cluster on {node}"))
+                            .await
+                    }
                     Err(reason) => self.failed(Kind::StorageCluster, &name, "BeginRefused", &reason).await,
                 }
             }
@@ -48,12 +51,12 @@ impl<H: Home> Controller<H> {
     }
 
     async fn initialize(&self, node: &str, cluster_id: String) -> Result<(), String> {
-        let uri = self.watches.heard_at(node).ok_or_else(|| format!("{node} is not heard"))?;
+        let uri = self.watches.heard_at(node).ok_or_else(|| format!("{node} is unreachable"))?;
         let mut client = watch::admin(&uri).map_err(|error| error.to_string())?;
         match tokio::time::timeout(PATIENCE, client.initialize(v1::InitializeRequest { cluster_id })).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err(format!("no answer within {PATIENCE:?}")),
+            Err(_) => Err(format!("no response within {PATIENCE:?}")),
         }
     }
 }

@@ -56,15 +56,16 @@ impl<H: Home> Controller<H> {
             roster::strike_off(&mut self.memory.rosters, name);
             self.unstarted.remove(name);
             self.lost.remove(name);
-            let why = format!("{what}: another node takes its place");
+            let why = format!("{what}; a new node replaces this one");
             tracing::warn!(node = name, why);
             self.warn(Kind::StorageNode, name, "DisksGone", &why).await;
             return;
         }
         // After a start nobody leads for a moment.
         if self.lost.entry(name.to_owned()).or_insert_with(Instant::now).elapsed() >= GIVEN_UP {
-            let why =
-                format!("{what}, and the other nodes do not all serve or lack some of the keys: bring its disks back");
+            let why = format!(
+                "{what}; the node cannot be replaced while other nodes are not serving or lack some of the keys: restore its disks"
+            );
             self.failed(Kind::StorageNode, name, "CannotStart", &why).await;
             self.unstarted.insert(name.to_owned(), why);
         }

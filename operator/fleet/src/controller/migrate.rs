@@ -70,7 +70,7 @@ impl<H: Home> Controller<H> {
             }
             let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), scope, desired).await;
             if step.phase != phase {
-                let message = step.outcome.clone().unwrap_or_else(|| format!("to {to_tier}"));
+                let message = step.outcome.clone().unwrap_or_else(|| format!("tier move to {to_tier}"));
                 self.note(Kind::Migration, object.name(), &format!("{:?}", step.phase), &message).await;
             }
             if step.phase.is_final() {
@@ -104,7 +104,7 @@ impl<H: Home> Controller<H> {
             if let Some(uri) = self.watches.heard_at(&node)
                 && let Err(status) = self.moves.cancel(uid, &node, &uri).await
             {
-                tracing::warn!(node, reason = status.message(), "a move that nothing asks for is not ended yet");
+                tracing::warn!(node, reason = status.message(), "cannot cancel an orphaned tier move yet");
             }
         }))
         .await;
@@ -156,7 +156,7 @@ impl<H: Home> Controller<H> {
         let mut step = migration::step(wanted, &self.moves.parts(uid, &nodes));
         if let (Some(why), MigrationPhase::Cancelled) = (give_up, step.phase) {
             step.phase = MigrationPhase::Failed;
-            step.outcome = Some(format!("{why}; {} bytes had moved and stay where they are", step.bytes));
+            step.outcome = Some(format!("{why}; the {} bytes already moved are not moved back", step.bytes));
         }
         let statuses = self.watches.latest();
         for node in step.begin.iter().filter(|_| !desired.paused) {

@@ -21,7 +21,7 @@ pub enum EndpointsError {
         source: io::Error,
     },
     /// It cannot be written as YAML.
-    #[error("cannot write the endpoints as YAML")]
+    #[error("cannot serialize the endpoints as YAML")]
     Yaml(#[source] serde_yaml::Error),
 }
 

@@ -73,7 +73,7 @@ impl EventLog {
     }
 
     fn cut(&mut self) -> Result<(), EventLogError> {
-        let failed = self.failed("cut");
+        let failed = self.failed("truncate");
         let text = fs::read_to_string(&self.path).map_err(&failed)?;
         let lines: Vec<&str> = text.lines().collect();
         let kept = &lines[lines.len().saturating_sub(KEPT)..];

@@ -61,7 +61,7 @@ pub enum LocalHomeError {
     },
     /// The program of the nodes does not start.
     #[error(
-        "cannot start {}; build it with `cargo build -p thermocline-node`, put it beside thermoctl or name it with THERMOCLINE_NODE_BINARY",
+        "cannot start {}; build it with `cargo build -p thermocline-node`, put it next to thermoctl, or set THERMOCLINE_NODE_BINARY to its path",
         program.display()
     )]
     Start {
@@ -72,7 +72,7 @@ pub enum LocalHomeError {
         source: io::Error,
     },
     /// A node that runs already is not run twice.
-    #[error("the node {node} runs already")]
+    #[error("node {node} is already running")]
     Runs {
         /// The node.
         node: String,
@@ -127,7 +127,7 @@ impl LocalHome {
         let settings = layout.create(HomeSettings::default())?;
         let now = Instant::now();
         let adopt = |(name, record): (String, NodeProcess)| {
-            tracing::info!(node = name, "a node that runs is taken up");
+            tracing::info!(node = name, "adopted a running node");
             let log_before = logs::length(&layout.node_log(&name));
             let state = State::Running { since: now };
             (name, Node { record, child: None, state, in_a_row: 0, ended: None, log_before })
@@ -185,7 +185,7 @@ impl LocalHome {
             State::Running { since } => (since, false),
             State::Stopping { since, killed } => {
                 if since.elapsed() > DRAIN && !killed {
-                    tracing::warn!(node = name, "the node does not drain and is ended");
+                    tracing::warn!(node = name, "node did not shut down in time; killing it");
                     // It is tried once; a process that cannot be signalled is seen to go on.
                     let _ = self.signal(name, &node.record.process, Signal::KILL);
                     node.state = State::Stopping { since, killed: true };
@@ -197,16 +197,16 @@ impl LocalHome {
             Some(child) => match child.try_wait() {
                 Ok(Some(status)) => (described(status), status.code() == Some(MISUSED_EXIT.into())),
                 Ok(None) => return,
-                Err(error) => (format!("it cannot be waited for: {error}"), false),
+                Err(error) => (format!("cannot wait for the node's process: {error}"), false),
             },
             None if process::is_alive(&node.record.process) => return,
-            None => ("it ended".to_owned(), false),
+            None => ("the node exited".to_owned(), false),
         };
         let log = self.layout.node_log(name);
         let reason = match logs::last_words_after(&log, node.log_before) {
             _ if asked => how,
             Some(words) if refused => format!("{how}: {words} (log: {})", log.display()),
-            Some(words) => format!("{how}; its last words: {words} (log: {})", log.display()),
+            Some(words) => format!("{how}; last log message: {words} (log: {})", log.display()),
             None => format!("{how} (log: {})", log.display()),
         };
         node.note_end(asked, refused && !asked, since.elapsed() >= GOOD_RUN, reason);
@@ -222,7 +222,7 @@ impl LocalHome {
     pub(super) fn bound_logs(&self) -> Result<(), LocalHomeError> {
         let logs = self.nodes.lock().keys().map(|name| self.layout.node_log(name)).collect::<Vec<_>>();
         let own = self.layout.supervisor_log();
-        logs.iter().chain([&own]).try_for_each(|log| logs::bound(log).map_err(failed("cut", log)))
+        logs.iter().chain([&own]).try_for_each(|log| logs::bound(log).map_err(failed("rotate", log)))
     }
 
     fn record_file(&self, name: &str) -> PathBuf {
@@ -237,7 +237,7 @@ impl LocalHome {
         let log_before = logs::length(&log_path);
         let errors = log.try_clone().map_err(failed("open", &log_path))?;
         for folder in run.config.tiers.iter().map(|tier| &tier.path).chain(run.config.root.iter()) {
-            std::fs::create_dir_all(folder).map_err(failed("make", folder))?;
+            std::fs::create_dir_all(folder).map_err(failed("create", folder))?;
         }
         let mut command = Command::new(&self.program);
         command.args(NodeProcess::arguments(&self.layout, &run.name));
@@ -255,8 +255,9 @@ impl LocalHome {
         let mut nodes = self.nodes.lock();
         let before = nodes.get(&run.name);
         let by_itself = before.and_then(|node| node.ended.as_ref()).is_some_and(|end| !end.asked);
-        let recorded = process::started(child.id()).map_err(failed("see the process in", Path::new("/proc"))).and_then(
-            |process| {
+        let recorded = process::started(child.id())
+            .map_err(failed("find the process in", Path::new("/proc")))
+            .and_then(|process| {
                 let restarts = before.map_or(0, |node| node.record.restarts) + u32::from(by_itself);
                 let (fingerprint, listen) = (run.fingerprint.clone(), Some(run.config.listen.clone()));
                 let record = NodeProcess { process, fingerprint, restarts, listen };
@@ -264,8 +265,7 @@ impl LocalHome {
                 let text = serde_json::to_vec(&record).map_err(|error| failed("write", &path)(error.into()))?;
                 write_in_one_step(&path, &text).map_err(failed("write", &path))?;
                 Ok(record)
-            },
-        );
+            });
         let record = match recorded {
             Ok(record) => record,
             Err(error) => {
@@ -300,11 +300,11 @@ fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Local
 
 fn described(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(0), _) => "it ended by itself".to_owned(),
-        (Some(code), _) if code == i32::from(MISUSED_EXIT) => "it refuses to start".to_owned(),
-        (Some(code), _) => format!("it ended with exit status {code}"),
-        (None, Some(signal)) => format!("it was ended by signal {signal}"),
-        (None, None) => "it ended".to_owned(),
+        (Some(0), _) => "the node exited with status 0".to_owned(),
+        (Some(code), _) if code == i32::from(MISUSED_EXIT) => "the node refuses to start".to_owned(),
+        (Some(code), _) => format!("the node exited with status {code}"),
+        (None, Some(signal)) => format!("the node was killed by signal {signal}"),
+        (None, None) => "the node exited".to_owned(),
     }
 }
 
@@ -409,7 +409,7 @@ impl Home for LocalHome {
     async fn memory(&self) -> Result<Memory, LocalHomeError> {
         let path = self.layout.memory();
         match std::fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| failed("understand", &path)(error.into())),
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| failed("parse", &path)(error.into())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Memory::default()),
             Err(error) => Err(failed("read", &path)(error)),
         }

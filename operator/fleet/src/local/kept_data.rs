@@ -30,7 +30,7 @@ pub(super) fn refusals(layout: &Layout, pool: &ValidatedPool) -> Result<Vec<Stri
         let node = &kept.node;
         for lost in kept.tiers.iter().filter(|tier| !named(&tier.name)) {
             wrong.push(format!(
-                "StoragePool/{}: the folder of {node} has the tier {} of an earlier pool, this one does not name it: {node} would not start where records are in it; apply the pool with this tier, and take it away once its nodes run and it is empty (a Migration to another tier moves its records)",
+                "StoragePool/{}: the directory of {node} has tier {} from an earlier pool, and this pool does not list it: {node} would not start if the tier holds records; apply the pool with this tier, and remove the tier once the nodes run and it is empty (a Migration to another tier moves its records)",
                 pool.name, lost.name
             ));
         }

@@ -52,7 +52,7 @@ pub enum LayoutError {
         source: io::Error,
     },
     /// The settings are not what was once written.
-    #[error("{} is not understood; restore it, or name another state folder", path.display())]
+    #[error("cannot parse {}; restore it, or use another state directory", path.display())]
     Settings {
         /// The file.
         path: PathBuf,
@@ -61,7 +61,7 @@ pub enum LayoutError {
         source: serde_yaml::Error,
     },
     /// The folder holds something else.
-    #[error("{} is not empty and holds no fleet; name an empty or new folder", path.display())]
+    #[error("{} is not empty and holds no local cluster; use an empty or new directory", path.display())]
     Foreign {
         /// The folder.
         path: PathBuf,
@@ -93,13 +93,13 @@ impl Layout {
             let path = path.to_owned();
             move |source| LayoutError::Io { attempt, path, source }
         };
-        fs::create_dir_all(&self.root).map_err(io("make", &self.root))?;
+        fs::create_dir_all(&self.root).map_err(io("create", &self.root))?;
         let mut entries = fs::read_dir(&self.root).map_err(io("read", &self.root))?;
         if entries.next().is_some() {
             return Err(LayoutError::Foreign { path: self.root.clone() });
         }
         for folder in [self.objects(), self.nodes(), self.runs()] {
-            fs::create_dir_all(&folder).map_err(io("make", &folder))?;
+            fs::create_dir_all(&folder).map_err(io("create", &folder))?;
         }
         let path = self.settings_file();
         let text =

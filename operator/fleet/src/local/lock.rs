@@ -27,7 +27,7 @@ pub struct SupervisorRecord {
 pub enum LockError {
     /// Another supervisor has it.
     #[error(
-        "a supervisor already runs for {}{}; change its fleet with `thermoctl apply -f DIR`, or stop it with `thermoctl local down`",
+        "a supervisor is already running for {}{}; update its cluster with `thermoctl apply -f DIR`, or stop it with `thermoctl local down`",
         folder.display(), process.map_or_else(String::new, |id| format!(" (process {id})"))
     )]
     Held {

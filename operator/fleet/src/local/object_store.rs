@@ -39,7 +39,7 @@ pub enum StoreError {
         source: io::Error,
     },
     /// A file does not hold an object.
-    #[error("{} is not an object of this version", path.display())]
+    #[error("{} is not a valid object for this version", path.display())]
     Object {
         /// The file.
         path: PathBuf,
@@ -140,12 +140,12 @@ impl ObjectStore {
             let (kind, name) = (new.kind(), new.name().to_owned());
             let exists = existing.iter().any(|old| old.kind() == kind && old.name() == name);
             if kind == Kind::StorageNode && !exists {
-                let why = "nodes are made from their pool; apply the StoragePool with more `replicas` instead";
+                let why = "nodes are created from their pool; apply the StoragePool with more `replicas` instead";
                 wrong.push(format!("{kind}/{name}: {why}"));
                 continue;
             }
             if planned.iter().any(|(other, _)| other.kind() == kind && other.name() == name) {
-                wrong.push(format!("{kind}/{name}: stands twice in the manifests; give it once"));
+                wrong.push(format!("{kind}/{name}: appears twice in the manifests; remove the duplicate"));
                 continue;
             }
             let old = existing.iter().find(|old| old.kind() == kind && old.name() == name);
@@ -238,7 +238,7 @@ impl ObjectStore {
         }
         if kind == Kind::StorageNode {
             return Err(StoreError::Refused(vec![format!(
-                "{kind}/{name}: nodes are made from their pool; delete the StoragePool instead"
+                "{kind}/{name}: nodes are created from their pool; delete the StoragePool instead"
             )]));
         }
         let left: Vec<Object> = objects
@@ -252,7 +252,7 @@ impl ObjectStore {
             let missing = format!("no {kind} {name:?}");
             let needs = |one: &Violation| match &one.object {
                 // It is there as long as they are asked about.
-                Some(other) if one.message.starts_with(&missing) => format!("{other}: {} names it", one.path),
+                Some(other) if one.message.starts_with(&missing) => format!("{other}: {} refers to it", one.path),
                 _ => one.to_string(),
             };
             let mut lines: Vec<String> = wrong.iter().map(needs).collect();

@@ -64,8 +64,8 @@ fn what_others_name_is_not_deleted() {
     let error = store.delete(Kind::StorageTier, "hot").unwrap_err();
     assert!(error.to_string().contains("StoragePool/main"), "{error}");
     let error = store.delete(Kind::StorageCluster, "demo").unwrap_err().to_string();
-    assert!(error.contains("StorageTier/hot: spec.cluster names it"), "{error}");
     assert!(!error.contains("none exists yet"), "there is one: {error}");
+    assert!(error.contains("StorageTier/hot: spec.cluster refers to it"), "{error}");
     assert!(store.delete(Kind::StoragePool, "main").unwrap());
     assert!(store.delete(Kind::StorageTier, "hot").unwrap());
     assert!(!store.delete(Kind::StorageTier, "hot").unwrap(), "it is gone");
@@ -138,7 +138,7 @@ fn a_tier_that_holds_data_is_not_taken_out_of_its_pool() {
     };
     store.write_status(node(7)).unwrap();
     let refused = store.apply(objects(&[POOL])).unwrap_err().to_string();
-    assert!(refused.contains("tier cold") && refused.contains("main-1 it holds 7 keys"), "{refused}");
+    assert!(refused.contains("tier cold") && refused.contains("it holds 7 keys on main-1"), "{refused}");
     assert!(refused.contains("Migration"), "{refused}");
     assert_eq!(store.apply(objects(&[&with_cold()])).unwrap(), [Change::Unchanged]);
     store.write_status(node(0)).unwrap();
@@ -179,6 +179,6 @@ fn a_pool_that_is_created_anew_keeps_the_tiers_of_the_records_in_its_folders() {
     left_data(&store);
     // Its nodes are no objects any more: nobody tells what the tier holds.
     let refused = store.apply(objects(&[POOL])).unwrap_err().to_string();
-    assert!(refused.contains("main-0 has the tier cold") && refused.contains("Migration"), "{refused}");
+    assert!(refused.contains("main-0 has tier cold") && refused.contains("Migration"), "{refused}");
     assert_eq!(store.apply(objects(&[&with_cold()])).unwrap(), [Change::Created]);
 }

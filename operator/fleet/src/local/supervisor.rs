@@ -30,7 +30,7 @@ pub enum SupervisorError {
     #[error(transparent)]
     Lock(#[from] LockError),
     /// The state folder cannot be used any more; nodes go on serving.
-    #[error("the state folder cannot be used")]
+    #[error("cannot use the state directory")]
     Home(#[from] LocalHomeError),
 }
 
@@ -70,13 +70,13 @@ pub async fn supervise(
                 if !told {
                     lock.record(true)?;
                     told = true;
-                    tracing::info!(nodes = round.wanted, "the fleet is supervised");
+                    tracing::info!(nodes = round.wanted, "supervising the local cluster");
                 }
             }
             // A disk that is full now may not be later; nodes go on meanwhile. A folder that is gone does not come back.
             Err(error) => {
                 failures += 1;
-                tracing::error!(error = %chain(&error), "a round failed and is tried again");
+                tracing::error!(error = %chain(&error), "reconcile failed; retrying");
                 if failures >= MANY_FAILURES && !matches!(layout.settings(), Ok(Some(_))) {
                     return Err(error.into());
                 }
@@ -87,7 +87,7 @@ pub async fn supervise(
             () = tokio::time::sleep(ROUND) => {}
             _ = logs.tick() => {
                 if let Err(error) = home.bound_logs() {
-                    tracing::warn!(error = %chain(&error), "a log is not bounded");
+                    tracing::warn!(error = %chain(&error), "cannot rotate a log");
                 }
             }
             () = async {
@@ -97,10 +97,10 @@ pub async fn supervise(
             } => {}
         }
     }
-    tracing::info!("the nodes are drained");
+    tracing::info!("shutting down the nodes");
     drain(&home).await?;
     controller.tell().await?;
-    tracing::info!("the fleet has stopped");
+    tracing::info!("the local cluster has stopped");
     drop(lock);
     Ok(Stopped::Drained)
 }

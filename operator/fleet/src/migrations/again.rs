@@ -49,7 +49,8 @@ pub fn comes_again(ended: &[EndedMigration], migration: &Migration, now: Timesta
     }
     let named = |known: &&EndedMigration| Some(&known.name) == migration.metadata.name.as_ref();
     let before = ended.iter().find(named).filter(|known| known.fingerprint == asked_for(migration))?;
-    let words = format!("it has ended before, and runs again only under another name: {}", before.outcome);
+    let words =
+        format!("this Migration has already finished, and runs again only under another name: {}", before.outcome);
     let generation = migration.metadata.generation;
     let status = migration.status.clone().unwrap_or_default();
     let mut told = MigrationStatus { phase: before.phase, observed_generation: generation, ..status };

@@ -88,10 +88,10 @@ impl Following<'_> {
     pub fn next(&self, known: &Known) -> Step {
         let Some(told) = led(known, self.change.shard().0) else {
             if is_absorbed(known, self.change.shard().0) {
-                let words = format!("{} has become a part of another shard", self.change.shard());
+                let words = format!("{} was merged into another shard", self.change.shard());
                 return step(MigrationPhase::Failed, 0, words);
             }
-            return step(MigrationPhase::Running, 0, format!("nobody leads {} now", self.change.shard()));
+            return step(MigrationPhase::Running, 0, format!("{} currently has no leader", self.change.shard()));
         };
         match self.change {
             Change::TransferLeader { to, .. } => {
@@ -118,18 +118,20 @@ impl Following<'_> {
             return step(MigrationPhase::Completed, 100, format!("done: {}", self.change));
         }
         match (&self.asking, self.desired) {
-            (AskState::UnderWay, _) => step(MigrationPhase::Running, 50, "the leader was asked".to_owned()),
-            (AskState::Refused(why), _) => step(MigrationPhase::Failed, 0, format!("the leader refuses: {why}")),
-            (_, Desired::Cancel) => step(MigrationPhase::Cancelled, 0, "cancelled before it was done".to_owned()),
+            (AskState::UnderWay, _) => {
+                step(MigrationPhase::Running, 50, "waiting for the leader's response".to_owned())
+            }
+            (AskState::Refused(why), _) => {
+                step(MigrationPhase::Failed, 0, format!("the leader refused the request: {why}"))
+            }
+            (_, Desired::Cancel) => step(MigrationPhase::Cancelled, 0, "cancelled before completion".to_owned()),
             _ if let Some(lost) = self.change.to().filter(|to| is_lost(known, to.0, self.lost_after)) => {
-                step(MigrationPhase::Failed, 0, format!("{lost} is lost: it cannot lead"))
+                step(MigrationPhase::Failed, 0, format!("{lost} is lost and cannot become the leader"))
             }
             (_, Desired::Pause) => step(MigrationPhase::Paused, 0, "spec.desired is Pause".to_owned()),
-            _ if self.age >= CALL => {
-                step(MigrationPhase::Failed, 0, format!("it was not done within {} s", CALL.as_secs()))
-            }
+            _ if self.age >= CALL => step(MigrationPhase::Failed, 0, format!("timed out after {} s", CALL.as_secs())),
             (AskState::Free, Desired::Run) => {
-                step(MigrationPhase::Running, 10, "the leader is asked".to_owned()).asks(self, epoch, ask)
+                step(MigrationPhase::Running, 10, "sending the request to the leader".to_owned()).asks(self, epoch, ask)
             }
         }
     }
@@ -142,18 +144,19 @@ impl Following<'_> {
             return self.ended(known, ended);
         }
         if self.is_forgotten(told) {
-            return step(MigrationPhase::Failed, 0, "how it ended is not known any more".to_owned());
+            return step(MigrationPhase::Failed, 0, "the outcome of the move is no longer known".to_owned());
         }
         match (&self.asking, self.desired) {
-            (AskState::UnderWay, _) => step(MigrationPhase::Running, 0, "the leader was asked".to_owned()),
-            (AskState::Refused(why), _) => step(MigrationPhase::Failed, 0, format!("the leader refuses: {why}")),
+            (AskState::UnderWay, _) => step(MigrationPhase::Running, 0, "waiting for the leader's response".to_owned()),
+            (AskState::Refused(why), _) => {
+                step(MigrationPhase::Failed, 0, format!("the leader refused the request: {why}"))
+            }
             (_, Desired::Cancel) => step(MigrationPhase::Cancelled, 0, "cancelled before anything changed".to_owned()),
             (_, Desired::Pause) => step(MigrationPhase::Paused, 0, "spec.desired is Pause".to_owned()),
             (AskState::Free, Desired::Run) => match self.begin() {
-                Some(begin) => {
-                    step(MigrationPhase::Running, 0, "the leader is asked".to_owned()).asks(self, self.epoch, begin)
-                }
-                None => step(MigrationPhase::Failed, 0, "it is no move of a replica".to_owned()),
+                Some(begin) => step(MigrationPhase::Running, 0, "sending the request to the leader".to_owned())
+                    .asks(self, self.epoch, begin),
+                None => step(MigrationPhase::Failed, 0, "the change is not a shard move".to_owned()),
             },
         }
     }
@@ -197,20 +200,24 @@ impl Following<'_> {
         let to_repair = lost_voter(known, told, self.lost_after).filter(|_| !self.is_critical);
         let behind_a_pause = to_repair.filter(|_| self.desired == Desired::Pause);
         match self.desired {
-            _ if job.cancelled => step.words = "what was begun is undone".to_owned(),
+            _ if job.cancelled => step.words = "rolling back the move".to_owned(),
             // It would wait for ever, for that node or for whoever paused it, and nothing else could be done for the shard meanwhile.
             // After the cut-over its leader gives that node up by itself.
             _ if !job.cut_over
                 && let Some(lost) = lost_arrival(known, job, self.lost_after).or(behind_a_pause) =>
             {
-                step.words = format!("{lost} is lost: what was begun is undone");
+                step.words = format!("{lost} is lost: the move is rolled back");
                 step.undone_for = Some(step.words.clone());
                 control.cancel = true;
             }
             Desired::Cancel | Desired::Pause if job.cut_over => {
-                let what = if job.kind == MERGE { "shards are one" } else { "members of the shard are changing" };
+                let what = if job.kind == MERGE {
+                    "shards are already merged"
+                } else {
+                    "shard's membership is already changing"
+                };
                 step.refused =
-                    Some(format!("{:?} is too late: the {what}, and the move goes on to its end", self.desired));
+                    Some(format!("{:?} is too late: the {what}, so the move runs to completion", self.desired));
             }
             Desired::Cancel => control.cancel = true,
             // It is a matter of seconds.
@@ -234,31 +241,35 @@ impl Following<'_> {
     fn ended(&self, known: &Known, ended: &v1::ShardJob) -> Step {
         let fresh = |node: u64| known.get(&node).filter(|heard| heard.is_fresh());
         match ended.outcome.as_str() {
-            "Done" if ended.kind == MERGE => step(MigrationPhase::Completed, 100, "the shards are one".to_owned()),
+            "Done" if ended.kind == MERGE => step(MigrationPhase::Completed, 100, "the shards are merged".to_owned()),
             "Cancelled" if ended.kind == MERGE && self.desired == Desired::Cancel => {
-                step(MigrationPhase::Cancelled, 0, "cancelled; both shards are as before".to_owned())
+                step(MigrationPhase::Cancelled, 0, "cancelled; both shards are unchanged".to_owned())
             }
             _ if ended.kind == MERGE => step(MigrationPhase::Failed, 0, ended.message.clone()),
             "Done" if ended.kind == READER => {
-                step(MigrationPhase::Completed, 100, "the new replica answers reads".to_owned())
+                step(MigrationPhase::Completed, 100, "the new replica serves reads".to_owned())
             }
-            "Done" if ended.leaving == 0 => step(MigrationPhase::Completed, 100, "the new replica votes".to_owned()),
+            "Done" if ended.leaving == 0 => {
+                step(MigrationPhase::Completed, 100, "the new replica is a voter".to_owned())
+            }
             "Done" => match fresh(ended.from) {
                 Some(source) if source.status.shards.iter().any(|shard| shard.replica == ended.leaving) => {
-                    step(MigrationPhase::Running, 98, format!("the copy on {} is removed", source.name))
+                    step(MigrationPhase::Running, 98, format!("removing the old replica from {}", source.name))
                 }
                 Some(source) => step(
                     MigrationPhase::Completed,
                     100,
-                    format!("the members changed, and {} has no copy", source.name),
+                    format!("the membership changed, and the old replica was removed from {}", source.name),
                 ),
                 // Whoever was there is gone, and knows by itself that it is no member when it is back.
-                None => {
-                    step(MigrationPhase::Completed, 100, format!("the members changed; {} is away", NodeId(ended.from)))
-                }
+                None => step(
+                    MigrationPhase::Completed,
+                    100,
+                    format!("the membership changed; {} is unreachable", NodeId(ended.from)),
+                ),
             },
             "Cancelled" if self.desired == Desired::Cancel => {
-                step(MigrationPhase::Cancelled, 0, "cancelled; the members are as before".to_owned())
+                step(MigrationPhase::Cancelled, 0, "cancelled; the membership is unchanged".to_owned())
             }
             "Cancelled" => step(MigrationPhase::Failed, 0, self.undone_for.unwrap_or(&ended.message).to_owned()),
             _ => step(MigrationPhase::Failed, 0, ended.message.clone()),
@@ -299,16 +310,20 @@ fn stage(told: &v1::ShardStatus, job: &v1::ShardJob) -> (MigrationPhase, i32, &'
     let arriving = told.members.iter().find(is_new).filter(|_| job.to != 0);
     let arrived = job.to == 0 || arriving.is_some_and(|member| member.votes);
     match arriving {
-        _ if job.kind == MERGE && job.cut_over => (Running, 95, "the shards are one"),
-        _ if job.kind == MERGE => (Running, 50, "the shard behind it is about to become a part of it"),
-        _ if arrived && job.leaving != 0 && !leaves => (Running, 97, "the copy that was replaced is removed"),
-        _ if arrived && job.to != 0 => (Running, 95, "the new replica votes, and the old one goes"),
-        _ if job.cut_over => (Running, 90, "the members change"),
+        _ if job.kind == MERGE && job.cut_over => (Running, 95, "the shards are merged"),
+        _ if job.kind == MERGE => (Running, 50, "preparing to merge the next shard into this one"),
+        _ if arrived && job.leaving != 0 && !leaves => (Running, 97, "removing the old replica"),
+        _ if arrived && job.to != 0 => {
+            (Running, 95, "the new replica is a voter; the old one is leaving the Raft group")
+        }
+        _ if job.cut_over => (Running, 90, "changing the shard's membership"),
         _ if job.paused => (Paused, copied(job), "spec.desired is Pause"),
-        _ if job.to == 0 => (Running, 10, "the replica goes"),
-        None => (Running, 1, "the new replica is made"),
-        Some(member) if member.lag.is_some_and(|lag| lag < COMPARED_LAG) => (Verifying, 85, "the copy is compared"),
-        Some(_) => (Running, copied(job), "the new replica is filled"),
+        _ if job.to == 0 => (Running, 10, "removing the replica"),
+        None => (Running, 1, "creating the new replica"),
+        Some(member) if member.lag.is_some_and(|lag| lag < COMPARED_LAG) => {
+            (Verifying, 85, "verifying the new replica")
+        }
+        Some(_) => (Running, copied(job), "copying data to the new replica"),
     }
 }
 

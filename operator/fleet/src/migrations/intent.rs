@@ -78,7 +78,7 @@ pub fn apart(known: &Known, left: ShardId, right: ShardId) -> Option<String> {
     };
     let (one, other) = (led(known, left.0)?, led(known, right.0));
     match other {
-        None => Some(format!("there is no shard behind {left} that could become a part of it, or nobody leads it")),
+        None => Some(format!("{left} has no next shard to merge with, or that shard has no leader")),
         Some(other) if places(one) != places(other) => {
             Some(format!("{right} is not on the same nodes as {left}: move its replicas there first"))
         }

@@ -84,8 +84,10 @@ impl Item {
         if !self.can_wait() || self.valid.approved {
             return None;
         }
-        let paused = (mode == Mode::Paused).then_some("the policy of its pool is paused");
-        paused.or_else(|| disabled.contains(&self.reason()).then_some("the policy of its pool has disabled its reason"))
+        let paused = (mode == Mode::Paused).then_some("the pool's MigrationPolicy is paused");
+        paused.or_else(|| {
+            disabled.contains(&self.reason()).then_some("the pool's MigrationPolicy disables moves for this reason")
+        })
     }
 
     /// Whether it hangs on the policy's mode: not what a person asks for, a drain among it, not what restores copies, and not a

@@ -80,7 +80,7 @@ fn object(proposal: &Proposal, spec: MigrationSpec, name: String, known: &Known,
     status.forecast = Some(Box::new(forecast::told(&proposal.forecast, known)));
     let phase = if proposal.needs_approval { MigrationPhase::Proposed } else { MigrationPhase::Approved };
     status.phase = phase;
-    super::conditions(&mut status.conditions, phase, "the planner has just made it", Some(1), now);
+    super::conditions(&mut status.conditions, phase, "created by the planner", Some(1), now);
     migration
 }
 
@@ -179,5 +179,5 @@ fn rests(item: &Item, base: &str, priority: Priority, now: Timestamp) -> bool {
 /// What an object is told to be that gave way.
 #[must_use]
 pub fn overtaken(item: &Item, by: &str, now: Timestamp) -> thermocline_crds::v1alpha1::MigrationStatus {
-    tell(item, MigrationPhase::Expired, &format!("{by} is more urgent for the same shard"), now)
+    tell(item, MigrationPhase::Expired, &format!("superseded by {by}, which is more urgent for the same shard"), now)
 }

@@ -62,14 +62,17 @@ impl Waiting {
             return Verdict::Cancel;
         }
         if self.planner_made && !self.approved && self.age >= PROPOSAL_LIFE {
-            let why = if self.needs_approval { "nobody approved it" } else { "it could not begin" };
+            let why =
+                if self.needs_approval { "the Migration was not approved" } else { "the Migration could not start" };
             return Verdict::Expire(format!("{why} within {minutes} minutes"));
         }
         if let Some(why) = self.unwanted {
             return Verdict::Expire(why.to_owned());
         }
         if self.needs_approval {
-            let words = format!("spec.approved: true lets it begin; it expires {minutes} minutes after it was made");
+            let words = format!(
+                "set spec.approved: true to start the move; the proposal expires {minutes} minutes after its creation"
+            );
             return Verdict::Propose(words);
         }
         if self.desired == Desired::Pause {

@@ -120,7 +120,7 @@ fn a_trigger_that_is_disabled_or_has_a_higher_threshold_proposes_nothing() {
     assert_led_from_near("mode: Auto");
     assert_led_from_near("mode: Auto, triggers: {disabled: [NodeOverload]}");
     let why = refused("mode: Auto, triggers: {disabled: [NetworkOptimization]}", RefusalKind::Disabled);
-    assert_eq!(why, "the policy of pool main has nothing moved for NetworkOptimization");
+    assert_eq!(why, "the policy of pool main disables moves for NetworkOptimization");
     assert_eq!(planned("mode: Auto, triggers: {crossZoneLatency: 150ms}", used_from_afar()).proposals, []);
 }
 
@@ -130,7 +130,7 @@ fn outside_its_windows_nothing_that_can_wait_is_begun_and_the_refusal_says_so() 
     assert_led_from_near("mode: Auto, windows: [{days: [Monday], from: '13:00', to: '14:00'}]");
     for closed in ["{from: '14:00', to: '13:00'}", "{days: [Tuesday], from: '13:00', to: '14:00'}"] {
         let why = refused(&format!("mode: Auto, windows: [{closed}]"), RefusalKind::OutsideWindows);
-        assert_eq!(why, "no window of the policy of pool main is open, and the move can wait");
+        assert_eq!(why, "the policy of pool main has no open window, and the move is not urgent");
     }
 }
 

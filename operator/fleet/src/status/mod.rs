@@ -137,29 +137,31 @@ impl View<'_> {
         let ready = match (invalid, down.as_slice()) {
             (Some(reason), _) => said(false, Reason::InvalidSpec, reason),
             (None, []) if nodes.is_empty() => {
-                said(false, Reason::ReferenceNotFound, "there is no node: apply a StoragePool")
+                said(false, Reason::ReferenceNotFound, "the cluster has no nodes: apply a StoragePool")
             }
             (None, []) if let Some((_, (reason, _))) = refusing.first() => {
                 let each = refusing.iter().map(|(name, (_, why))| format!("{name}: {why}"));
                 said(false, *reason, each.collect::<Vec<_>>().join("; "))
             }
             (None, []) => match &pending {
-                None => said(true, Reason::AsDeclared, format!("{} of {} nodes serve", up.len(), nodes.len())),
+                None => said(true, Reason::AsDeclared, format!("{} of {} nodes are serving", up.len(), nodes.len())),
                 Some(why) => said(false, Reason::Reconciling, why.as_str()),
             },
-            (None, down) => said(false, Reason::NodesNotReady, format!("{} do not serve", down.join(", "))),
+            (None, down) => said(false, Reason::NodesNotReady, format!("nodes not serving: {}", down.join(", "))),
         };
         self.set(to, ConditionType::Ready, ready, generation);
         let available = if up.is_empty() {
-            said(false, Reason::NoNodeReady, "no node serves")
+            said(false, Reason::NoNodeReady, "no node is serving")
         } else {
-            said(true, Reason::AsDeclared, format!("{} of {} nodes serve", up.len(), nodes.len()))
+            said(true, Reason::AsDeclared, format!("{} of {} nodes are serving", up.len(), nodes.len()))
         };
         self.set(to, ConditionType::Available, available, generation);
         let progressing = match pending {
-            _ if self.desired.paused => said(false, Reason::Paused, "spec.pause of the cluster holds everything back"),
+            _ if self.desired.paused => {
+                said(false, Reason::Paused, "reconciliation is paused by the cluster's spec.pause")
+            }
             Some(why) => said(true, Reason::Reconciling, why),
-            None => said(false, Reason::AsDeclared, "nothing is left to do"),
+            None => said(false, Reason::AsDeclared, "no changes are pending"),
         };
         self.set(to, ConditionType::Progressing, progressing, generation);
         let mut troubles: Vec<String> =
@@ -187,8 +189,10 @@ impl View<'_> {
                 let no_room =
                     [RefusalKind::TooFewNodes, RefusalKind::NoTarget].iter().find_map(|kind| self.refusals.get(kind));
                 waiting.push(match no_room {
-                    Some(why) => format!("{name} stays until the others have room for what it holds: {why}"),
-                    None => format!("{name} gives away what it holds"),
+                    Some(why) => {
+                        format!("{name} cannot be drained until the other nodes have room for its replicas: {why}")
+                    }
+                    None => format!("{name} is being drained"),
                 });
                 continue;
             }
@@ -197,14 +201,14 @@ impl View<'_> {
                 continue;
             }
             if let Some(wait) = self.plan.waits.get(*name) {
-                waiting.push(format!("{name} is restarted with what is declared once it can be spared: {wait}"));
+                waiting.push(format!("{name} will restart with the new configuration once that is safe: {wait}"));
                 continue;
             }
             let confirmed = self.statuses.get(*name).is_some_and(|status| {
                 status.policy_generation == node.policy.generation && status.tiers_generation == node.tiers.generation
             });
             if !self.runs_as_declared(name, node) || !confirmed {
-                waiting.push(format!("{name} is brought to what is declared"));
+                waiting.push(format!("{name} is being reconciled with the spec"));
             }
         }
         // Until the cluster has begun nobody takes a key.
@@ -214,10 +218,10 @@ impl View<'_> {
         let lacking: usize = lacking.sum();
         match (is_led, lacking) {
             _ if !waiting.is_empty() => {}
-            (false, _) => waiting.push("nobody leads a shard yet".to_owned()),
+            (false, _) => waiting.push("no shard has a leader yet".to_owned()),
             (true, 0) => {}
-            (true, 1) => waiting.push("a shard has fewer replicas than are declared".to_owned()),
-            (true, _) => waiting.push(format!("{lacking} shards have fewer replicas than are declared")),
+            (true, 1) => waiting.push("a shard has fewer replicas than declared".to_owned()),
+            (true, _) => waiting.push(format!("{lacking} shards have fewer replicas than declared")),
         }
         (!waiting.is_empty()).then(|| waiting.join("; "))
     }
@@ -246,7 +250,7 @@ impl View<'_> {
         let mut told = settled.filter_map(|(name, _)| self.statuses.get(*name));
         let extra = told.find(|status| status.version != cluster.spec.version).map(|other| {
             format!(
-                "spec.version is {}, {} runs {}: install that version, name an image that has it, or declare {}",
+                "spec.version is {}, but {} runs {}: install the declared version, use an image that has it, or set spec.version to {}",
                 cluster.spec.version, other.node, other.version, other.version
             )
         });

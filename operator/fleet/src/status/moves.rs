@@ -27,13 +27,15 @@ impl View<'_> {
             .collect();
         let verdict = match (self.desired.conflicts.get(&name), pools.as_slice(), waiting.as_slice()) {
             (Some(winners), [], _) => {
-                said(false, Reason::Conflict, format!("{} governs its pools", winners.join(", ")))
+                said(false, Reason::Conflict, format!("this policy's pools are governed by {}", winners.join(", ")))
             }
-            (None, [], _) => said(false, Reason::ReferenceNotFound, "there is no pool yet"),
-            (_, _, []) => said(true, Reason::InForce, "every node follows it"),
-            (_, _, _) if self.desired.paused => said(false, Reason::Paused, "spec.pause of the cluster holds it back"),
+            (None, [], _) => said(false, Reason::ReferenceNotFound, "the policy applies to no pool yet"),
+            (_, _, []) => said(true, Reason::InForce, "all nodes have applied the policy"),
+            (_, _, _) if self.desired.paused => {
+                said(false, Reason::Paused, "the policy is not applied while the cluster's spec.pause is set")
+            }
             (_, _, waiting) => {
-                said(false, Reason::Reconciling, format!("{} have not confirmed it", waiting.join(", ")))
+                said(false, Reason::Reconciling, format!("waiting for {} to apply the policy", waiting.join(", ")))
             }
         };
         self.set(&mut status.conditions, ConditionType::InForce, verdict.clone(), generation);
@@ -53,7 +55,7 @@ impl View<'_> {
         }
         let Some(step) = self.migrations.get(&name) else {
             let is_open = migration.status.as_ref().is_none_or(|status| !status.phase.is_final());
-            let no_pool = self.desired.nodes.is_empty().then_some("there is no node: apply a StoragePool");
+            let no_pool = self.desired.nodes.is_empty().then_some("the cluster has no nodes: apply a StoragePool");
             if let Some(why) = self.desired.why_invalid(Kind::Migration, &name).or(no_pool).filter(|_| is_open) {
                 let status = migration.status.get_or_insert_default();
                 status.observed_generation = generation;
@@ -76,8 +78,8 @@ impl View<'_> {
         if step.phase.is_final() && status.started_at.is_some() {
             status.ended_at = Some(Time(self.now));
         }
-        let done = || format!("{} of 100 parts are done", step.progress);
-        let held = || step.held.as_ref().map(|why| format!("{}; it is tried again: {why}", done()));
+        let done = || format!("{} % complete", step.progress);
+        let held = || step.held.as_ref().map(|why| format!("{}; retrying: {why}", done()));
         let words = step.outcome.clone().or_else(held).unwrap_or_else(done);
         migrations::conditions(&mut status.conditions, step.phase, &words, generation, self.now);
     }

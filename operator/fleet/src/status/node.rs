@@ -56,7 +56,7 @@ impl View<'_> {
                 said(true, Reason::Draining, format!("{}{}", why.unwrap_or_default(), given_away(said_by_node)))
             }
             Some(why) => said(true, Reason::Reconciling, why),
-            None => said(false, Reason::AsDeclared, "nothing is left to do"),
+            None => said(false, Reason::AsDeclared, "no changes are pending"),
         };
         self.set(&mut status.conditions, ConditionType::Progressing, progressing, generation);
         let degraded = match self.trouble(&name) {
@@ -73,24 +73,26 @@ impl View<'_> {
         };
         match (presence, told) {
             (Some(Presence::Running { .. }), Some(told)) if serves_whole(told) => {
-                said(true, Reason::AsDeclared, "it serves")
+                said(true, Reason::AsDeclared, "the node is serving")
             }
             (Some(Presence::Running { .. }), Some(told)) if serves(Some(told)) => trouble(Reason::NodesNotReady),
             (Some(Presence::Running { .. }), Some(told)) => {
                 said(false, Reason::NodesNotReady, told.health_reason.as_str())
             }
-            (Some(Presence::Running { .. }), None) => said(false, Reason::Reconciling, "it does not answer yet"),
-            (Some(Presence::Stopping), _) => said(false, Reason::Stopped, "it drains"),
+            (Some(Presence::Running { .. }), None) => {
+                said(false, Reason::Reconciling, "the node is not responding yet")
+            }
+            (Some(Presence::Stopping), _) => said(false, Reason::Stopped, "the node is shutting down"),
             (_, _) if self.unstarted.contains_key(name) => trouble(Reason::CannotStart),
             (Some(Presence::Absent { ended: Some(ended) }), _) if ended.asked => {
-                said(false, Reason::Stopped, "it was stopped")
+                said(false, Reason::Stopped, "the node was stopped")
             }
             (Some(Presence::Absent { ended: Some(ended) }), _) => {
                 let reason = if ended.refused { Reason::Refused } else { Reason::CrashLooping };
                 said(false, reason, ended.reason.as_str())
             }
             (Some(Presence::Absent { ended: None }) | None, _) => {
-                said(false, Reason::Reconciling, "it was not started yet")
+                said(false, Reason::Reconciling, "the node has not been started yet")
             }
         }
     }
@@ -99,8 +101,8 @@ impl View<'_> {
 /// What a node that is emptied still has.
 fn given_away(told: Option<&v1::NodeStatus>) -> String {
     match told.map(|told| told.shards.len()) {
-        Some(left) => format!("it gives away what it holds: {left} replicas are left"),
-        None => "it gives away what it holds, and is not heard".to_owned(),
+        Some(left) => format!("the node is being drained: {left} replicas are left"),
+        None => "the node is being drained and is unreachable".to_owned(),
     }
 }
 

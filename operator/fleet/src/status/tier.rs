@@ -52,14 +52,14 @@ impl View<'_> {
         let slow = valid.read_p99.and_then(|objective| {
             let slowest = status.pools.iter().filter_map(|pool| pool.read_p99_microseconds).max()?;
             (i128::from(slowest) > i128::try_from(objective.as_duration().as_micros()).ok()?)
-                .then(|| format!("reads take up to {slowest} us (p99), the objective is {objective}"))
+                .then(|| format!("p99 read latency is up to {slowest} us; the objective is {objective}"))
         });
         let ready = if !used_by {
-            said(false, Reason::Waiting, "no pool names it")
+            said(false, Reason::Waiting, "no pool uses this tier")
         } else if pools.is_empty() {
-            said(false, Reason::NoNodeReady, "no node that has it answers")
+            said(false, Reason::NoNodeReady, "no node with this tier is reachable")
         } else {
-            said(true, Reason::AsDeclared, slow.unwrap_or_else(|| "nodes use it".to_owned()))
+            said(true, Reason::AsDeclared, slow.unwrap_or_else(|| "the tier is in use".to_owned()))
         };
         self.set(&mut status.conditions, ConditionType::Ready, ready, generation);
         let media = if under_reserve.is_empty() {
@@ -69,7 +69,7 @@ impl View<'_> {
                 true,
                 Reason::MediaErrors,
                 format!(
-                    "under the reserve on {}: until space returns it takes nothing more, and the fastest tier no writes",
+                    "free space is under the reserve on {}: until space is freed the tier accepts no more data, and if it is the fastest tier, writes are refused",
                     under_reserve.join(", ")
                 ),
             )

@@ -67,7 +67,7 @@ pub fn fate(claim: &PersistentVolumeClaim, tier: &ValidatedTier, grows: impl Fn(
         return if is_as_declared { Fate::Stays } else { Fate::IsClaimedAnew };
     }
     if let Some(wanted) = of_another {
-        return Fate::IsReplaced(format!("the volume {name} is of the StorageClass {class}, not {wanted}"));
+        return Fate::IsReplaced(format!("PVC {name} has StorageClass {class}, not {wanted}"));
     }
     let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref()?.get("storage"));
     // What is not known, or cannot be read, is no reason to move everything.
@@ -77,7 +77,7 @@ pub fn fate(claim: &PersistentVolumeClaim, tier: &ValidatedTier, grows: impl Fn(
         _ if is_enough || requested >= tier.size.bytes() => Fate::Stays,
         Some(true) => Fate::Grows(tier.size),
         _ => Fate::IsReplaced(format!(
-            "the volume {name} has {}, not {}, and its StorageClass does not let it grow",
+            "PVC {name} has a capacity of {}, not {}, and its StorageClass does not allow volume expansion",
             capacity.map(|capacity| capacity.0.as_str()).unwrap_or_default(),
             tier.size
         )),
@@ -88,9 +88,8 @@ pub fn fate(claim: &PersistentVolumeClaim, tier: &ValidatedTier, grows: impl Fn(
 pub fn shortfall(claim: &PersistentVolumeClaim) -> Option<String> {
     let requested = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?;
     let (name, capacity) = (claim.metadata.name.as_ref()?, claim.status.as_ref()?.capacity.as_ref()?.get("storage")?);
-    (bytes(capacity)? < bytes(requested)?).then(|| {
-        format!("the volume {name} has not grown from {} to {} yet: its events say why", capacity.0, requested.0)
-    })
+    (bytes(capacity)? < bytes(requested)?)
+        .then(|| format!("PVC {name} has not expanded from {} to {} yet: see its events", capacity.0, requested.0))
 }
 
 /// A quantity of Kubernetes as bytes: `1.5Gi`, `9951976Ki`, `1e9`.
@@ -155,7 +154,8 @@ mod tests {
     fn one_that_is_too_small_grows_where_it_can_and_once() {
         assert_eq!(fate_of(&bound("cloud", "1Gi", "1Gi"), "2Gi", "cloud"), Fate::Grows("2Gi".parse().unwrap()));
         assert_eq!(fate_of(&bound("cloud", "2Gi", "1Gi"), "2Gi", "cloud"), Fate::Stays);
-        let replaced = "the volume main-0-hot has 1Gi, not 2Gi, and its StorageClass does not let it grow";
+        let replaced =
+            "PVC main-0-hot has a capacity of 1Gi, not 2Gi, and its StorageClass does not allow volume expansion";
         assert_eq!(fate_of(&bound("local", "1Gi", "1Gi"), "2Gi", "local"), Fate::IsReplaced(replaced.to_owned()));
     }
 
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn one_of_another_class_is_replaced() {
-        let replaced = "the volume main-0-hot is of the StorageClass local, not cloud";
+        let replaced = "PVC main-0-hot has StorageClass local, not cloud";
         assert_eq!(fate_of(&bound("local", "1Gi", "1Gi"), "1Gi", "cloud"), Fate::IsReplaced(replaced.to_owned()));
     }
 

@@ -114,7 +114,7 @@ where
         let told = events.inspect(come).reflect(writer).inspect(gone).touched_objects().for_each(move |event| {
             match event {
                 Ok(object) => changes.tell(object.namespace(), cluster(&object).as_deref()),
-                Err(error) => tracing::warn!(kind = %K::kind(&()), %error, "the API server does not tell what is new"),
+                Err(error) => tracing::warn!(kind = %K::kind(&()), %error, "watch failed"),
             }
             futures::future::ready(())
         });

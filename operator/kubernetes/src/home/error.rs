@@ -15,7 +15,7 @@ pub enum HomeError {
         source: Box<kube::Error>,
     },
     /// Something cannot be written as text, or understood.
-    #[error("cannot write or understand {name}")]
+    #[error("cannot serialize or parse {name}")]
     Text {
         /// What.
         name: String,
@@ -24,7 +24,7 @@ pub enum HomeError {
         source: serde_json::Error,
     },
     /// A configuration cannot be written.
-    #[error("cannot write the configuration of {name}")]
+    #[error("cannot serialize the configuration of {name}")]
     Configuration {
         /// Whose.
         name: String,
@@ -33,14 +33,14 @@ pub enum HomeError {
         source: serde_yaml::Error,
     },
     /// A node has volumes, and what it was told last is not there.
-    #[error("the ConfigMap of {0} is gone")]
+    #[error("the ConfigMap of {0} is missing")]
     Untold(String),
     /// A volume that is being removed.
-    #[error("the volume {0} is being removed")]
+    #[error("PVC {0} is being deleted")]
     Going(String),
     /// Something of another has a name that the cluster needs.
     #[error(
-        "there is a {kind} {name} already that is not this cluster's: remove it, or give cluster and pool other names"
+        "{kind} {name} already exists and does not belong to this cluster: delete it, or rename the cluster and the pool"
     )]
     Taken {
         /// What it is.
@@ -49,7 +49,7 @@ pub enum HomeError {
         name: String,
     },
     /// An object that is not the fleet's to change.
-    #[error("{0} is not the operator's to change")]
+    #[error("the operator does not modify {0}")]
     NotOurs(String),
 }
 

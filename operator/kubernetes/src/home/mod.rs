@@ -310,7 +310,7 @@ impl Home for KubernetesHome {
                     return Ok(Some(node.to_owned()));
                 }
                 Err(kube::Error::Api(status)) if status.is_conflict() => {}
-                Err(error) => return Err(failed("write on which node it begins to", cluster)(error)),
+                Err(error) => return Err(failed("record the bootstrap node of", cluster)(error)),
             }
         }
     }
@@ -353,7 +353,7 @@ impl Home for KubernetesHome {
         self.configure(&run.config).await?;
         self.remove_ended_pod(&run.name).await?;
         let made =
-            self.api::<Pod>().create(&PostParams::default(), &pod).await.map_err(failed("make the pod", &run.name))?;
+            self.api::<Pod>().create(&PostParams::default(), &pod).await.map_err(failed("create pod", &run.name))?;
         self.cache.pods.catch_up(&made).await;
         Ok(())
     }
@@ -367,7 +367,7 @@ impl Home for KubernetesHome {
         let only_try = PostParams { dry_run: true, ..PostParams::default() };
         match self.api::<Pod>().create(&only_try, &self.pod_of(run)).await {
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
-            tried => drop(tried.map_err(failed("make another pod of", &run.name))?),
+            tried => drop(tried.map_err(failed("create a replacement for pod", &run.name))?),
         }
         self.stop(&run.name).await
     }
@@ -477,7 +477,7 @@ impl Home for KubernetesHome {
         match self.settings.events.tell(&told, &reference).await {
             // Nobody will read it.
             Err(kube::Error::Api(status)) if is_of_a_namespace_that_goes(&status) => Ok(()),
-            told => told.map_err(failed("tell an event of", &event.name)),
+            told => told.map_err(failed("record an event for", &event.name)),
         }
     }
 }

@@ -123,7 +123,7 @@ impl KubernetesHome {
         match self.api::<K>().create(&PostParams::default(), object).await {
             Ok(made) => cache.catch_up(&made).await,
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
-            Err(error) => return Err(failed("make", &object.name_any())(error)),
+            Err(error) => return Err(failed("create", &object.name_any())(error)),
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl KubernetesHome {
         match self.api::<K>().patch_status(&name, &params, &Patch::Apply(patch)).await {
             Ok(written) => cache.catch_up(&written).await,
             Err(kube::Error::Api(status)) if status.is_not_found() => {}
-            Err(error) => return Err(failed("tell the status of", &name)(error)),
+            Err(error) => return Err(failed("update the status of", &name)(error)),
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ impl KubernetesHome {
                     Ok(away) => away.or(seen.hindrance),
                     // Nothing is given up for what is not known, and the other nodes are looked after all the same.
                     Err(error) => {
-                        tracing::warn!(pod = pod.name_any(), error = %chain(&error), "it is not known whether its machine answers");
+                        tracing::warn!(pod = pod.name_any(), error = %chain(&error), "cannot check whether the pod's Kubernetes node is available");
                         seen.hindrance
                     }
                 };
@@ -49,7 +49,7 @@ impl KubernetesHome {
         let reason = match machine {
             // A driver that is slow to let go of volumes holds pods up too.
             Some(machine) if is_overdue(pod, since) && !self.answers(&machine).await? => {
-                format!("the machine {machine} does not answer")
+                format!("Kubernetes node {machine} is unavailable")
             }
             Some(_) => return Ok(None),
             None => {
@@ -57,7 +57,7 @@ impl KubernetesHome {
                 if self.sightings.stranded_for(pod, stranded.is_some()) < STRANDED_AFTER {
                     return Ok(None);
                 }
-                format!("no machine that can have the volume {} answers", stranded.unwrap_or_default())
+                format!("no Kubernetes node that can mount volume {} is available", stranded.unwrap_or_default())
             }
         };
         Ok(Some(Hindrance { reason, machine_is_away: true }))
@@ -68,7 +68,7 @@ impl KubernetesHome {
         let volumes: Api<PersistentVolume> = Api::all(self.client.clone());
         for claim in self.claims_of(&pod.name_any()) {
             let Some(name) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else { continue };
-            let volume = volumes.get_opt(name).await.map_err(failed("read the volume", name))?;
+            let volume = volumes.get_opt(name).await.map_err(failed("read PersistentVolume", name))?;
             let affinity = volume.and_then(|volume| volume.spec?.node_affinity?.required);
             // One of a whole zone follows its pod to the next machine there.
             let Some(affinity) = affinity.filter(affinity::names_machines) else { continue };
@@ -88,7 +88,7 @@ impl KubernetesHome {
     /// Whether a machine is there and [is waited for](is_waited_for).
     async fn answers(&self, machine: &str) -> Result<bool, HomeError> {
         let nodes: Api<Node> = Api::all(self.client.clone());
-        Ok(nodes.get_opt(machine).await.map_err(failed("read the machine", machine))?.is_some_and(is_waited_for))
+        Ok(nodes.get_opt(machine).await.map_err(failed("read Kubernetes node", machine))?.is_some_and(is_waited_for))
     }
 }
 
@@ -107,7 +107,7 @@ fn observed(pod: &Pod, since: Duration, in_a_row: u32) -> Observed {
         Condition::Ended => {
             let status = pod.status.as_ref();
             let said = status.and_then(|status| status.message.clone().or_else(|| status.reason.clone()));
-            let reason = said.unwrap_or_else(|| "its pod has ended".to_owned());
+            let reason = said.unwrap_or_else(|| "the node's pod has terminated".to_owned());
             Presence::Absent { ended: Some(Ended { in_a_row, ago: since, asked: false, refused: false, reason }) }
         }
         Condition::There => {
@@ -136,7 +136,7 @@ fn hindered(pod: &Pod) -> Option<Hindrance> {
             let waiting = container.state.as_ref()?.waiting.as_ref()?;
             let reason = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")?;
             let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
-            let last = last.map(|last| format!("; it ended with exit status {}, see its log", last.exit_code));
+            let last = last.map(|last| format!("; the container exited with status {}, see its log", last.exit_code));
             Some(format!("{reason}: {}{}", waiting.message.as_deref().unwrap_or_default(), last.unwrap_or_default()))
         })
     };

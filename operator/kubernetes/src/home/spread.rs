@@ -37,7 +37,7 @@ impl KubernetesHome {
         let pools = self.cache.pools.of(&self.key());
         let wanted: usize = pools.iter().filter_map(|pool| usize::try_from(pool.spec.replicas).ok()).sum();
         (pods.len() <= wanted.min(self.cache.machines.all().len())).then(|| {
-            format!("{one} and {other} are both on {machine}, and would be lost together: drain one of them once another machine has volumes for it")
+            format!("{one} and {other} are both on {machine} and would fail together: drain one of them once another Kubernetes node has volumes for it")
         })
     }
 }

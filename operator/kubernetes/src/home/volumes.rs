@@ -154,13 +154,13 @@ impl KubernetesHome {
             return Ok(());
         }
         let more = serde_json::json!({"spec": {"resources": {"requests": {"storage": size.to_string()}}}});
-        let Err(error) = self.change::<PersistentVolumeClaim>(name, "ask for more of", &more).await else {
+        let Err(error) = self.change::<PersistentVolumeClaim>(name, "expand PVC", &more).await else {
             self.refused_to_grow.lock().remove(name);
             return Ok(());
         };
         self.refused_to_grow.lock().insert(name.to_owned(), Instant::now());
         let why = chain(&error);
-        tracing::warn!(node, volume = name, %size, error = why, "a volume does not grow");
+        tracing::warn!(node, volume = name, %size, error = why, "volume expansion failed");
         self.event(Event::warning((self.settings.clock)(), Kind::StorageNode, node, "CannotGrow", &why)).await
     }
 
@@ -171,7 +171,7 @@ impl KubernetesHome {
         let (name, params) = (claim.name_any(), DeleteParams::default().preconditions(as_seen));
         match self.api::<PersistentVolumeClaim>().delete(&name, &params).await {
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
-            removed => removed.map(drop).map_err(failed("claim anew", &name)),
+            removed => removed.map(drop).map_err(failed("re-create PVC", &name)),
         }
     }
 
@@ -180,7 +180,7 @@ impl KubernetesHome {
         match self.api::<PersistentVolumeClaim>().create(&PostParams::default(), wanted).await {
             Ok(made) => self.cache.claims.catch_up(&made).await,
             Err(kube::Error::Api(status)) if status.is_already_exists() => self.may_make(wanted).await?,
-            Err(error) => return Err(failed("make the volume", &wanted.name_any())(error)),
+            Err(error) => return Err(failed("create PVC", &wanted.name_any())(error)),
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl KubernetesHome {
         let others = owners.iter().filter(|owner| !is_cluster(owner));
         let owners: Vec<&OwnerReference> = others.chain(owner).collect();
         let change = serde_json::json!({"metadata": {"ownerReferences": owners}});
-        self.change::<K>(&object.name_any(), "say with whom goes", &change).await
+        self.change::<K>(&object.name_any(), "update the owner references of", &change).await
     }
 
     async fn change<K>(&self, name: &str, attempt: &'static str, change: &serde_json::Value) -> Result<(), HomeError>

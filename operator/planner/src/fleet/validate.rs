@@ -9,13 +9,13 @@ use crate::{NodeId, ShardId};
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum FleetError {
     /// Two nodes have one id.
-    #[error("{node} is there twice")]
+    #[error("{node} is listed twice")]
     NodeTwice {
         /// The node.
         node: NodeId,
     },
     /// Two shards have one id.
-    #[error("{shard} is there twice: take the one with the newer epoch")]
+    #[error("{shard} is listed twice: use the entry with the newer epoch")]
     ShardTwice {
         /// The shard.
         shard: ShardId,
@@ -33,7 +33,7 @@ pub enum FleetError {
         allowed: &'static str,
     },
     /// A node without tiers, or with two of one rank.
-    #[error("{node} must have at least one tier, each of a rank of its own")]
+    #[error("{node} must have at least one tier, each with a unique rank")]
     Tiers {
         /// The node.
         node: NodeId,
@@ -45,7 +45,7 @@ pub enum FleetError {
         shard: ShardId,
     },
     /// Two shards have the same keys.
-    #[error("{left} and {right} overlap: take the ones with the newer epoch")]
+    #[error("{left} and {right} overlap: use the entries with the newer epoch")]
     Overlap {
         /// The one that starts first.
         left: ShardId,
@@ -53,7 +53,7 @@ pub enum FleetError {
         right: ShardId,
     },
     /// A replica on a node that is not in the fleet.
-    #[error("{shard} has a replica on {node}, which is not in the fleet: nodes that are lost must be in it, as silent")]
+    #[error("{shard} has a replica on {node}, which is not in the cluster: lost nodes must be listed as unreachable")]
     UnknownNode {
         /// The shard.
         shard: ShardId,
@@ -113,14 +113,14 @@ fn check_node(node: &Node) -> Result<(), FleetError> {
     for tier in &node.tiers {
         figure("the capacity of a tier", tier.capacity as f64, tier.capacity > 0, "more than 0")?;
         let (low, high) = (tier.low_percent, tier.high_percent);
-        figure("the low watermark", low, low > 0.0 && low < high, "more than 0 and less than the high one")?;
+        figure("the low watermark", low, low > 0.0 && low < high, "more than 0 and less than the high watermark")?;
         figure("the high watermark", high, high < 100.0, "less than 100")?;
     }
     let load = &node.load;
-    figure("the processor time it may use", load.cpu_cores, load.cpu_cores > 0.0, "more than 0 cores")?;
-    figure("the processor time it uses", load.cpu_used, load.cpu_used >= 0.0, "at least 0 cores")?;
-    figure("the busy share of its devices", load.io_busy, (0.0..=1.0).contains(&load.io_busy), "from 0 to 1")?;
-    node.clients.values().try_for_each(|rate| figure("a rate of requests", *rate, *rate >= 0.0, "at least 0"))
+    figure("the CPU capacity", load.cpu_cores, load.cpu_cores > 0.0, "more than 0 cores")?;
+    figure("the CPU usage", load.cpu_used, load.cpu_used >= 0.0, "at least 0 cores")?;
+    figure("the device utilisation", load.io_busy, (0.0..=1.0).contains(&load.io_busy), "from 0 to 1")?;
+    node.clients.values().try_for_each(|rate| figure("a request rate", *rate, *rate >= 0.0, "at least 0"))
 }
 
 fn check_shard(shard: &Shard) -> Result<(), FleetError> {
@@ -132,17 +132,15 @@ fn check_shard(shard: &Shard) -> Result<(), FleetError> {
         if value.is_finite() && holds { Ok(()) } else { Err(error()) }
     };
     let load = &shard.load;
-    for (what, value) in
-        [("the rate of reads", load.reads), ("the rate of writes", load.writes), ("the processor time", load.cpu)]
-    {
+    for (what, value) in [("the read rate", load.reads), ("the write rate", load.writes), ("the CPU time", load.cpu)] {
         figure(what, value, value >= 0.0, "at least 0")?;
     }
     for key in &shard.split_keys {
         for share in [key.load_left, key.bytes_left] {
-            figure("a share left of a split key", share, (0.0..=1.0).contains(&share), "from 0 to 1")?;
+            figure("the share to the left of a split key", share, (0.0..=1.0).contains(&share), "from 0 to 1")?;
         }
     }
-    shard.clients.values().try_for_each(|rate| figure("a rate of requests", *rate, *rate >= 0.0, "at least 0"))?;
+    shard.clients.values().try_for_each(|rate| figure("a request rate", *rate, *rate >= 0.0, "at least 0"))?;
     let leaders = || shard.replicas.iter().filter(|replica| replica.leader);
     if leaders().count() > 1 || leaders().any(|leader| leader.role != Role::Data) {
         return Err(FleetError::Leader { shard: shard.id });

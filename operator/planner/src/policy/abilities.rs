@@ -28,14 +28,14 @@ impl Abilities {
     pub const fn lacks(&self, change: &Change) -> Option<&'static str> {
         match change {
             Change::MoveReplica { exchange: Some(_), .. } if !self.exchanges => {
-                Some("the exchange of a replica with its shard's witness")
+                Some("exchanging a replica with its shard's witness")
             }
             Change::MoveReplica { role: Role::Learner, .. } => {
-                Some("moves of read replicas (one is removed, and another one added)")
+                Some("moving read replicas (remove one and add another instead)")
             }
             Change::AddReplica { role: Role::Learner, .. } if !self.read_replicas => Some("read replicas"),
-            Change::MergeShards { .. } if !self.merges => Some("the merge of shards"),
-            Change::ChangeTier { .. } if !self.tier_changes => Some("the change of a shard's medium"),
+            Change::MergeShards { .. } if !self.merges => Some("merging shards"),
+            Change::ChangeTier { .. } if !self.tier_changes => Some("tier moves of shards"),
             _ => None,
         }
     }

@@ -157,7 +157,7 @@ fn what_nobody_can_carry_out_is_neither_planned_nor_counted_and_says_so_once_for
     assert_eq!(exchanges(&plan), 0);
     let (_, count, examples) =
         plan.refusals.iter().find(|(kind, ..)| *kind == RefusalKind::NotPossible).expect("it is told");
-    assert!(count > 0 && examples[0].to_string().contains("exchange of a replica with its shard's witness"));
+    assert!(count > 0 && examples[0].to_string().contains("exchanging a replica with its shard's witness"));
     assert_eq!(plan.refusals.count(RefusalKind::ClusterBudget), 0);
 }
 

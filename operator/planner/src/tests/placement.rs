@@ -145,7 +145,7 @@ fn a_node_gets_no_more_replicas_than_it_may_have_neither_by_a_move_nor_by_a_spli
     let plan = planned(lacking.clone(), &up_to(1));
     assert_refused(&plan, RefusalKind::NoTarget);
     let (.., examples) = plan.refusals.iter().find(|(kind, ..)| *kind == RefusalKind::NoTarget).unwrap();
-    assert!(examples[0].to_string().contains("has 1 replicas, as many as"), "{examples:?}");
+    assert!(examples[0].to_string().contains("has reached the limit of 1 replicas"), "{examples:?}");
     assert!(!planned(lacking, &up_to(2)).proposals.is_empty());
 
     let mut large = fleet(vec![node(1), node(2), node(3)], vec![shard(1, &[1, 2, 3])]);

@@ -109,7 +109,11 @@ fn a_node_stays_while_nobody_can_take_what_it_holds_and_is_replaced_on_its_own_m
     place.kubectl(&["cordon", all]);
     let _open = Afterwards(|| drop(place.kubectl(&["uncordon", all])));
     place.plugin(&["drain", "main-1"]);
-    place.wait_until_told("storagepool/main", "Progressing", "main-1 stays until the others have room");
+    place.wait_until_told(
+        "storagepool/main",
+        "Progressing",
+        "main-1 cannot be drained until the other nodes have room",
+    );
     place.wait_for("the node without a machine to keep no other from being evicted", || {
         place.field("pdb/demo", "{.spec.selector.matchExpressions[*].values[*]} {.status.disruptionsAllowed}")
             == "main-3 1"

@@ -42,12 +42,12 @@ fn two_machines_that_are_away_at_once_are_waited_for_and_nothing_is_lost() {
     let (written, recording) = (place.fill(2000), Recording::begin_on(&place, &[&machine_of(&place, "main-2").1]));
     let machines = ["main-0", "main-1"].map(|pod| machine_of(&place, pod).0);
     machines.iter().for_each(|machine| machine.connect(false).expect("it is cut off"));
-    place.wait_until_told("storagecluster/demo", "Degraded", "bring its disks back");
+    place.wait_until_told("storagecluster/demo", "Degraded", "restore its disks");
     kill_operator();
     // So that what stands there next is the word of the one that takes over.
     let forget = ["patch", "storagecluster/demo", "--subresource=status", "--type=merge", "-p"];
     place.kubectl(&[&forget[..], &[r#"{"status":{"conditions":null}}"#]].concat());
-    place.wait_until_told("storagecluster/demo", "Degraded", "bring its disks back");
+    place.wait_until_told("storagecluster/demo", "Degraded", "restore its disks");
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2"]);
     machines.iter().for_each(|machine| machine.connect(true).expect("it is back"));
     place.wait_ready();

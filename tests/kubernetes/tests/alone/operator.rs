@@ -38,7 +38,7 @@ fn what_cannot_be_followed_is_looked_at_seldom_and_not_written_again() {
     let contradiction =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../crds/tests/corpus/bad/together-pool-without-its-tier.yaml");
     contradicting.kubectl(&["apply", "-f", contradiction]);
-    taken.wait_until_told("storagecluster/demo", "Ready", "there is a Service demo already");
+    taken.wait_until_told("storagecluster/demo", "Ready", "Service demo already exists");
     contradicting.wait_until_told("storagepool/main", "Ready", "there is no StorageTier hot");
     // Rounds are counted of all stores: those of the tests before are going.
     taken.wait_for("no other store", || metrics().contains("thermocline_operator_clusters 2\n"));

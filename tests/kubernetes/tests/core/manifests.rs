@@ -151,7 +151,7 @@ fn a_service_of_somebody_else_that_has_the_name_of_the_cluster_is_left_alone() {
     place.kubectl(&["create", "service", "clusterip", "demo", "--tcp=80"]);
     let before = place.field("service/demo", "{.spec}{.metadata}");
     place.kubectl(&["apply", "-f", QUICKSTART]);
-    place.wait_until_told("storagecluster/demo", "Ready", "there is a Service demo already");
+    place.wait_until_told("storagecluster/demo", "Ready", "Service demo already exists");
     assert_eq!(place.field("service/demo", "{.spec}{.metadata}"), before);
     place.kubectl(&["delete", "service/demo"]);
     place.wait_ready();

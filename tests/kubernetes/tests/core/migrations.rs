@@ -20,7 +20,7 @@ fn a_migration_runs_once_although_a_tool_deletes_it_and_makes_it_anew() {
     place.kubectl(&["apply", "-f", ARCHIVE]);
     place.wait_for("it to be known", || phase() == "Completed");
     let outcome = place.field("migration/archive-logs", "{.status.outcome}");
-    assert!(outcome.contains("it has ended before"), "{outcome}");
+    assert!(outcome.contains("has already finished"), "{outcome}");
     recording.judge();
 }
 

@@ -33,7 +33,9 @@ fn an_image_that_does_not_start_stops_at_the_first_node_and_says_so() {
     let written = place.fill(2000);
     let recording = Recording::begin(&place);
     // One that is nowhere, and one without the program.
-    for (image, why) in [("thermocline.test/nowhere:1", "ImagePull"), ("thermocline.test/tools:test", "exit status")] {
+    for (image, why) in
+        [("thermocline.test/nowhere:1", "ImagePull"), ("thermocline.test/tools:test", "exited with status")]
+    {
         place.set_image(Some(image));
         place.wait_until_told("storagecluster/demo", "Degraded", why);
         let serving = place.kubectl(&[

@@ -64,7 +64,7 @@ fn a_volume_whose_class_lets_it_grow_is_asked_to_and_no_node_is_replaced() {
     place.wait_for("the claims to ask for more", || place.kubectl(&sizes) == "9Gi 9Gi 9Gi");
     place.wait_for("them to have grown, or the store to say that they have not", || {
         let degraded = place.field("storagecluster/demo", "{.status.conditions[?(@.type==\"Degraded\")].message}");
-        degraded.contains("has not grown") || place.field("pvc/main-0-hot", "{.status.capacity.storage}") == "9Gi"
+        degraded.contains("has not expanded") || place.field("pvc/main-0-hot", "{.status.capacity.storage}") == "9Gi"
     });
     recording.judge();
     place.wait_ready();

@@ -110,7 +110,7 @@ async fn ask(uri: &str, request: v1::ChangeShardRequest) -> Result<(), Refused> 
             );
             Err(Refused { why: status.message().to_owned(), passes: !lasts })
         }
-        Err(_) => Err(passing(format!("no answer within {PATIENCE:?}"))),
+        Err(_) => Err(passing(format!("no response within {PATIENCE:?}"))),
     }
 }
 

@@ -32,7 +32,7 @@ impl<H: Home> Controller<H> {
             let mut forecast = None;
             let verdict = scene.waiting(&item).next(|| {
                 if begun >= AT_ONCE {
-                    return Err(Held::ForNow("others begin first".to_owned()));
+                    return Err(Held::ForNow("waiting for other Migrations to start first".to_owned()));
                 }
                 forecast = Some(scene.check(&item)?);
                 Ok(())
@@ -76,7 +76,10 @@ impl Scene<'_> {
     /// Whether a move may begin now, and what it will take and do.
     fn check(&self, item: &Item) -> Result<Forecast, Held> {
         if rebalance::is_absorbed(&self.known, item.shard.0) {
-            return Err(Held::ForGood(format!("there is no {}: it may be a part of another shard now", item.shard)));
+            return Err(Held::ForGood(format!(
+                "{} does not exist: it may have been merged into another shard",
+                item.shard
+            )));
         }
         let proposal = self.proposal(item);
         if let Some(missing) = self.missing(item, &proposal.change) {
@@ -90,10 +93,10 @@ impl Scene<'_> {
         parts.open.retain(|open| open.phase == OpenPhase::Running || open.change.shard() != item.shard);
         let fleet = FleetState::new(parts).map_err(|error| {
             // Nodes speak at different moments: what contradicts itself now agrees a moment later.
-            Held::ForNow(format!("what the nodes say does not agree: {}", chain(&error)))
+            Held::ForNow(format!("the nodes' reports are inconsistent: {}", chain(&error)))
         })?;
         if fleet.shard(item.shard).is_none() {
-            return Err(Held::ForNow(format!("what the nodes say of {} does not agree", item.shard)));
+            return Err(Held::ForNow(format!("the nodes' reports of {} are inconsistent", item.shard)));
         }
         let (policies, now) = (rebalance::policies(self.desired), self.moment());
         forecast_again(&proposal, &fleet, &policies, now).map_err(|refusal| {
@@ -112,14 +115,14 @@ impl Scene<'_> {
     /// What a move names that nobody knows.
     fn missing(&self, item: &Item, change: &Change) -> Option<String> {
         if rebalance::led(&self.known, item.shard.0).is_none() {
-            return Some(format!("nobody leads {}, or there is no such shard", item.shard));
+            return Some(format!("{} has no leader or does not exist", item.shard));
         }
         if let Change::MergeShards { left, right } = change {
             return migrations::apart(&self.known, *left, *right);
         }
         let is_unknown =
             |node: Option<thermocline_planner::NodeId>| node.is_some_and(|node| !self.known.contains_key(&node.0));
-        let named = |which: &str| format!("the node that spec.{which} names is not known");
+        let named = |which: &str| format!("spec.{which} names an unknown node");
         let (from, to) = (is_unknown(change.from()), is_unknown(change.to()));
         from.then(|| named("from")).or_else(|| to.then(|| named("to")))
     }
@@ -127,11 +130,11 @@ impl Scene<'_> {
     fn told_of_waiting(&self, item: &Item, verdict: &Verdict, forecast: Option<Forecast>) -> MigrationStatus {
         let waits = if item.planner_made { MigrationPhase::Approved } else { MigrationPhase::Pending };
         let (phase, words) = match verdict {
-            Verdict::Begin => (MigrationPhase::Running, "it has begun"),
+            Verdict::Begin => (MigrationPhase::Running, "the move has started"),
             Verdict::Propose(words) => (MigrationPhase::Proposed, words.as_str()),
             Verdict::Wait(why) => (waits, why.as_str()),
-            Verdict::Pause => (MigrationPhase::Paused, "spec.desired is Pause; nothing has begun"),
-            Verdict::Cancel => (MigrationPhase::Cancelled, "cancelled before it began"),
+            Verdict::Pause => (MigrationPhase::Paused, "spec.desired is Pause; the move has not started"),
+            Verdict::Cancel => (MigrationPhase::Cancelled, "cancelled before the move started"),
             Verdict::Expire(why) => (MigrationPhase::Expired, why.as_str()),
         };
         let mut status = migrations::tell(item, phase, words, self.now);

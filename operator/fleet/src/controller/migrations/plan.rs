@@ -44,7 +44,7 @@ impl<H: Home> Controller<H> {
             Ok(fleet) => fleet,
             Err(error) => {
                 // Nodes speak at different moments: what contradicts itself now agrees a moment later.
-                let words = format!("nothing is planned, for what the nodes say does not agree: {}", chain(&error));
+                let words = format!("the planner waits because the nodes' reports are inconsistent: {}", chain(&error));
                 self.failed(Kind::StorageCluster, cluster.unwrap_or_default(), "FleetContradictsItself", &words).await;
                 return;
             }
@@ -72,7 +72,7 @@ impl<H: Home> Controller<H> {
 
     async fn make(&mut self, migration: Migration) {
         let name = migration.metadata.name.clone().unwrap_or_default();
-        let why = format!("{:?}, {:?}", migration.spec.reason, migration.spec.priority);
+        let why = format!("reason {:?}, priority {:?}", migration.spec.reason, migration.spec.priority);
         let object = Object::Migration(migration);
         let made = match self.home.apply(vec![object.clone()]).await {
             // Killed before this, it has no forecast and begins by what is so then.

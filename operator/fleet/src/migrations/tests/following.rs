@@ -69,7 +69,7 @@ fn a_move_is_completed_only_once_the_copy_that_was_replaced_is_gone() {
     nodes.get_mut(&2).unwrap().ago = Duration::from_secs(60);
     let away = following(&MOVE, Desired::Run).next(&nodes);
     assert_eq!(away.phase, MigrationPhase::Completed, "nobody speaks to what is on a node that is away");
-    assert!(away.words.contains("away"), "{}", away.words);
+    assert!(away.words.contains("unreachable"), "{}", away.words);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_move_to_a_node_that_is_lost_is_undone_unless_the_members_have_changed() {
     };
     let undone = following(&MOVE, Desired::Run).next(&lost(known(told.clone()), 3));
     assert!(control(&undone).cancel);
-    assert_eq!(undone.words, "node 3 is lost: what was begun is undone");
+    assert_eq!(undone.words, "node 3 is lost: the move is rolled back");
     let of_lost_source = following(&MOVE, Desired::Run).next(&lost(known(told.clone()), 2));
     assert!(!control(&of_lost_source).cancel, "it is being replaced");
     let mut heard = lost(known(told.clone()), 3);
@@ -141,7 +141,7 @@ fn no_slow_or_paused_move_keeps_a_shard_from_getting_a_lost_copy_back() {
     assert_eq!(control(&following(&MOVE, Desired::Run).next(&nodes)).bytes_per_second, Some(0));
     let undone = following(&MOVE, Desired::Pause).next(&nodes);
     assert!(control(&undone).cancel);
-    assert_eq!(undone.words, "node 2 is lost: what was begun is undone");
+    assert_eq!(undone.words, "node 2 is lost: the move is rolled back");
     // The repair itself is as slow, or as paused, as a person wants it.
     let repair = control(&Following { is_critical: true, ..following(&MOVE, Desired::Pause) }.next(&nodes));
     assert_eq!((repair.cancel, repair.paused, repair.bytes_per_second), (false, Some(true), None));
@@ -224,7 +224,7 @@ fn a_reader_is_asked_for_as_one_followed_to_its_end_and_let_go_as_one() {
         ..v1::ShardJob::default()
     }];
     let ended = following(&add, Desired::Run).next(&known(told.clone()));
-    assert_eq!((ended.phase, ended.words.as_str()), (MigrationPhase::Completed, "the new replica answers reads"));
+    assert_eq!((ended.phase, ended.words.as_str()), (MigrationPhase::Completed, "the new replica serves reads"));
     let (replica, from) = (ReplicaId(12), NodeId(3));
     let remove = Change::RemoveReplica { shard: ShardId(7), replica, role: Role::Learner, from };
     let proposed = proposal(remove.clone(), Priority::Low, Reason::HotDataReplication, false);
@@ -272,7 +272,10 @@ fn nobody_is_asked_for_ever_for_what_is_done_at_once_and_nobody_to_lead_from_a_n
     }
     nodes.get_mut(&2).unwrap().ago = Duration::from_secs(31);
     let lost = following(&lead, Desired::Run).next(&nodes);
-    assert_eq!((lost.phase, lost.words.as_str()), (MigrationPhase::Failed, "node 2 is lost: it cannot lead"));
+    assert_eq!(
+        (lost.phase, lost.words.as_str()),
+        (MigrationPhase::Failed, "node 2 is lost and cannot become the leader")
+    );
     assert!(following(&split, Desired::Run).next(&nodes).ask.is_some());
 }
 
@@ -288,7 +291,7 @@ fn while_nobody_leads_the_shard_nothing_is_asked() {
 fn a_move_of_a_shard_that_became_a_part_of_another_one_ends() {
     let other = v1::ShardStatus { shard: 6, epoch: 4, ..shard() };
     let step = following(&MOVE, Desired::Run).next(&known(other.clone()));
-    assert_eq!((step.phase, step.words.contains("a part of another shard")), (MigrationPhase::Failed, true));
+    assert_eq!((step.phase, step.words.contains("merged into another shard")), (MigrationPhase::Failed, true));
     let half = v1::ShardStatus { end: "m".into(), ..other };
     assert_eq!(
         following(&MOVE, Desired::Run).next(&known(half)).phase,
