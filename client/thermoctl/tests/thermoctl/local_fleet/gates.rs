@@ -54,7 +54,7 @@ async fn two_nodes_that_fail_at_once_are_not_replaced_and_why_is_told() {
     let (before, _) = members(&client).await;
     let moved = moves(&fleet);
     let frozen = [Frozen::node(&fleet, &before[1]), Frozen::node(&fleet, &before[2])];
-    until_told(&fleet, &["tcp", "main"], "2 nodes that hold members are silent").await;
+    until_told(&fleet, &["tcp", "main"], "2 nodes with replicas are unreachable").await;
     assert_eq!(moves(&fleet), moved, "nothing is moved");
     drop(frozen);
     for shard in [0, FIRST] {

@@ -265,7 +265,7 @@ async fn a_shard_that_a_person_splits_and_merges_again_loses_nothing_that_is_wri
     };
     apply(&fleet, "merge", &format!("kind: MergeShards, shard: {FIRST}"));
     let done = until_phase(&fleet, "merge", "Completed").await;
-    assert_eq!(condition(&done, "Complete")["message"], "the shards are one");
+    assert_eq!(condition(&done, "Complete")["message"], "the shards are merged");
     let begun = Instant::now();
     while led().await != [(FIRST, Default::default(), false)] {
         assert!(begun.elapsed() < PATIENCE, "there is more than one: {:?}", led().await);

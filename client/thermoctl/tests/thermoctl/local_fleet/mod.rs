@@ -49,7 +49,7 @@ async fn nodes_outlive_their_supervisor_and_the_next_one_takes_them_up() {
     let said = fleet.refused(&up, 2);
     assert!(said.contains("a supervisor is already running"), "{said}");
     let said = fleet.refused(&["local", "supervise"], 2);
-    assert!(said.contains("a supervisor already runs"), "the lock itself: {said}");
+    assert!(said.contains("a supervisor is already running"), "the lock itself: {said}");
     let pids = fleet.pids();
     kill(SupervisorRecord::alive(&fleet.layout()).unwrap().process.pid);
     let client = fleet.client().await;

@@ -48,7 +48,7 @@ async fn a_reader_that_a_person_adds_answers_reads_until_it_is_removed() {
     let node = without[0].clone();
     apply(&fleet, "reader", &format!("kind: AddReplica, shard: {FIRST}, to: {node}, role: Reader"));
     let done = until_phase(&fleet, "reader", "Completed").await;
-    assert_eq!(condition(&done, "Complete")["message"], "the new replica answers reads");
+    assert_eq!(condition(&done, "Complete")["message"], "the new replica serves reads");
     let near = fleet.client().await.with_consistency(Consistency::Follower);
     client.put("key000", "after").await.unwrap();
     until("the reader answers", async || {

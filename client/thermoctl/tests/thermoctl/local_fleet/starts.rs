@@ -53,7 +53,7 @@ fn a_node_that_refuses_to_start_is_reported_at_once_in_its_own_words() {
     let manifests = examples("quickstart");
     let up = ["local", "up", "-f", manifests.to_str().unwrap()];
     let said = fleet.refused(&up, 1);
-    assert!(said.contains("main-1: it refuses to start") && said.contains("of cluster another"), "{said}");
+    assert!(said.contains("main-1: the node refuses to start") && said.contains("of cluster another"), "{said}");
     assert!(!said.contains("not ready after"), "{said}");
     // Not in the moments in which it is tried again.
     until("the object says so", || {
@@ -61,7 +61,7 @@ fn a_node_that_refuses_to_start_is_reported_at_once_in_its_own_words() {
     });
     until("the status says so", || {
         let status = fleet.ok(&["local", "status"]);
-        (status.contains("main-1: it refuses to start") && status.contains("of cluster another")).then_some(())
+        (status.contains("main-1: the node refuses to start") && status.contains("of cluster another")).then_some(())
     });
     std::fs::write(&identity, r#"{"cluster": "demo", "node": "main-1"}"#).unwrap();
     until("corrected, it starts", || (fleet.get(&["tc", "demo"])["status"]["nodes"] == "3/3").then_some(()));
@@ -83,7 +83,7 @@ fn nodes_that_keep_ending_are_reported_with_their_last_error() {
         .unwrap();
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("exit status 1") && said.contains("No space left on device"), "{said}");
+    assert!(said.contains("exited with status 1") && said.contains("No space left on device"), "{said}");
     let status = fleet.ok(&["local", "status"]);
     assert!(status.contains("Stopped") && status.contains("No space left on device"), "{status}");
 }
