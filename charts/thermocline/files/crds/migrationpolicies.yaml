@@ -37,28 +37,28 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: When data moves between media and between nodes. Of several policies over one pool the one that names it wins, then the oldest; the others say Conflict. Where pools have different policies, each tiers by its own, and the one with the most cautious mode governs all moves between nodes. Without a policy a cluster tiers by the defaults and only proposes moves between nodes.
+        description: The rules for tier moves and shard moves. If several policies match a pool, one that lists the pool takes precedence, then the oldest; the others report Conflict. If pools have different policies, each pool's tier moves follow its own policy, and the policy with the most restrictive mode governs all shard moves. Without a policy, a cluster uses the default tiering and only proposes shard moves.
         properties:
           spec:
-            description: What a person declares of a policy.
+            description: Desired state of the policy.
             properties:
               budget:
                 default:
                   movesPerCluster: 8
                   movesPerNode: 2
                   movesPerShard: 4
-                description: What moves may use.
+                description: Limits on the bandwidth and the number of moves.
                 properties:
                   bytesPerDay:
                     description: |-
-                      Bytes, such as `100Gi`, that moves between nodes take within a day; any number by default. Lost copies and nodes that are
-                      emptied do not count.
+                      Maximum number of bytes that shard moves transfer per day, such as `100Gi`. Unlimited by default. Repairs of
+                      lost replicas and drains do not count.
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                   bytesPerSecond:
                     description: |-
-                      Bytes a second, such as `64Mi`, at least `1Ki`: of moves between media on every node together, and of each move between
-                      nodes. Lost copies are made anew as fast as the nodes allow.
+                      Rate limit in bytes per second, such as `64Mi`, and at least `1Ki`. It applies to all tier moves of a node
+                      together, and to each shard move separately. Repairs of lost replicas are exempt.
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                     x-kubernetes-validations:
@@ -66,33 +66,41 @@ spec:
                       rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Ki'')) >= 0'
                   movesPerCluster:
                     default: 8
-                    description: Replicas of the cluster that move between nodes at a time. Lost copies have as many places of their own.
+                    description: |-
+                      Maximum number of concurrent shard moves in the cluster. Repairs of lost replicas have a separate limit of the
+                      same size.
                     format: int32
                     minimum: 1.0
                     type: integer
                   movesPerNode:
                     default: 2
-                    description: Replicas that come to a node at a time, and that leave it. Lost copies have as many places of their own.
+                    description: |-
+                      Maximum number of concurrent shard moves into a node, and also out of a node. Repairs of lost replicas have a
+                      separate limit of the same size.
                     format: int32
                     minimum: 1.0
                     type: integer
                   movesPerShard:
                     default: 4
-                    description: How often a shard is moved, or another node leads it, within a day. Lost copies and nodes that are emptied do not count.
+                    description: |-
+                      Maximum number of moves and leadership transfers of one shard per day. Repairs of lost replicas and drains do
+                      not count.
                     format: int32
                     minimum: 1.0
                     type: integer
                 type: object
               cluster:
-                description: The cluster whose data it moves. Cannot be changed.
+                description: Name of the StorageCluster that the policy applies to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot be changed: delete the object and create it anew, or create another'
+                - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               cooldown:
                 default: 1m
-                description: 'A node that load was moved from or to is left alone for so long: what it does now has to be measured first.'
+                description: |-
+                  Time for which a node is excluded from further load balancing after load was moved to or from it, so that its
+                  new load can be measured.
                 pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                 type: string
               evaluationInterval:
@@ -106,8 +114,9 @@ spec:
               hysteresis:
                 default: 2.0
                 description: |-
-                  A key moves up at so many times the rate at which it moves down, so that one on the edge stays where it is. Between nodes,
-                  what began over a trigger goes on down to the trigger divided by it, and no move is made whose way back would be worth it.
+                  Factor that prevents data from moving back and forth. A record is promoted at this multiple of the read rate at
+                  which it is demoted. A trigger of shard moves stays active until its metric falls to the threshold divided by
+                  this factor. No shard move is planned if moving back would then pay off.
                 format: double
                 maximum: 100.0
                 minimum: 1.0
@@ -122,15 +131,16 @@ spec:
               mode:
                 default: Propose
                 description: |-
-                  Who says that a move between nodes begins; without a policy Propose. Copies that are
-                  missing (moves of priority Critical) are made anew at once, whatever it says.
+                  Approval mode of the planner's migrations. `Auto` starts them without approval. `Propose` creates Migrations
+                  that wait for `approved: true` and expire after an hour. `Paused` plans none. Repairs of lost replicas (priority
+                  Critical), drains, splits and Migrations that users create run without approval in every mode.
                 enum:
                 - Auto
                 - Propose
                 - Paused
                 type: string
               pools:
-                description: The pools it is for; all of the cluster if empty.
+                description: Names of the StoragePools that the policy applies to. If empty, it applies to all pools of the cluster.
                 items:
                   pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                   type: string
@@ -139,19 +149,19 @@ spec:
                 x-kubernetes-list-type: set
               temperatures:
                 additionalProperties:
-                  description: What earns a key its place in a tier.
+                  description: Minimum read rate and recency of the records in one tier.
                   properties:
                     per:
                       default: 24h
-                      description: '... in this long, such as `24h` ...'
+                      description: Period over which `reads` is counted, such as `24h`.
                       pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                       type: string
                     readWithin:
-                      description: '... and read within this long, such as `1h`.'
+                      description: Maximum time since the record's last read, such as `1h`. Must not be longer than `per`.
                       pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                       type: string
                     reads:
-                      description: Read more often than this ...
+                      description: Number of reads per period `per` that a record must exceed.
                       format: double
                       maximum: 1000000000.0
                       minimum: 0.0
@@ -164,20 +174,21 @@ spec:
                   - message: readWithin must not be longer than per
                     rule: '!has(self.readWithin) || duration(self.readWithin) <= duration(self.per)'
                 description: |-
-                  Lower bounds on the read rate of a tier's records, by tier name. The slowest tier takes the rest and must not be named.
-                  If absent, capacity alone decides promotion: each tier holds the hottest data that fits, and a record that a slower tier
-                  serves a few times is copied up at once. Demotion by age then uses 1000 reads a day and one within the hour for the fastest
-                  tier, and 100 reads a day and one within the day for the next.
+                  Lower bounds on the read rate of a tier's records, keyed by StorageTier name. The slowest tier holds all other
+                  records and must not be listed. If omitted, capacity alone decides promotion: each tier holds the hottest data
+                  that fits, and a record is promoted as soon as a slower tier has served it a few times. Demotion by age then
+                  requires 1000 reads a day and one in the last hour for the fastest tier, and 100 reads a day and one in the last
+                  day for the next.
                 maxProperties: 3
                 type: object
                 x-kubernetes-validations:
-                - message: temperatures must be given by the names of StorageTiers
+                - message: the keys of temperatures must be StorageTier names
                   rule: self.all(tier, tier.matches('^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$'))
               tiering:
                 default: Auto
                 description: |-
-                  Whether records move between tiers. `Paused` stops promotion, eviction, demotion by age and the planner's tier changes,
-                  so the fastest tier fills with writes.
+                  Mode of tier moves. `Auto` runs them. `Paused` stops promotion, eviction, demotion by age and the planner's tier
+                  moves, so the fastest tier fills with writes.
                 enum:
                 - Auto
                 - Paused
@@ -192,34 +203,36 @@ spec:
                   imbalancePercent: 20
                   ioPercent: 90
                   nodeLostAfter: 30s
-                description: 'When something moves between nodes: each reason by itself.'
+                description: Thresholds that trigger the planner's migrations, by reason.
                 properties:
                   coldKeys:
                     default: 10000
                     description: |-
-                      ColdDataArchive: number of cold keys from which a shard is moved out of a tier that is over its low watermark. All keys of
-                      a shard that has been nearly idle for `minResidency` are cold.
+                      ColdDataArchive threshold: the number of cold keys at which a shard is moved out of a tier that is over its low
+                      watermark. All keys of a shard that has been nearly idle for `minResidency` are cold.
                     format: int64
                     minimum: 1.0
                     type: integer
                   cpuPercent:
                     default: 80
-                    description: 'NodeOverload: a node uses more than this percentage of its processors. Nothing is moved to where it would be so.'
+                    description: |-
+                      NodeOverload threshold: the CPU utilization of a node, in percent. No move may take its target over this
+                      threshold.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
                     type: integer
                   crossZoneLatency:
                     default: 100ms
-                    description: 'NetworkOptimization: a request takes longer than this from the zone of most clients to the leader and back.'
+                    description: 'NetworkOptimization threshold: the round-trip time between a shard''s leader and the zone of most of its clients.'
                     pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                     type: string
                   disabled:
                     description: |-
-                      Reasons that nothing is done for, whatever the figures. Lost copies are made anew, nodes that are to go are emptied and
-                      shards are split all the same.
+                      Reasons for which the planner starts no migrations: NodeOverload, DiskFull, HotDataReplication, ColdDataArchive,
+                      NetworkOptimization or Rebalance. Repairs of lost replicas, drains and splits cannot be disabled.
                     items:
-                      description: A reason for moves between nodes that a policy can do without.
+                      description: Migration reason that a policy can disable.
                       enum:
                       - NodeOverload
                       - DiskFull
@@ -232,48 +245,57 @@ spec:
                     x-kubernetes-list-type: set
                   diskUsagePercent:
                     default: 85
-                    description: 'DiskFull: a tier of a node holds more than this percentage of its capacity. Nothing is moved to where it would be so.'
+                    description: |-
+                      DiskFull threshold: the usage of a tier on a node, in percent of its capacity. No move may take its target over
+                      this threshold.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
                     type: integer
                   hotKeys:
                     default: 100
-                    description: 'HotDataReplication: a shard has so many hot keys, and carries more than its share of its node''s load.'
+                    description: |-
+                      HotDataReplication threshold: the number of hot keys at which a shard gets read replicas. The shard must also
+                      carry more than its share of its node's load.
                     format: int64
                     minimum: 1.0
                     type: integer
                   imbalancePercent:
                     default: 20
-                    description: 'Rebalance: a node differs from the mean of its pool, in disk or load, by more than this percentage of it.'
+                    description: 'Rebalance threshold: the deviation of a node''s disk usage or load from its pool''s mean, in percent of that mean.'
                     format: int32
                     minimum: 1.0
                     type: integer
                   ioPercent:
                     default: 90
-                    description: 'NodeOverload: a device of a node is busy for more than this percentage of the time. Nothing is moved to where it would be so.'
+                    description: |-
+                      NodeOverload threshold: the percentage of time that a device of a node is busy. No move may take its target over
+                      this threshold.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0
                     type: integer
                   nodeLostAfter:
                     default: 30s
-                    description: 'A node that nobody has heard for so long, at least `10s`, is lost: what it had is made anew on others.'
+                    description: |-
+                      Time after which an unreachable node is considered lost and its replicas are re-created on other nodes. At least
+                      `10s`, because nodes send a heartbeat every 5 seconds.
                     pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                     type: string
                     x-kubernetes-validations:
-                    - message: 'nodeLostAfter must be at least 10s: a node that is there says something every 5 seconds'
+                    - message: 'nodeLostAfter must be at least 10s: nodes send a heartbeat every 5 seconds'
                       rule: duration(self) >= duration('10s')
                 type: object
               windows:
                 description: |-
-                  When moves between nodes that can wait may begin; at any time if empty. Lost copies, full and overloaded nodes, those that are
-                  to go, splits and what a person asks for do not wait, nor do the nodes' own tier moves.
+                  Maintenance windows, in UTC, in which non-urgent shard moves may start. If empty, they may start at any time.
+                  Windows do not delay repairs of lost replicas, moves off full, overloaded or draining nodes, splits, Migrations
+                  that users create, or the nodes' own tier moves.
                 items:
-                  description: A part of the day, in UTC.
+                  description: A recurring maintenance window, in UTC.
                   properties:
                     days:
-                      description: The days it begins on; every day if empty.
+                      description: Days of the week on which the window opens, such as `Monday`. If empty, it opens every day.
                       items:
                         description: A day of the week.
                         enum:
@@ -288,11 +310,11 @@ spec:
                       type: array
                       x-kubernetes-list-type: set
                     from:
-                      description: When it begins, such as `"22:00"`.
+                      description: Start time of the window, such as `"22:00"`.
                       pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
                       type: string
                     to:
-                      description: 'When it ends, such as `"06:00"`: on the next day where that is not after `from`.'
+                      description: End time of the window, such as `"06:00"`. If it is not later than `from`, the window ends on the next day.
                       pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
                       type: string
                   required:
@@ -305,10 +327,10 @@ spec:
             - cluster
             type: object
           status:
-            description: What is so of a policy.
+            description: Most recently observed state of the policy.
             properties:
               conditions:
-                description: InForce and Ready.
+                description: 'Conditions of the policy: InForce and Ready.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -344,16 +366,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               pools:
-                description: The pools it governs.
+                description: Names of the StoragePools that the policy governs.
                 items:
                   type: string
                 type: array
               refused:
-                description: Moves that are called for and cannot be made, one example for each reason that lasts. What was done stands in the Migrations.
+                description: |-
+                  Moves that the planner needs but cannot make, with one example for each persistent cause. Accepted moves are
+                  recorded as Migrations.
                 items:
                   type: string
                 type: array
@@ -363,7 +387,7 @@ spec:
         title: MigrationPolicy
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 50 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 50 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,48}[a-z0-9])?$')
     selectableFields:
     - jsonPath: .spec.cluster

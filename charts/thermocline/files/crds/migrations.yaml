@@ -50,70 +50,81 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'One move: of a range of keys between media, or of a shard between nodes. Deleting one that runs cancels it.'
+        description: One tier move of a key range, or one change to a shard, requested by a user or planned by the planner. Deleting a running Migration cancels it.
         properties:
           spec:
-            description: What is to move.
+            description: Desired state of the migration.
             properties:
               approved:
                 default: false
-                description: 'Of what the planner proposes: whether it may begin. What a person asks for needs no approval. It cannot be taken back.'
+                description: |-
+                  Approval of a migration that the planner proposed. Migrations that users create need no approval. An approval
+                  cannot be revoked.
                 type: boolean
                 x-kubernetes-validations:
-                - message: 'approved cannot be taken back: set desired to Cancel to end the move'
+                - message: 'approved cannot be revoked: set desired to Cancel to stop the migration'
                   rule: self || !oldSelf
               at:
-                description: 'Of SplitShard: the first key of the new shard; a key in the middle if absent. Cannot be changed.'
+                description: |-
+                  Split key of a SplitShard migration, which becomes the first key of the new shard. Defaults to a key near the
+                  middle of the shard. Immutable.
                 maxLength: 4096
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'at cannot be changed: delete the object and create it anew, or create another'
+                - message: 'at cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               atBase64:
-                description: As `at`, in Base64.
+                description: Base64 form of `at`, for binary keys. Immutable.
                 maxLength: 5464
                 pattern: ^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{4}|[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)$
                 type: string
                 x-kubernetes-validations:
-                - message: 'atBase64 cannot be changed: delete the object and create it anew, or create another'
+                - message: 'atBase64 cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               bytesPerSecond:
-                description: Bytes a second on every node, at least `1Ki`, under the policy's budget; that budget alone if absent.
+                description: |-
+                  Rate limit on each node, in bytes per second, at least `1Ki`. The policy's budget applies as well, and is the
+                  only limit if this field is omitted.
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
                 x-kubernetes-validations:
                 - message: must be at least 1Ki
                   rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Ki'')) >= 0'
               cluster:
-                description: The cluster whose data moves. Cannot be changed.
+                description: Name of the StorageCluster whose data moves. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot be changed: delete the object and create it anew, or create another'
+                - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               desired:
                 default: Run
                 description: |-
-                  Whether it is to run, wait or end. Cancel is final. Between nodes it is refused once the members of the shard have
-                  changed: what the move then has left to do is done.
+                  Requested run state: `Run`, `Pause` or `Cancel`. Cancellation is final. A cancelled tier move leaves moved data
+                  in place, and a cancelled shard move is rolled back. Once the shard's membership has changed, a shard move can
+                  no longer be cancelled and runs to completion.
                 enum:
                 - Run
                 - Pause
                 - Cancel
                 type: string
                 x-kubernetes-validations:
-                - message: 'desired cannot leave Cancel: create another Migration to move it after all'
+                - message: 'desired cannot be changed after Cancel: create a new Migration instead'
                   rule: oldSelf != 'Cancel' || self == 'Cancel'
               from:
-                description: The node whose replica goes; of TransferLeader the node that leads, whichever that is if absent. Cannot be changed.
+                description: |-
+                  Name of the node whose replica is moved or removed. For TransferLeader, the expected current leader; if omitted,
+                  any node may be the leader. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,48}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'from cannot be changed: delete the object and create it anew, or create another'
+                - message: 'from cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               kind:
-                description: What kind of move. Cannot be changed.
+                description: |-
+                  Type of the migration. ChangeTier moves a key range between tiers, and the other kinds change a shard.
+                  MergeShards merges the shard with the next one, which must be on the same nodes. Immutable.
                 enum:
                 - ChangeTier
                 - MoveReplica
@@ -124,11 +135,11 @@ spec:
                 - MergeShards
                 type: string
                 x-kubernetes-validations:
-                - message: 'kind cannot be changed: delete the object and create it anew, or create another'
+                - message: 'kind cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               priority:
                 default: Normal
-                description: 'How urgent it is: what is more urgent begins first. Cannot be changed.'
+                description: Scheduling priority. Migrations with a higher priority start first. Immutable.
                 enum:
                 - Critical
                 - High
@@ -136,37 +147,39 @@ spec:
                 - Low
                 type: string
                 x-kubernetes-validations:
-                - message: 'priority cannot be changed: delete the object and create it anew, or create another'
+                - message: 'priority cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               range:
-                description: 'Of ChangeTier: which keys move. Cannot be changed.'
+                description: |-
+                  Key range of a ChangeTier migration. Specify exactly one of: `prefix`, `prefixBase64`, or a start key, an end
+                  key or both. Immutable.
                 properties:
                   end:
-                    description: The end, exclusive; to the end if absent.
+                    description: End key of the range (exclusive), which must sort after the first key. Defaults to the end of the key space.
                     maxLength: 4096
                     minLength: 1
                     type: string
                   endBase64:
-                    description: As `end`, in Base64.
+                    description: Base64 form of `end`, for binary keys. Mutually exclusive with `end`.
                     maxLength: 5464
                     pattern: ^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{4}|[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)$
                     type: string
                   prefix:
-                    description: Every key that begins so; empty means every key.
+                    description: Prefix of the keys in the range. An empty prefix selects all keys.
                     maxLength: 4096
                     type: string
                   prefixBase64:
-                    description: As `prefix`, in Base64.
+                    description: Base64 form of `prefix`, for binary keys.
                     maxLength: 5464
                     pattern: ^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{4}|[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)$
                     type: string
                   start:
-                    description: The first key, inclusive; from the beginning if absent.
+                    description: First key of the range (inclusive). Defaults to the start of the key space.
                     maxLength: 4096
                     minLength: 1
                     type: string
                   startBase64:
-                    description: As `start`, in Base64.
+                    description: Base64 form of `start`, for binary keys. Mutually exclusive with `start`.
                     maxLength: 5464
                     pattern: ^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{4}|[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)$
                     type: string
@@ -174,17 +187,17 @@ spec:
                 x-kubernetes-validations:
                 - message: range must be exactly one of prefix, prefixBase64, or start and end (at least one of them; an empty prefix means every key)
                   rule: '[has(self.prefix), has(self.prefixBase64), has(self.start) || has(self.startBase64) || has(self.end) || has(self.endBase64)].filter(form, form).size() == 1'
-                - message: a bound of the range must be given as text or in Base64, not both
+                - message: each bound of the range must be given as text or in Base64, not both
                   rule: '!(has(self.start) && has(self.startBase64)) && !(has(self.end) && has(self.endBase64))'
                 - message: start must be before end
                   rule: '!has(self.start) || !has(self.end) || self.start < self.end'
-                - message: 'range cannot be changed: delete the object and create it anew, or create another'
+                - message: 'range cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               reason:
                 default: Manual
                 description: |-
-                  Why. What a person asks for is Manual, and begins as soon as it can; for other reasons it begins only while they hold.
-                  Cannot be changed.
+                  Reason for the migration. Users set Manual, which starts as soon as possible. With any other reason, the
+                  migration starts only while that reason still applies. Immutable.
                 enum:
                 - NodeOverload
                 - DiskFull
@@ -197,77 +210,81 @@ spec:
                 - Manual
                 type: string
                 x-kubernetes-validations:
-                - message: 'reason cannot be changed: delete the object and create it anew, or create another'
+                - message: 'reason cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               role:
-                description: What a replica does.
+                description: |-
+                  Role of the replica that AddReplica creates: `Data` (the default) stores records and votes, `Witness` only votes,
+                  and `Reader` is a non-voting read replica. Immutable.
                 enum:
                 - Data
                 - Witness
                 - Reader
                 type: string
                 x-kubernetes-validations:
-                - message: 'role cannot be changed: delete the object and create it anew, or create another'
+                - message: 'role cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               shard:
-                description: 'Of every other kind: the number of the shard. Cannot be changed.'
+                description: ID of the shard to change. Immutable.
                 format: int64
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'shard cannot be changed: delete the object and create it anew, or create another'
+                - message: 'shard cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               to:
-                description: The node that gets a replica; of TransferLeader the node that is to lead. Cannot be changed.
+                description: Name of the node that receives the replica. For TransferLeader, the new leader. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,48}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'to cannot be changed: delete the object and create it anew, or create another'
+                - message: 'to cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               toTier:
-                description: 'Of ChangeTier: the tier that they move to. Cannot be changed.'
+                description: Name of the target StorageTier of a ChangeTier migration. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'toTier cannot be changed: delete the object and create it anew, or create another'
+                - message: 'toTier cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
             required:
             - cluster
             - kind
             type: object
             x-kubernetes-validations:
-            - message: 'range must be given for ChangeTier and for no other kind: the others name a shard'
+            - message: range is required for ChangeTier and forbidden for other kinds, which take a shard
               rule: '!has(self.kind) || ((self.kind == ''ChangeTier'') == has(self.range))'
-            - message: toTier must be given for ChangeTier and for no other kind
+            - message: toTier is required for ChangeTier and forbidden for other kinds
               rule: '!has(self.kind) || ((self.kind == ''ChangeTier'') == has(self.toTier))'
-            - message: shard must be given for every kind but ChangeTier, which moves a range
+            - message: shard is required for every kind except ChangeTier, which takes a range instead
               rule: '!has(self.kind) || ((self.kind != ''ChangeTier'') == has(self.shard))'
-            - message: from must be given for MoveReplica and RemoveReplica, and may be for TransferLeader; no other kind has it
+            - message: from is required for MoveReplica and RemoveReplica, optional for TransferLeader and forbidden for other kinds
               rule: '!has(self.kind) || (self.kind == ''TransferLeader'' || (self.kind in [''MoveReplica'', ''RemoveReplica'']) == has(self.from))'
-            - message: to must be given for MoveReplica, AddReplica and TransferLeader and for no other kind
+            - message: to is required for MoveReplica, AddReplica and TransferLeader, and forbidden for other kinds
               rule: '!has(self.kind) || ((self.kind in [''MoveReplica'', ''AddReplica'', ''TransferLeader'']) == has(self.to))'
-            - message: 'role is for AddReplica alone: a replica that moves keeps its role'
+            - message: 'role is allowed only for AddReplica: a moved replica keeps its role'
               rule: '!has(self.kind) || (self.kind == ''AddReplica'' || !has(self.role))'
-            - message: at and atBase64 are for SplitShard alone
+            - message: at and atBase64 are allowed only for SplitShard
               rule: '!has(self.kind) || (self.kind == ''SplitShard'' || !(has(self.at) || has(self.atBase64)))'
-            - message: the key must be given as text (at) or in Base64 (atBase64), not both
+            - message: the split key must be given as text (at) or in Base64 (atBase64), not both
               rule: '!(has(self.at) && has(self.atBase64))'
-            - message: 'shard 0 keeps the index of shards and can be neither split nor merged: choose another'
+            - message: 'shard 0 is the meta shard and cannot be split or merged: choose another shard'
               rule: '!has(self.kind) || (!(self.kind in [''SplitShard'', ''MergeShards'']) || !has(self.shard) || self.shard != 0)'
-            - message: 'bytesPerSecond is for kinds that copy data: ChangeTier, MoveReplica and AddReplica'
+            - message: 'bytesPerSecond is allowed only for kinds that copy data: ChangeTier, MoveReplica and AddReplica'
               rule: '!has(self.kind) || (self.kind in [''ChangeTier'', ''MoveReplica'', ''AddReplica''] || !has(self.bytesPerSecond))'
-            - message: 'from, role, at and atBase64 cannot be added or taken away: create another Migration'
+            - message: 'from, role, at and atBase64 cannot be added or removed: create a new Migration'
               rule: has(self.from) == has(oldSelf.from) && has(self.role) == has(oldSelf.role) && has(self.at) == has(oldSelf.at) && has(self.atBase64) == has(oldSelf.atBase64)
           status:
-            description: What is so of a move.
+            description: Most recently observed state of the migration.
             properties:
               bytesMoved:
-                description: Bytes moved.
+                description: Number of bytes moved so far.
                 format: int64
                 minimum: 0.0
                 type: integer
               conditions:
-                description: 'Progressing, Complete, and Ready: it is what `desired` asks for.'
+                description: |-
+                  Conditions of the migration: Progressing, Complete and Ready. Ready is true when the migration is in the state
+                  that `desired` requests.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -303,35 +320,35 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endedAt:
-                description: When it ended.
+                description: Time at which the migration ended.
                 format: date-time
                 type: string
               forecast:
-                description: What the planner expects of it.
+                description: The planner's forecast of the migration's size, duration and effects.
                 properties:
                   bytes:
-                    description: Bytes that it moves.
+                    description: Predicted number of bytes to move.
                     format: int64
                     minimum: 0.0
                     type: integer
                   effects:
-                    description: What it is to change.
+                    description: Predicted changes of node and shard metrics.
                     items:
-                      description: A figure before a move and after it.
+                      description: Predicted change of one metric.
                       properties:
                         after:
-                          description: What it is to be after it.
+                          description: Predicted value after the migration.
                           format: double
                           type: number
                         before:
-                          description: What it was when the move was planned.
+                          description: Value when the migration was planned.
                           format: double
                           type: number
                         figure:
-                          description: Which figure, such as DiskPercent.
+                          description: Name of the metric, such as DiskPercent.
                           type: string
                         node:
-                          description: Of which node; of the shard if absent.
+                          description: Node that the metric describes. Absent for a metric of the shard.
                           type: string
                       required:
                       - after
@@ -341,7 +358,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   milliseconds:
-                    description: Milliseconds that it takes.
+                    description: Predicted duration, in milliseconds.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -350,15 +367,15 @@ spec:
                 - milliseconds
                 type: object
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               outcome:
-                description: How it ended, in words.
+                description: Human-readable description of how the migration ended.
                 type: string
               phase:
                 default: Pending
-                description: How far it is.
+                description: Current phase of the migration.
                 enum:
                 - Pending
                 - Proposed
@@ -372,20 +389,20 @@ spec:
                 - Failed
                 type: string
               planned:
-                description: What the shard was like when the move was planned.
+                description: State of the shard when the migration was planned. The migration starts only if this state is unchanged.
                 properties:
                   epoch:
-                    description: How often its range had changed.
+                    description: Epoch of the shard, a counter that grows when its key range changes.
                     format: int64
                     minimum: 0.0
                     type: integer
                   membersChangedAt:
-                    description: The entry of its log that its members were last changed by.
+                    description: Raft log index of the shard's last membership change.
                     format: int64
                     minimum: 0.0
                     type: integer
                   replica:
-                    description: The replica that goes, where one goes.
+                    description: ID of the replica that the migration removes, if any.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -394,36 +411,38 @@ spec:
                 - membersChangedAt
                 type: object
               progress:
-                description: Of a hundred parts, how many are done; never over 100.
+                description: Progress in percent.
                 format: int32
                 maximum: 100.0
                 minimum: 0.0
                 type: integer
               result:
-                description: What came of the forecast.
+                description: Measured size, duration and effects, for comparison with `forecast`.
                 properties:
                   bytes:
-                    description: Bytes that it moved.
+                    description: Number of bytes moved.
                     format: int64
                     minimum: 0.0
                     type: integer
                   effects:
-                    description: Predicted against actual.
+                    description: Predicted and measured values of the metrics in the forecast.
                     items:
-                      description: An expected effect and what came of it.
+                      description: Predicted and measured value of one metric.
                       properties:
                         actual:
-                          description: What was measured; absent where it cannot be told any more. CpuPercent and IoPercent are averages, and come a minute after the end.
+                          description: |-
+                            Measured value after the migration. Absent if it can no longer be measured. CpuPercent and IoPercent are
+                            averages, and are added a minute after the migration ends.
                           format: double
                           type: number
                         figure:
-                          description: Which figure.
+                          description: Name of the metric, such as DiskPercent.
                           type: string
                         node:
-                          description: Of which node; of the shard if absent.
+                          description: Node that the metric describes. Absent for a metric of the shard.
                           type: string
                         predicted:
-                          description: What was forecast.
+                          description: Predicted value after the migration.
                           format: double
                           type: number
                       required:
@@ -433,7 +452,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   milliseconds:
-                    description: Milliseconds that it took.
+                    description: Duration of the migration, in milliseconds.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -442,7 +461,7 @@ spec:
                 - milliseconds
                 type: object
               startedAt:
-                description: When it began.
+                description: Time at which the migration started.
                 format: date-time
                 type: string
             type: object
@@ -451,7 +470,7 @@ spec:
         title: Migration
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 63 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 63 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$')
     selectableFields:
     - jsonPath: .spec.cluster

@@ -37,26 +37,32 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A cluster of storage nodes. Its pools, tiers and policies name it.
+        description: A replicated, tiered key-value cluster. Its StoragePools, StorageTiers and MigrationPolicies reference it by name.
         properties:
           spec:
-            description: What a person declares of a cluster.
+            description: Desired state of the cluster.
             properties:
               defaults:
-                description: What every pool has, unless it says otherwise. A change restarts one node after the other.
+                description: |-
+                  Default settings for all pools of the cluster. A pool's own settings take precedence. A change causes a rolling
+                  restart.
                 properties:
                   podTemplate:
-                    description: 'On Kubernetes: as `podTemplate` of a StoragePool, which is laid over this one.'
+                    description: |-
+                      Default pod template, in the format of a StoragePool's `podTemplate`. The pool's template is merged over it.
+                      Kubernetes only.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   resources:
-                    description: What every node may use.
+                    description: Default compute resources of each node.
                     properties:
                       limits:
-                        description: Upper limits.
+                        description: Resource limits of each node.
                         properties:
                           memory:
-                            description: Memory, at least `64Mi`; caches and write buffers are scaled to it. By default the limit of its control group, or the machine's.
+                            description: |-
+                              Memory limit of each node, at least `64Mi`. Caches and write buffers are scaled to fit it. Defaults to the
+                              node's cgroup limit, or to the host's memory.
                             pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                             type: string
                             x-kubernetes-validations:
@@ -66,27 +72,33 @@ spec:
                     type: object
                 type: object
               deletionConfirmation:
-                description: 'With `deletionPolicy: Delete`, the name of this cluster: whoever writes it means this one.'
+                description: 'Name of this cluster, as confirmation of `deletionPolicy: Delete`.'
                 maxLength: 40
                 minLength: 1
                 type: string
               deletionPolicy:
                 default: Retain
-                description: 'On Kubernetes: what becomes of the volumes when this object is deleted. A change holds once they have it as their owner, or have none.'
+                description: |-
+                  Policy for the PVCs when the StorageCluster is deleted. `Retain` keeps them for a new cluster of the same name.
+                  `Delete` deletes them. A change takes effect once the operator has updated the owner references of the PVCs.
+                  Kubernetes only.
                 enum:
                 - Retain
                 - Delete
                 type: string
               durability:
                 default: Wal
-                description: What a write that names no durability waits for.
+                description: |-
+                  Default durability of writes. It has no effect in a cluster, which acknowledges every write only after a
+                  majority of the shard's voters have synced it to their Raft logs. Durability levels apply only to standalone
+                  nodes and the embedded engine.
                 enum:
                 - Sync
                 - Wal
                 - Buffered
                 type: string
               image:
-                description: The container image of the nodes, where it is not the one that the operator knows for `version`.
+                description: Container image of the nodes. Defaults to the operator's node image for `version`.
                 maxLength: 512
                 minLength: 1
                 type: string
@@ -96,32 +108,32 @@ spec:
                   http: 7402
                   kv: 7400
                   peer: 7403
-                description: The ports on which every node listens, each on its own address.
+                description: Ports on which each node listens, on its own address. The four ports must differ.
                 properties:
                   admin:
                     default: 7401
-                    description: gRPC `thermocline.v1.Admin`.
+                    description: Port of the gRPC service `thermocline.v1.Admin`.
                     format: int32
                     maximum: 65535.0
                     minimum: 1024.0
                     type: integer
                   http:
                     default: 7402
-                    description: 'HTTP: `/metrics`, `/healthz`, `/readyz`.'
+                    description: Port of the HTTP endpoints `/metrics`, `/healthz` and `/readyz`.
                     format: int32
                     maximum: 65535.0
                     minimum: 1024.0
                     type: integer
                   kv:
                     default: 7400
-                    description: gRPC `thermocline.v1.Kv`, health and reflection.
+                    description: Port of the gRPC service `thermocline.v1.Kv`, and of gRPC health checks and reflection.
                     format: int32
                     maximum: 65535.0
                     minimum: 1024.0
                     type: integer
                   peer:
                     default: 7403
-                    description: gRPC of the replicas, for the other nodes.
+                    description: Port of the gRPC replication traffic between nodes.
                     format: int32
                     maximum: 65535.0
                     minimum: 1024.0
@@ -132,26 +144,26 @@ spec:
                   rule: self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http
               pause:
                 default: false
-                description: While true nothing is started, stopped or reconfigured; nodes that run go on serving.
+                description: 'Suspends reconciliation: no node is started, stopped or reconfigured. Running nodes keep serving.'
                 type: boolean
               version:
-                description: The version of Thermocline that the nodes run, such as `0.1.0`.
+                description: Thermocline version that the nodes run, such as `0.1.0`.
                 pattern: ^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$
                 type: string
             required:
             - version
             type: object
           status:
-            description: What is so of a cluster.
+            description: Most recently observed state of the cluster.
             properties:
               begunOn:
-                description: The node on which the cluster began or is to begin; written once, before that node is told.
+                description: Node that bootstraps the cluster. Written once, before that node is told to bootstrap.
                 type: string
               clusterId:
-                description: The id that the data carries; a cluster of the same name made later has another.
+                description: Unique ID of the cluster, stored with its data. A later cluster of the same name has a different ID.
                 type: string
               conditions:
-                description: Ready, Available, Progressing and Degraded.
+                description: 'Conditions of the cluster: Ready, Available, Progressing and Degraded.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -187,29 +199,29 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoints:
-                description: 'Where clients connect: `address:port` of every node''s key-value service.'
+                description: 'Client endpoints: the `address:port` of each node''s key-value service.'
                 items:
                   type: string
                 type: array
               imbalancePercent:
-                description: The most that a node deviates from the mean of its pool, in percent of it, by bytes or by processor time.
+                description: Largest deviation of a node from its pool's mean, by bytes or by CPU time, in percent of that mean.
                 format: int64
                 minimum: 0.0
                 type: integer
               movesBack:
-                description: Moves of the last day that brought a shard back to a node that it had left within that day.
+                description: Number of shard moves in the last day that returned a replica to a node that it had left within that day.
                 format: int64
                 minimum: 0.0
                 type: integer
               nodes:
-                description: 'Nodes that serve, of all: `3/3`.'
+                description: Number of serving nodes out of all nodes, such as `3/3`.
                 type: string
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               pools:
-                description: Pools of this cluster.
+                description: Number of pools in the cluster.
                 format: int64
                 minimum: 0.0
                 type: integer
@@ -219,9 +231,9 @@ spec:
         title: StorageCluster
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 40 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 40 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')
-        - message: 'with deletionPolicy Delete all data goes with the cluster: deletionConfirmation must be the cluster''s name'
+        - message: 'deletionPolicy Delete deletes all data with the cluster: deletionConfirmation must be the cluster''s name'
           rule: '!has(self.spec) || self.spec.deletionPolicy != ''Delete'' || (has(self.spec.deletionConfirmation) && self.spec.deletionConfirmation == self.metadata.name)'
     served: true
     storage: true

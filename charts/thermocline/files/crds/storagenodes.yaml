@@ -40,43 +40,43 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One node of a pool. Made from its pool; not written by hand.
+        description: One node of a pool. The controller creates and deletes StorageNodes. Users can set spec.offline to drain and replace a node.
         properties:
           spec:
-            description: What is declared of a node.
+            description: Desired state of the node.
             properties:
               cluster:
-                description: The cluster it belongs to. Cannot be changed.
+                description: Name of the StorageCluster that the node belongs to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot be changed: delete the object and create it anew, or create another'
+                - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               offline:
                 default: false
                 description: |-
-                  Whether the node is to give away everything and go. Another one, under a new name, takes its place unless its pool has become
-                  smaller. Taken back before it has gone, it stays.
+                  Drains and removes the node. A node with a new name replaces it, unless the pool was scaled down. Setting the
+                  field back to false before the node is removed cancels the drain.
                 type: boolean
               pool:
-                description: The pool it belongs to. Cannot be changed.
+                description: Name of the StoragePool that the node belongs to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'pool cannot be changed: delete the object and create it anew, or create another'
+                - message: 'pool cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
             required:
             - cluster
             - pool
             type: object
           status:
-            description: What is so of a node.
+            description: Most recently observed state of the node.
             properties:
               adminAddress:
-                description: '`address:port` of its admin service.'
+                description: Endpoint (`address:port`) of the node's admin service.
                 type: string
               conditions:
-                description: Ready, Progressing and Degraded.
+                description: 'Conditions of the node: Ready, Progressing and Degraded.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -112,33 +112,35 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               httpAddress:
-                description: '`address:port` of its metrics and health.'
+                description: Endpoint (`address:port`) of the node's metrics and health checks.
                 type: string
               kvAddress:
-                description: '`address:port` of its key-value service.'
+                description: Endpoint (`address:port`) of the node's key-value service.
                 type: string
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               policyGeneration:
-                description: The generation of the policy that it follows, as it says; it grows with every change of what governs its pool.
+                description: |-
+                  Generation of the migration policy that the node reports as applied. It increases with each change to the policy
+                  that governs the node's pool.
                 format: int64
                 minimum: 0.0
                 type: integer
               replicas:
-                description: Replicas of shards that are on it.
+                description: Number of shard replicas on the node.
                 format: int64
                 minimum: 0.0
                 type: integer
               restarts:
-                description: Times its process was started again after it ended by itself.
+                description: Number of restarts after the node's process exited unexpectedly.
                 format: int64
                 minimum: 0.0
                 type: integer
               state:
                 default: Pending
-                description: What it is doing.
+                description: Lifecycle state of the node.
                 enum:
                 - Pending
                 - Starting
@@ -148,25 +150,25 @@ spec:
                 - Draining
                 type: string
               tiers:
-                description: Its tiers, fastest first.
+                description: Usage of the node's tiers, fastest first.
                 items:
-                  description: One tier on a node.
+                  description: Usage of one tier on the node.
                   properties:
                     capacityBytes:
-                      description: What it may hold.
+                      description: Capacity of the tier on this node, in bytes.
                       format: int64
                       minimum: 0.0
                       type: integer
                     keys:
-                      description: Its keys, estimated.
+                      description: Estimated number of keys in the tier on this node.
                       format: int64
                       minimum: 0.0
                       type: integer
                     name:
-                      description: The tier.
+                      description: Name of the StorageTier.
                       type: string
                     usedBytes:
-                      description: What it holds.
+                      description: Space used by the tier on this node, in bytes.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -181,12 +183,12 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               tiersGeneration:
-                description: The generation of the settings of its tiers that it follows, as it says.
+                description: Generation of the tier settings that the node reports as applied.
                 format: int64
                 minimum: 0.0
                 type: integer
               version:
-                description: The version that it runs.
+                description: Thermocline version that the node runs.
                 type: string
             type: object
         required:
@@ -194,7 +196,7 @@ spec:
         title: StorageNode
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 50 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 50 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,48}[a-z0-9])?$')
     selectableFields:
     - jsonPath: .spec.cluster

@@ -31,28 +31,30 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A group of like nodes of one cluster. The nodes of all its pools hold the cluster's shards together, each shard on several of them. Those of a pool that is deleted give what they hold to the others, and go; those of the last pool stop, and their disks stay. Its label topology.kubernetes.io/zone says in which zone they are; a StorageNode may have its own.
+        description: A group of identically configured nodes of one cluster. All pools of a cluster share its shards. Deleting a pool drains its nodes into the other pools and removes them. The nodes of the last pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.
         properties:
           spec:
-            description: What a person declares of a pool.
+            description: Desired state of the pool.
             properties:
               cluster:
-                description: The cluster it belongs to. Cannot be changed.
+                description: Name of the StorageCluster that the pool belongs to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot be changed: delete the object and create it anew, or create another'
+                - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               podTemplate:
                 description: |-
-                  On Kubernetes: what the pods have beside what their nodes need, as a PodTemplateSpec: labels, annotations, `nodeSelector`, `tolerations`,
-                  `affinity`, `priorityClassName`, containers beside the node's. Lists are merged by name; the node's container is `node`. A change
-                  restarts one node after the other.
+                  PodTemplateSpec that is merged into the pods of the nodes, for labels, annotations, `nodeSelector`,
+                  `tolerations`, `affinity`, `priorityClassName` or sidecar containers. Lists are merged by name, and the node's
+                  container is named `node`. A change causes a rolling restart. Kubernetes only.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               replicas:
                 default: 3
-                description: 'Nodes of the pool. It can be changed: new nodes are given replicas, and the last ones are emptied before they go.'
+                description: |-
+                  Number of nodes in the pool. After a scale-up, the new nodes receive shard replicas. In a scale-down, the last
+                  nodes are drained before they are removed.
                 format: int32
                 maximum: 32.0
                 type: integer
@@ -61,40 +63,44 @@ spec:
                   data: 2
                   witness: true
                 description: |-
-                  How often data is kept; by default twice, with a witness. It can be changed. Of several pools the one that asks for the
-                  most copies decides.
+                  Replication settings of the shards, which can be changed in a running cluster. The highest replication factor of
+                  any pool applies to the whole cluster.
                 properties:
                   data:
                     default: 2
-                    description: 'Replicas that hold the data: 1, 2, 3 or 5.'
+                    description: 'Number of data replicas of each shard: 1, 2, 3 or 5.'
                     format: int32
                     type: integer
                   shardSize:
                     description: |-
-                      What a shard should hold, at least `1Mi`; by default 4Gi. One over twice of it is split, whatever a policy's mode:
-                      nothing leaves its node by that.
+                      Target size of a shard, at least `1Mi`. Defaults to `4Gi`. A shard over twice this size is split in every policy
+                      mode, because a split moves no data.
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                     x-kubernetes-validations:
                     - message: must be at least 1Mi
                       rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi'')) >= 0'
                   witness:
-                    description: 'Whether one more votes and holds the end of the log alone. It follows from `data` and can be left out: 2 have one.'
+                    description: |-
+                      Whether each shard also has a witness, a voter that stores only the tail of the Raft log. The field can be
+                      omitted, because it must be true for `data: 2` and false otherwise.
                     type: boolean
                 type: object
                 x-kubernetes-validations:
-                - message: 'data must be 1, 2, 3 or 5: with 4 no more failures are survived than with 3'
+                - message: 'data must be 1, 2, 3 or 5: 4 replicas tolerate no more failures than 3'
                   rule: self.data in [1, 2, 3, 5]
-                - message: 2 data replicas have a witness, so that one of them can be lost, and 1, 3 and 5 have none; leave witness out
+                - message: '2 data replicas need a witness to tolerate a failure, and 1, 3 and 5 have none: omit witness'
                   rule: '!has(self.witness) || self.witness == (self.data == 2)'
               resources:
-                description: What every node may use.
+                description: Compute resources of each node.
                 properties:
                   limits:
-                    description: Upper limits.
+                    description: Resource limits of each node.
                     properties:
                       memory:
-                        description: Memory, at least `64Mi`; caches and write buffers are scaled to it. By default the limit of its control group, or the machine's.
+                        description: |-
+                          Memory limit of each node, at least `64Mi`. Caches and write buffers are scaled to fit it. Defaults to the
+                          node's cgroup limit, or to the host's memory.
                         pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                         type: string
                         x-kubernetes-validations:
@@ -106,18 +112,24 @@ spec:
                 default:
                   machines: Required
                   zones: Preferred
-                description: 'On Kubernetes: where new pods may go. One that has volumes goes where they are.'
+                description: Topology spread of new pods. A pod that already has volumes is scheduled where they are. Kubernetes only.
                 properties:
                   machines:
                     default: Required
-                    description: Over machines. Two nodes on one are lost together.
+                    description: |-
+                      Spread over Kubernetes nodes, because pods on the same Kubernetes node fail together. With `Required`, a pod
+                      waits for a Kubernetes node that has no more of the cluster's pods than the others. With `Preferred`, it may be
+                      scheduled elsewhere.
                     enum:
                     - Preferred
                     - Required
                     type: string
                   zones:
                     default: Preferred
-                    description: Over zones, by the label `topology.kubernetes.io/zone` of the machines.
+                    description: |-
+                      Spread over zones, by the `topology.kubernetes.io/zone` label of the Kubernetes nodes. With `Required`, a pod
+                      waits for a zone that has no more of the cluster's pods than the others. With `Preferred`, it may be scheduled
+                      elsewhere.
                     enum:
                     - Preferred
                     - Required
@@ -125,24 +137,24 @@ spec:
                 type: object
               tiers:
                 description: |-
-                  The tiers of every node, 1 to 4, by name; their ranks give the order. A tier can be added or taken away; on
-                  Kubernetes nodes that hold records in it are replaced for that, and the local fleet refuses it.
+                  Tiers of each node, in any order: their ranks order them. Tiers can be added and removed. On Kubernetes,
+                  removing a tier replaces the nodes that hold records in it. A local cluster rejects the removal of such a tier.
                 items:
-                  description: A tier of every node of the pool.
+                  description: Reference to a StorageTier, with overrides for this pool.
                   properties:
                     name:
-                      description: The name of a StorageTier of the same cluster.
+                      description: Name of a StorageTier of the same cluster.
                       pattern: ^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$
                       type: string
                     size:
-                      description: What the tier may hold on a node of this pool; by default the tier's own size.
+                      description: Capacity of the tier on each node of this pool, at least `8Mi`. Defaults to the StorageTier's `size`.
                       pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                       type: string
                       x-kubernetes-validations:
                       - message: must be at least 8Mi
                         rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''8Mi'')) >= 0'
                     storageClassName:
-                      description: The StorageClass of its volumes in this pool; by default the tier's own.
+                      description: StorageClass of the tier's PVCs in this pool. Defaults to the StorageTier's `storageClassName`.
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -160,13 +172,13 @@ spec:
             - tiers
             type: object
             x-kubernetes-validations:
-            - message: 'there are too few nodes for the replication: no two replicas of a shard are on one node. With data 2 (the default) or 3 there must be 3 replicas or more, with data 5 at least 5, with data 1 one is enough'
+            - message: 'too few nodes for the replication factor: replicas must be at least 3 for replication.data 2 (the default) or 3, at least 5 for data 5, and at least 1 for data 1, because each voter of a shard needs its own node'
               rule: 'self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)'
           status:
-            description: What is so of a pool.
+            description: Most recently observed state of the pool.
             properties:
               conditions:
-                description: Ready, Available, Progressing and Degraded.
+                description: 'Conditions of the pool: Ready, Available, Progressing and Degraded.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -202,16 +214,16 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               readyReplicas:
-                description: Nodes that serve.
+                description: Number of serving nodes in the pool.
                 format: int64
                 minimum: 0.0
                 type: integer
               replicas:
-                description: Nodes that exist.
+                description: Number of existing nodes in the pool.
                 format: int64
                 minimum: 0.0
                 type: integer
@@ -221,7 +233,7 @@ spec:
         title: StoragePool
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 40 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 40 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')
     selectableFields:
     - jsonPath: .spec.cluster

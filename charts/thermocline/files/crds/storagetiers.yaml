@@ -47,87 +47,95 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A tier of a cluster: a medium, its place in the order of speed, its size on every node and how the engine uses it.'
+        description: 'A class of storage on the nodes of a cluster: its medium, rank, capacity per node and RocksDB settings.'
         properties:
           spec:
-            description: What a person declares of a tier.
+            description: Desired state of the tier.
             properties:
               cluster:
-                description: The cluster it belongs to. Cannot be changed.
+                description: Name of the StorageCluster that the tier belongs to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'cluster cannot be changed: delete the object and create it anew, or create another'
+                - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               costPerGiBMonth:
-                description: What a GiB costs a month, in any currency; used to compare. By default 0.30 for NVMe, 0.10 for SSD, 0.02 for HDD.
+                description: |-
+                  Cost of one GiB per month, in any currency, for cost comparisons. Defaults to 0.30 for NVMe, 0.10 for SSD and
+                  0.02 for HDD.
                 format: double
                 maximum: 1000000.0
                 minimum: 0.0
                 type: number
               medium:
-                description: What it is made of; gives the defaults of `profile` and of `costPerGiBMonth`.
+                description: Storage medium of the tier. It determines the defaults of `profile` and `costPerGiBMonth`.
                 enum:
                 - NVMe
                 - SSD
                 - HDD
                 type: string
               objective:
-                description: What the tier is meant to reach; reports compare with it.
+                description: Performance objective of the tier. A missed objective is reported in the message of the Ready condition.
                 properties:
                   readP99:
-                    description: Of a hundred reads that the tier serves, 99 take no longer, such as `5ms`.
+                    description: Target p99 latency of the reads that the tier serves, such as `5ms`.
                     pattern: ^([1-9][0-9]{0,5}(ms|s|m|h)){1,4}$
                     type: string
                 type: object
               profile:
-                description: Fields of the engine profile that differ from the medium's defaults.
+                description: RocksDB settings that override the defaults of the medium.
                 properties:
                   blockSize:
-                    description: 'Size of a data block: a power of two from `1Ki` to `256Ki`. Small blocks for fast media, large ones for slow ones.'
+                    description: |-
+                      Size of a data block: a power of two from `1Ki` to `256Ki`. Use small blocks on fast media and large blocks on
+                      slow media.
                     pattern: ^(1|2|4|8|16|32|64|128|256)Ki$
                     type: string
                   cache:
-                    description: Share of the node's block cache, at least `1Mi`; shares are scaled down with the memory that the node may use.
+                    description: |-
+                      The tier's share of the node's block cache, at least `1Mi`. Shares are scaled down to fit the node's memory
+                      limit.
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                     x-kubernetes-validations:
                     - message: must be at least 1Mi
                       rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi'')) >= 0'
                   compression:
-                    description: How blocks are compressed.
+                    description: Compression algorithm of the data blocks.
                     enum:
                     - None
                     - LZ4
                     - Zstd
                     type: string
                   compressionDictionary:
-                    description: Size of the Zstd dictionary, such as `16Ki`; at most `1Mi`.
+                    description: 'Size of the Zstd dictionary, such as `16Ki`, and at most `1Mi`. Not allowed with `compression: None` or `LZ4`.'
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                     x-kubernetes-validations:
                     - message: must be at most 1Mi
                       rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi'')) <= 0'
                   compressionLevel:
-                    description: 'Level of Zstd: higher is smaller and slower.'
+                    description: |-
+                      Zstd compression level. Higher levels give smaller files and are slower. Not allowed with `compression: None` or
+                      `LZ4`.
                     format: int32
                     maximum: 19.0
                     minimum: 1.0
                     type: integer
                   compressionPerLevel:
-                    description: Compression of single levels of the tree, over `compression`.
+                    description: Compression algorithms of individual LSM levels, which override `compression`.
                     items:
-                      description: Compression of one level.
+                      description: Compression of one LSM level.
                       properties:
                         compression:
-                          description: How its blocks are compressed.
+                          description: Compression algorithm of the level's data blocks.
                           enum:
                           - None
                           - LZ4
                           - Zstd
                           type: string
                         level:
-                          description: The level, 0 to 6.
+                          description: Number of the LSM level.
                           format: int32
                           maximum: 6.0
                           minimum: 0.0
@@ -141,7 +149,9 @@ spec:
                     - level
                     x-kubernetes-list-type: map
                   filter:
-                    description: The filter that tells which table files cannot have a key.
+                    description: |-
+                      Filter type of the SST files. A `Ribbon` filter uses 30 % less memory than a `Bloom` filter and takes three times as
+                      long to build.
                     enum:
                     - Bloom
                     - Ribbon
@@ -153,13 +163,13 @@ spec:
                     minimum: 1.0
                     type: integer
                   openFiles:
-                    description: Table files kept open.
+                    description: Maximum number of SST files that are kept open.
                     format: int32
                     maximum: 1000000.0
                     minimum: 16.0
                     type: integer
                   writeBuffer:
-                    description: Size of a write buffer, such as `128Mi`; from `64Ki` to `64Gi`.
+                    description: Size of one write buffer (memtable), such as `128Mi`, from `64Ki` to `64Gi`.
                     pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                     type: string
                     x-kubernetes-validations:
@@ -169,41 +179,46 @@ spec:
                       rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''64Gi'')) <= 0'
                 type: object
                 x-kubernetes-validations:
-                - message: 'compressionLevel is for compression: Zstd; leave it out with None or LZ4'
+                - message: 'compressionLevel requires Zstd compression: omit it with None or LZ4'
                   rule: '!has(self.compressionLevel) || !has(self.compression) || self.compression == ''Zstd'''
-                - message: 'compressionDictionary is for compression: Zstd; leave it out with None or LZ4'
+                - message: 'compressionDictionary requires Zstd compression: omit it with None or LZ4'
                   rule: '!has(self.compressionDictionary) || !has(self.compression) || self.compression == ''Zstd'''
               rank:
-                description: 'Its place in the order: smaller is faster. Leave gaps (0, 10, 20) so that a tier fits in between. Cannot be changed.'
+                description: |-
+                  Position of the tier in the order of speed. The lowest rank is the fastest tier. Leave gaps (0, 10, 20) so that
+                  a tier can be inserted later. Immutable.
                 format: int32
                 maximum: 1000.0
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'rank cannot be changed: delete the object and create it anew, or create another'
+                - message: 'rank cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
               reserve:
-                description: 'Kept free on the device: under it the tier takes nothing more, and the fastest one no writes. By default 5 % of the size, at most 1 GiB.'
+                description: |-
+                  Free space to keep on the tier's device. With less free space, the tier accepts no more data, and the fastest
+                  tier rejects writes. Defaults to 5 % of `size`, up to 1 GiB.
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
               size:
                 description: |-
-                  Hard limit of the tier on each node, such as `1Gi` and at least `8Mi`; a pool can override it, and the file system's size
-                  bounds it too. Writers are slowed near the limit. Puts are refused only when every tier is full.
+                  Capacity of the tier on each node, such as `1Gi`, and at least `8Mi`. It is a hard limit, further capped by the
+                  size of the file system. A pool can override it. Writes are throttled near the limit, and puts are rejected only
+                  when every tier is full.
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
                 x-kubernetes-validations:
                 - message: must be at least 8Mi
                   rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''8Mi'')) >= 0'
               storageClassName:
-                description: The StorageClass of the volumes that the tier is on; by default the one that the Kubernetes cluster has.
+                description: StorageClass of the tier's PVCs. Defaults to the Kubernetes cluster's default StorageClass.
                 maxLength: 253
                 minLength: 1
                 type: string
               throttle:
                 description: |-
-                  Emulates a slower medium: reads and writes of this tier are held to so many bytes a second, such as `60Mi`
-                  and at least `4Ki`.
+                  I/O rate limit that emulates a slower medium, in bytes per second, such as `60Mi`, and at least `4Ki`. It
+                  applies to the tier's reads and writes.
                 pattern: ^([1-9][0-9]{0,14}|[1-9][0-9]{0,5}(Ki|Mi|Gi|Ti|k|M|G|T))$
                 type: string
                 x-kubernetes-validations:
@@ -213,17 +228,21 @@ spec:
                 default:
                   highPercent: 85
                   lowPercent: 75
-                description: Fill levels that bound promotion and start eviction.
+                description: Fill levels that limit promotion and trigger eviction. `lowPercent` must be less than `highPercent`.
                 properties:
                   highPercent:
                     default: 85
-                    description: Over this percentage of the size, the coldest records move one tier down at once; at most 99.
+                    description: |-
+                      High watermark, in percent of the tier's capacity. Above it, the coldest records are evicted to the next slower
+                      tier at once.
                     format: int32
                     maximum: 99.0
                     type: integer
                   lowPercent:
                     default: 75
-                    description: Each tier but the slowest holds the hottest data that fits under this percentage, and eviction ends there; at least 1.
+                    description: |-
+                      Low watermark, in percent of the tier's capacity. Eviction stops at this level. Each tier except the slowest
+                      holds the hottest data that fits under it.
                     format: int32
                     minimum: 1.0
                     type: integer
@@ -238,13 +257,13 @@ spec:
             - size
             type: object
             x-kubernetes-validations:
-            - message: 'reserve leaves nothing of the tier: it must be less than size'
+            - message: reserve must be less than size
               rule: '!has(self.reserve) || !isQuantity(self.reserve) || !isQuantity(self.size) || quantity(self.reserve).compareTo(quantity(self.size)) < 0'
           status:
-            description: What is so of a tier.
+            description: Most recently observed state of the tier.
             properties:
               conditions:
-                description: Ready and MediaDegraded.
+                description: 'Conditions of the tier: Ready and MediaDegraded.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -280,33 +299,33 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status was judged at.
+                description: Value of `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               pools:
-                description: The tier in each pool that names it.
+                description: Usage of the tier in each pool that references it.
                 items:
-                  description: A tier in one pool.
+                  description: Usage of the tier in one pool.
                   properties:
                     capacityBytes:
-                      description: What it may hold on all nodes of the pool.
+                      description: Capacity of the tier on all nodes of the pool, in bytes.
                       format: int64
                       minimum: 0.0
                       type: integer
                     costPerMonth:
-                      description: What its bytes cost a month.
+                      description: Monthly cost of the used space, at `costPerGiBMonth`.
                       format: double
                       type: number
                     keys:
-                      description: Its keys, estimated.
+                      description: Estimated number of keys in the tier on all nodes of the pool.
                       format: int64
                       minimum: 0.0
                       type: integer
                     pool:
-                      description: The pool.
+                      description: Name of the StoragePool.
                       type: string
                     readP99Microseconds:
-                      description: What 99 of a hundred of its reads do not exceed, in microseconds.
+                      description: Highest p99 read latency of the tier among the pool's nodes, in microseconds.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -315,7 +334,7 @@ spec:
                       format: double
                       type: number
                     usedBytes:
-                      description: What it holds.
+                      description: Space used by the tier on all nodes of the pool, in bytes.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -335,7 +354,7 @@ spec:
         title: StorageTier
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must have 1 to 24 characters, lower-case letters, digits and '-', the first a letter, the last no '-'
+        - message: metadata.name must have 1 to 24 characters (lowercase letters, digits and '-'), start with a letter and not end with '-'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$')
     selectableFields:
     - jsonPath: .spec.cluster
