@@ -61,3 +61,8 @@ pub use scan::{Scan, ScanOptions};
 
 /// The generated admin client, for what is not a data call: status, heat, policy, moves.
 pub type AdminClient = thermocline_proto::v1::admin_client::AdminClient<tonic::transport::Channel>;
+
+/// Compiles the Rust example of the manual as a doctest.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/clients.md")]
+struct Manual;
