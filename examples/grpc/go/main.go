@@ -11,6 +11,9 @@ import (
 	"log"
 	"os"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"thermocline.dev/examples/grpc/kvpb"
 )
 
@@ -33,6 +36,11 @@ func run(ctx context.Context, endpoint string) error {
 
 	plum := []byte("fruit/plum")
 	version, err := client.Put(ctx, plum, []byte("green"))
+	if status.Code(err) == codes.Aborted {
+		// The outcome is unknown, typically because a failover hit the client's first write to the shard.
+		// This put is safe to repeat. For other writes, read the key first.
+		version, err = client.Put(ctx, plum, []byte("green"))
+	}
 	if err != nil {
 		return err
 	}

@@ -151,7 +151,14 @@ def show(client: Client, key: bytes) -> None:
 
 
 def run(client: Client) -> None:
-    version = client.put(b"fruit/plum", b"green")
+    try:
+        version = client.put(b"fruit/plum", b"green")
+    except grpc.RpcError as error:
+        if error.code() != grpc.StatusCode.ABORTED:
+            raise
+        # The outcome is unknown, typically because a failover hit the client's first write to the shard.
+        # This put is safe to repeat. For other writes, read the key first.
+        version = client.put(b"fruit/plum", b"green")
     print("put fruit/plum")
     show(client, b"fruit/plum")
 
