@@ -1,0 +1,95 @@
+//! The programs of one build.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use anyhow::{Context, Result, bail, ensure};
+
+const CURRENT: &str = "THERMOCLINE_PROGRAMS";
+const RELEASED: &str = "THERMOCLINE_RELEASED_PROGRAMS";
+const NODE: &str = "thermocline-node";
+const THERMOCTL: &str = "thermoctl";
+
+/// A directory with `thermoctl` and `thermocline-node`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Programs(PathBuf);
+
+impl Programs {
+    /// This build: the directory in `THERMOCLINE_PROGRAMS`, or else the programs beside the test binary.
+    ///
+    /// # Errors
+    /// A program is missing, or is older than its sources and would be tested in their place.
+    pub fn current() -> Result<Self> {
+        if let Some(directory) = env::var_os(CURRENT) {
+            return Self::at(Path::new(&directory)).context(CURRENT);
+        }
+        let test = env::current_exe()?;
+        // A test binary is target/PROFILE/deps/NAME.
+        let directory = test.ancestors().nth(2).context("the test binary is not in a target directory")?;
+        let programs = Self::at(directory).context("run scripts/build first")?;
+        for name in [NODE, THERMOCTL] {
+            if let Some(source) = newer_source(&directory.join(name)) {
+                bail!("{name} is older than {}; run scripts/build", source.display());
+            }
+        }
+        Ok(programs)
+    }
+
+    /// The released build: the directory in `THERMOCLINE_RELEASED_PROGRAMS`.
+    ///
+    /// # Errors
+    /// The variable is not set, or a program is missing.
+    pub fn released() -> Result<Self> {
+        let directory =
+            env::var_os(RELEASED).with_context(|| format!("set {RELEASED} to the programs of the released commit"))?;
+        Self::at(Path::new(&directory)).context(RELEASED)
+    }
+
+    fn at(directory: &Path) -> Result<Self> {
+        for name in [NODE, THERMOCTL] {
+            ensure!(directory.join(name).is_file(), "{} has no {name}", directory.display());
+        }
+        Ok(Self(directory.canonicalize()?))
+    }
+
+    /// The path of `thermocline-node`.
+    #[must_use]
+    pub fn node(&self) -> PathBuf {
+        self.0.join(NODE)
+    }
+
+    /// Runs a program without the caller's `THERMOCLINE_` variables, which could select another cluster.
+    pub(crate) fn command(&self, name: &str) -> Command {
+        let mut command = Command::new(self.0.join(name));
+        for (variable, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("THERMOCLINE_")) {
+            command.env_remove(variable);
+        }
+        command.stdin(Stdio::null());
+        command
+    }
+
+    /// Checks that a process runs the program `name` of this build.
+    pub(crate) fn check_process(&self, name: &str, pid: i32) -> Result<()> {
+        let (found, wanted) = (fs::read_link(format!("/proc/{pid}/exe"))?, self.0.join(name).canonicalize()?);
+        ensure!(found == wanted, "process {pid} runs {}, not {}", found.display(), wanted.display());
+        Ok(())
+    }
+}
+
+/// A source that changed after the program was built, by the list that cargo keeps beside the program.
+fn newer_source(program: &Path) -> Option<PathBuf> {
+    let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
+    let list = fs::read_to_string(program.with_extension("d")).ok()?.replace("\\ ", "\0");
+    let mut sources = list.split_ascii_whitespace().map(|path| PathBuf::from(path.replace('\0', " ")));
+    sources.find(|path| path.extension().is_some_and(|end| end == "rs") && modified(path) > modified(program))
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(crate) fn stdout_of(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("cannot start {:?}", command.get_program()))?;
+    let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8_lossy(&output.stderr));
+    let arguments: Vec<_> = command.get_args().collect();
+    ensure!(output.status.success(), "{:?} {arguments:?}: {}: {stdout}{stderr}", command.get_program(), output.status);
+    Ok(stdout)
+}

@@ -1,0 +1,79 @@
+//! A cluster of the release serves clients while its nodes change to this build, one at a time.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use thermocline_upgrade::data_set::{self, PREFIXES};
+use thermocline_upgrade::{Cluster, Load, NODES, Programs, Site};
+
+#[test]
+#[ignore = "make test-upgrade"]
+fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
+    let (released, current) = (Programs::released()?, Programs::current()?);
+    ensure!(fs::read(released.node())? != fs::read(current.node())?, "both builds have the same node binary");
+    let directory = tempfile::tempdir()?.keep();
+    println!("a failure leaves the logs, the data and the history in {}", directory.display());
+    let mut cluster = Cluster::create(Site::free(&directory)?, &released)?;
+    let mut expected = data_set::load(&cluster)?;
+    expected.check_tiers(&cluster)?;
+
+    // The first node to be upgraded has data replicas of the shards `left` and `middle`, and the witness of `right`.
+    let [left, middle, right] = PREFIXES;
+    let first = cluster.shard_of(right)?.witness()?.to_owned();
+    let others: Vec<&str> = NODES.into_iter().filter(|node| *node != first).collect();
+
+    let mut load = Load::start(&cluster, &current, &released)?;
+    load.phase("the release serves", &mut cluster, |_| Ok(()))?;
+    load.phase("the controller is upgraded", &mut cluster, |cluster| cluster.replace_supervisor(&current))?;
+    load.phase("the first node is upgraded", &mut cluster, |cluster| cluster.replace_node(&first, &current))?;
+
+    // From here to the next upgrade, `first` is the only new node.
+    load.phase("an old leader splits a shard", &mut cluster, |cluster| {
+        let shard = cluster.shard_of(left)?;
+        let old = if shard.leader == first { shard.follower()? } else { &shard.leader };
+        cluster.transfer_leadership(left, old)?;
+        cluster.split(&format!("{left}/data/hot/"))
+    })?;
+    load.phase("a new node takes leadership and splits a shard", &mut cluster, |cluster| {
+        cluster.transfer_leadership(middle, &first)?;
+        cluster.split(&format!("{middle}/data/hot/"))
+    })?;
+    load.phase("a new leader sends a snapshot to an old node", &mut cluster, |cluster| {
+        let key = format!("{middle}/history/");
+        cluster.transfer_leadership(&key, &first)?;
+        let (before, after) = (cluster.exchange(&key)?, cluster.shard_of(&key)?);
+        ensure!(before.leader == first && after.leader == first, "the new node did not lead: {before:?}, {after:?}");
+        Ok(())
+    })?;
+    load.phase("an old leader sends a snapshot to a new node", &mut cluster, |cluster| {
+        let before = cluster.exchange(right)?;
+        ensure!(before.witness()? == first, "the new node was not the witness: {before:?}");
+        Ok(())
+    })?;
+    load.phase("old and new replicas hold the same records", &mut cluster, |cluster| {
+        cluster.on_both_replicas(|| expected.check_records(cluster))?;
+        for programs in [&released, &current] {
+            for command in ["shards", "tiers", "heat"] {
+                cluster.json(programs, &[command])?;
+            }
+        }
+        Ok(())
+    })?;
+
+    load.phase("the second node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[0], &current))?;
+    load.phase("the first node is rolled back", &mut cluster, |cluster| {
+        cluster.replace_node(&first, &released)?;
+        cluster.on_both_replicas(|| expected.check_records(cluster))
+    })?;
+    load.phase("the first node is upgraded again", &mut cluster, |cluster| cluster.replace_node(&first, &current))?;
+    load.phase("the last node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[1], &current))?;
+
+    load.phase("this build serves", &mut cluster, |cluster| {
+        expected.check_records(cluster)?;
+        expected.rewrite_probes(cluster)
+    })?;
+    load.finish(&cluster)?;
+    cluster.on_both_replicas(|| expected.check_records(&cluster))?;
+    cluster.finish()?;
+    Ok(fs::remove_dir_all(directory)?)
+}
