@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -86,6 +88,18 @@ impl Cluster {
     /// `thermoctl ARGUMENTS -o json` of the supervisor's build, for commands that may fail or that print several documents.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         thermoctl(&self.site, &self.supervisor, arguments)
+    }
+
+    /// The value of one series of a node's metrics.
+    pub fn metric(&self, node: &str, series: &str) -> Result<f64> {
+        let index = (0..).zip(NODES).find(|(_, name)| *name == node).context("no such node")?.0;
+        let [_, _, http, _] = self.site.ports;
+        let mut connection = TcpStream::connect((self.site.address_of(index), http))?;
+        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let mut text = String::new();
+        connection.read_to_string(&mut text)?;
+        let value = text.lines().find_map(|line| line.strip_prefix(series));
+        Ok(value.with_context(|| format!("{node} has no series {series}"))?.trim().parse()?)
     }
 
     /// Applies manifests.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -97,6 +97,19 @@ impl Cluster {
     /// Makes `node` the leader of the shard that holds `key`.
     pub fn transfer_leadership(&self, key: &str, node: &str) -> Result<()> {
         self.lead(&[(self.shard_of(key)?.id, node.to_owned())])
+    }
+
+    /// Makes one of `nodes` the leader of the meta group.
+    pub fn transfer_meta_leadership(&self, nodes: &[&str]) -> Result<()> {
+        until("one of the nodes leads the meta group", || {
+            let shards = Vec::<Shard>::deserialize(&self.run(&["shards"])?["shards"])?;
+            let meta = shards.iter().find(|shard| shard.id == META).context("no meta group is reported")?;
+            if nodes.contains(&meta.leader.as_str()) {
+                return Ok(());
+            }
+            self.migrate([json!({"kind": "TransferLeader", "shard": META, "to": meta.follower()?})])?;
+            bail!("{} led it", meta.leader)
+        })
     }
 
     /// Lets the follower and the witness of the shard that holds `key` trade places. The leader sends a snapshot to the former

@@ -4,7 +4,9 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use thermocline_upgrade::data_set::{self, PREFIXES};
-use thermocline_upgrade::{Cluster, Load, NODES, Programs, Site};
+use thermocline_upgrade::{Cluster, Load, NODES, Programs, Site, until};
+
+const HINTS: &str = r#"thermocline_feature_enabled{feature="placement-hints"}"#;
 
 #[test]
 #[ignore = "make test-upgrade"]
@@ -66,7 +68,24 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         cluster.on_both_replicas(|| expected.check_records(cluster))
     })?;
     load.phase("the first node is upgraded again", &mut cluster, |cluster| cluster.replace_node(&first, &current))?;
+    load.phase("no feature is enabled while a node is old", &mut cluster, |cluster| {
+        // Only a new leader of the meta group negotiates, every two seconds.
+        cluster.transfer_meta_leadership(&[&first, others[0]])?;
+        std::thread::sleep(std::time::Duration::from_secs(6));
+        for node in [&first, others[0]] {
+            ensure!(cluster.metric(node, HINTS)? == 0.0, "{node} has enabled a feature that an old node lacks");
+        }
+        Ok(())
+    })?;
     load.phase("the last node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[1], &current))?;
+    load.phase("features are enabled", &mut cluster, |cluster| {
+        NODES.into_iter().try_for_each(|node| {
+            until("every node has enabled the feature", || {
+                ensure!(cluster.metric(node, HINTS)? == 1.0, "{node} has not");
+                Ok(())
+            })
+        })
+    })?;
 
     load.phase("this build serves", &mut cluster, |cluster| {
         expected.check_records(cluster)?;
@@ -74,6 +93,12 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     })?;
     load.finish(&cluster)?;
     cluster.on_both_replicas(|| expected.check_records(&cluster))?;
+
+    // Without the load, because a failed Migration is the expected result.
+    let witness = cluster.shard_of(right)?.witness()?.to_owned();
+    cluster.replace_node(&witness, &released)?;
+    let refused = cluster.exchange(right).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    ensure!(refused.contains("placement-hints"), "an old node was not refused a new replica: {refused}");
     cluster.finish()?;
     Ok(fs::remove_dir_all(directory)?)
 }
