@@ -1,0 +1,106 @@
+//! A local cluster in a temporary directory, and the outline of the commands that were run against it.
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Command, Output},
+    time::Instant,
+};
+
+use anyhow::Result;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{
+    files::{find, read},
+    input,
+    process::{TIMEOUT, collect, result, run, succeed, until, version},
+};
+use crate::{Build, Outline};
+
+/// Stopped and removed when it is dropped.
+pub struct Cluster<'a> {
+    build: &'a Build,
+    directory: TempDir,
+    expected: &'a Outline,
+    /// After one wait for expected facts has timed out, the test fails anyway, and no other wait is made.
+    timed_out: bool,
+    pub seen: Outline,
+}
+
+impl<'a> Cluster<'a> {
+    /// Prepares the working directory with the files of `inputs/cluster`. Nothing runs yet.
+    pub fn new(build: &'a Build, expected: &'a Outline) -> Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let version = version(build)?;
+        for extension in ["yaml", "jsonl"] {
+            for file in find(&input("cluster"), extension)? {
+                let copy = directory.path().join(file.file_name().unwrap_or_default());
+                fs::write(copy, read(&file)?.replace("VERSION", &version))?;
+            }
+        }
+        Ok(Self { build, directory, expected, timed_out: false, seen: Outline::default() })
+    }
+
+    pub fn path(&self, file: &str) -> PathBuf {
+        self.directory.path().join(file)
+    }
+
+    /// `thermoctl -o json` with the words of `line`.
+    pub fn command(&self, line: &str) -> Result<Command> {
+        let mut command = self.build.command("thermoctl")?;
+        command.current_dir(self.directory.path()).env("THERMOCLINE_HOME", self.path("state"));
+        command.args(["-o", "json"]).args(line.split(' '));
+        if !line.contains("--timeout") {
+            command.arg(format!("--timeout={}s", TIMEOUT.as_secs()));
+        }
+        Ok(command)
+    }
+
+    /// Runs a command once and notes its exit code and output.
+    pub fn run(&mut self, line: &str) -> Result<Output> {
+        self.run_as(line, &mut self.command(line)?)
+    }
+
+    /// As [`Self::run`], for a command whose line differs from run to run or does not describe the case.
+    pub fn run_as(&mut self, case: &str, command: &mut Command) -> Result<Output> {
+        let output = run(command)?;
+        self.seen.merge(result(case, &output));
+        Ok(output)
+    }
+
+    /// Repeats an idempotent command until it has shown the expected facts: many fields are optional.
+    pub fn read(&mut self, line: &str) -> Result<()> {
+        self.read_as(line, &mut self.command(line)?)
+    }
+
+    /// As [`Self::read`], under another name than the command line.
+    pub fn read_as(&mut self, case: &str, command: &mut Command) -> Result<()> {
+        let fields = format!("{case}: ");
+        let expected = self.expected.filtered(|fact| fact.subject == case || fact.subject.starts_with(&fields));
+        self.collect(&expected, || Ok(result(case, &run(command)?)))
+    }
+
+    pub fn collect(&mut self, expected: &Outline, observe: impl FnMut() -> Result<Outline>) -> Result<()> {
+        let deadline = if self.timed_out { Instant::now() } else { Instant::now() + TIMEOUT };
+        self.seen.merge(collect(expected, deadline, observe)?);
+        self.timed_out = Instant::now() >= deadline;
+        Ok(())
+    }
+
+    /// Waits until a command succeeds and its output meets a condition. Notes nothing.
+    pub fn wait_for(&self, line: &str, mut condition: impl FnMut(&Value) -> bool) -> Result<Value> {
+        let mut command = self.command(line)?;
+        until(&format!("`{line}` shows the awaited state"), || {
+            let output = succeed(&mut command).ok();
+            Ok(output.and_then(|text| serde_json::from_str(&text).ok()).filter(&mut condition))
+        })
+    }
+}
+
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        // This fails if the cluster was never started or is destroyed already.
+        let _ = self.command("local down --destroy --yes").and_then(|mut command| run(&mut command));
+    }
+}

@@ -1,0 +1,67 @@
+//! The operator against a mock API server: its metrics and exit codes.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    process::{Command, Stdio},
+    time::Instant,
+};
+
+use anyhow::{Result, ensure};
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::{
+    api_server::{Objects, serve},
+    files::{crd_directory, find, yaml},
+    input,
+    process::{Running, TIMEOUT, collect, exit, loopback, scrape, until},
+};
+use crate::{Build, Outline, extract};
+
+/// Only the leader exports the metrics of clusters.
+const LEADER_ONLY: &str = "thermocline_cluster_";
+
+pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
+    let directory = tempfile::tempdir()?;
+    let http = format!("{}:8080", loopback(1));
+    let definitions = find(&crd_directory(build), "yaml")?.iter().map(|file| yaml(file)).collect::<Result<_>>()?;
+    let resources = serde_json::from_value(yaml(&input("operator.yaml"))?)?;
+    let with_crds = serve(Objects { definitions, resources })?;
+    let without_crds = serve(Objects { definitions: Vec::new(), resources: Vec::new() })?;
+    let start = |server, flags: &[&str]| {
+        Running::spawn(command(build, directory.path(), server)?.args(["--http", &http]).args(flags))
+    };
+
+    let mut operator = start(with_crds, &[])?;
+    until("the operator leads", || {
+        ensure!(operator.0.try_wait()?.is_none(), "the operator exited");
+        Ok(scrape(&http).ok().filter(|text| text.contains(LEADER_ONLY)))
+    })?;
+    let metrics = expected.filtered(|fact| fact.aspect != "exit");
+    let mut outline = collect(&metrics, Instant::now() + TIMEOUT, || Ok(extract::metrics::outline(&scrape(&http)?)))?;
+    outline.merge(exit("SIGTERM", operator.stop(Signal::TERM)?));
+
+    for (case, server, flag) in [
+        ("--check", with_crds, "--check"),
+        ("--check without CRDs", without_crds, "--check"),
+        ("unknown flag", with_crds, "--no-such-flag"),
+    ] {
+        outline.merge(exit(case, start(server, &[flag])?.wait()?));
+    }
+    Ok(outline)
+}
+
+fn command(build: &Build, directory: &Path, server: SocketAddr) -> Result<Command> {
+    let kubeconfig = directory.join("kubeconfig");
+    let settings = json!({
+        "current-context": "mock",
+        "contexts": [{"name": "mock", "context": {"cluster": "mock"}}],
+        "clusters": [{"name": "mock", "cluster": {"server": format!("http://{server}")}}],
+    });
+    fs::write(&kubeconfig, settings.to_string())?;
+    let mut command = build.command("thermocline-operator")?;
+    command.env("KUBECONFIG", kubeconfig).args(["--identity", "test", "--log", "error"]).stderr(Stdio::null());
+    Ok(command)
+}
