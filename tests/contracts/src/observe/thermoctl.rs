@@ -4,6 +4,7 @@
 
 use std::{
     fs::{self, File},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io::Write,
     process::{Output, Stdio},
 };
@@ -39,7 +40,10 @@ pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
 pub fn demo(build: &Build) -> Result<Outline> {
     let nothing = Outline::default();
     let mut cluster = Cluster::new(build, &nothing)?;
-    let records: String = (0..2000).map(|number| format!("{number:01000}\n")).collect();
+    // Data that compresses well would fit the fastest tier, and the summary would list no tier moves.
+    let noise = |seed: (u32, u32)| format!("{:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(seed));
+    let record = |number| (0..64).map(|word| noise((number, word))).collect::<String>() + "\n";
+    let records: String = (0..2000).map(record).collect();
     fs::write(cluster.path("data.txt"), records)?;
     let mut command =
         cluster.command(&format!("demo --data data.txt --seconds 20 --seed 1 --address {}", loopback(2)))?;
