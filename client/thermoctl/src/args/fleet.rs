@@ -58,7 +58,7 @@ pub struct DemoArguments {
     #[arg(long, value_name = "FILE")]
     pub data: Option<PathBuf>,
     /// Seconds of load before a node is killed. The load continues until that node is replaced
-    #[arg(long, default_value_t = 150, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
     /// Random seed, to reproduce the load [default: random, and printed]
     #[arg(long)]
