@@ -80,6 +80,11 @@ impl ProcessError {
             },
             Self::Node(NodeError::Identity(IdentityError::Foreign { .. })) => Exit::Misused,
             Self::Node(NodeError::Cluster(ClusterError::Book(BookError::Foreign { .. }))) => Exit::Misused,
+            Self::Node(NodeError::Cluster(ClusterError::Book(BookError::Io { source, .. })))
+                if source.kind() == std::io::ErrorKind::Unsupported =>
+            {
+                Exit::Misused
+            }
             Self::CutShort { signal: StopSignal::Interrupt } => Exit::Interrupted,
             Self::CutShort { signal: StopSignal::Terminate } => Exit::Terminated,
             _ => Exit::Failed,

@@ -238,7 +238,10 @@ impl Book {
     pub(super) fn learn_features(&self, enabled: &FeatureNames) {
         let Some(new) = features::lacking(&self.features(), enabled) else { return };
         self.kept.write().features.extend(enabled.iter().cloned());
-        tracing::info!(features = new, "features are enabled");
+        match features::lacking(&features::supported(), enabled) {
+            None => tracing::info!(features = new, "features are enabled"),
+            Some(features) => tracing::error!(features, "this build lacks enabled features; upgrade the node"),
+        }
         if let Err(error) = self.keep() {
             tracing::warn!(error = crate::telemetry::chain(&error), "cannot store the enabled features");
         }

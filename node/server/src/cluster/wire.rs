@@ -68,9 +68,13 @@ impl Wire {
 
     /// Refuses a node that lacks an enabled feature: its replica would stop at the first log command that needs it.
     async fn check_features(&self, node: NodeId) -> Result<(), AskError> {
+        let enabled = self.lines.book().features();
+        if enabled.is_empty() {
+            return Ok(());
+        }
         let supported = features::supported_by(&self.lines, node).await;
         let supported = supported.map_err(|status| AskError::Unreachable { node, reason: status.to_string() })?;
-        features::lacking(&supported, &self.lines.book().features()).map_or(Ok(()), |lacking| {
+        features::lacking(&supported, &enabled).map_or(Ok(()), |lacking| {
             let reason = format!("{node} lacks features that the cluster has enabled ({lacking}); upgrade it first");
             Err(AskError::Refused { node, reason })
         })

@@ -178,7 +178,7 @@ async fn a_policy_is_put_in_force_and_a_wrong_or_older_one_is_refused() {
     assert!(refused.message().contains("specify the complete policy"), "{refused}");
     let refused = set(Some(policy(4))).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().contains("generation 4 is older than 5"), "{refused}");
+    assert!(refused.message().contains("generation 4 is older than the current generation 5"), "{refused}");
     assert_eq!(status_now(&node).await.policy_generation, 5, "what was refused changed nothing");
 
     set(Some(v1::Policy { tiering_paused: true, temperatures: vec![], ..policy(6) })).await.unwrap();

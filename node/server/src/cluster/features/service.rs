@@ -10,7 +10,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{FeatureNames, supported};
 use crate::cluster::lines::Lines;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reports the features of this build to other nodes.
 #[derive(Debug, Clone, Copy, Default)]

@@ -40,7 +40,7 @@ async fn a_build_that_lacks_an_enabled_feature_or_the_file_format_does_not_start
     cluster.stop_one(0);
     edit_book(&cluster, 0, |book| book["features"] = serde_json::json!(["time-travel"]));
     let refused = run(cluster.folder(0), &[]);
-    assert!(!refused.status.success());
+    assert_eq!(refused.status.code(), Some(2));
     assert!(standard_error(&refused).contains("does not support: time-travel"), "{}", standard_error(&refused));
 
     edit_book(&cluster, 0, |book| (book["features"], book["version"]) = (serde_json::json!([]), 2.into()));
