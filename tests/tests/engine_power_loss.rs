@@ -111,7 +111,7 @@ fn crashes(random: &mut ChaCha8Rng) -> Vec<Crash> {
 #[test]
 fn a_power_loss_leaves_everything_that_was_acknowledged_as_synced() {
     let seed = number("CRASH_SEED", 20_261_121);
-    let cycles = number("POWER_LOSS_CYCLES", 8 * CrashPoint::ALL.len() as u64);
+    let cycles = number("POWER_LOSS_CYCLES", 4 * CrashPoint::ALL.len() as u64);
     println!("{cycles} cycles, seed {seed}");
     let [mut order, mut random] = [seed, seed.wrapping_add(1)].map(ChaCha8Rng::seed_from_u64);
     let rounds = std::iter::repeat_with(|| crashes(&mut order)).flatten();

@@ -8,8 +8,8 @@ use thermocline_simulation_tests::Flaw;
 
 /// Simulated seconds during which things go wrong.
 const SECONDS: u64 = 25;
-/// Seeds that are run each time.
-const FIXED: [u64; 10] = [2, 4, 5, 6, 7, 9, 10, 19, 20, 26];
+/// The fixed seeds. The first three together have every kind of fault and change, and `SIMULATION_FIXED_SEEDS` runs more.
+const FIXED: [u64; 10] = [4, 5, 19, 2, 6, 7, 9, 10, 20, 26];
 
 /// What a run printed.
 struct Run {
@@ -70,10 +70,11 @@ fn a_seed_replays_to_the_same_trace_in_every_process() {
 
 #[test]
 fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
-    let runs: Vec<Run> = FIXED.iter().map(|seed| holds(*seed, SECONDS)).collect();
+    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
+    let runs: Vec<Run> = FIXED.iter().take(count).map(|seed| holds(*seed, SECONDS)).collect();
     let all = |figure: &str| runs.iter().map(|run| run.figure(figure)).sum::<u64>();
     // How much of a run its faults leave is up to the seed; together they must have left more.
-    assert!(all("answered") >= 30 * SECONDS * FIXED.len() as u64, "the fixed seeds have too few of answered");
+    assert!(all("answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");
     for figure in [
         "splits",
         "merges",
@@ -109,7 +110,16 @@ fn invariants_hold_for_seeds_that_nobody_has_tried() {
 #[test]
 fn bugs_are_found_by_some_seed() {
     for flaw in Flaw::ALL {
-        let found = (1..=12).map(|seed| Run::of(seed, SECONDS, Some(flaw), &[])).find(|run| run.status == 1);
+        // The search starts at a seed that is known to find the bug.
+        let first = match flaw.name() {
+            "reads-without-quorum" => 10,
+            "retries-forgotten" => 5,
+            _ => 1,
+        };
+        let found = (first..=12)
+            .chain(1..first)
+            .map(|seed| Run::of(seed, SECONDS, Some(flaw), &[]))
+            .find(|run| run.status == 1);
         let found = found.unwrap_or_else(|| panic!("nobody found {}", flaw.name()));
         let violation = found.said.lines().find(|line| line.starts_with("violation")).unwrap_or_default();
         println!("{}: seed {}: {violation}", flaw.name(), found.figures["seed"]);

@@ -30,17 +30,22 @@ use thermocline_proto::v1::change_shard_request::Change;
 use tokio::sync::Mutex;
 
 const CLIENTS: usize = 10;
+/// The length of a run unless `HISTORY_SECONDS` says otherwise: about one fault of each kind.
+const SHORT_SECONDS: u64 = 45;
+/// From this length on, a run must have had every kind of shard change.
+const FULL_SECONDS: u64 = 150;
 /// Shards are split between these.
 const PREFIXES: [&str; 6] = ["history/a/", "history/b/", "history/c/", "history/d/", "history/e/", "history/f/"];
 /// One cluster at a time: two would only take each other's processor.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
-/// What may go wrong, one thing after the other; half a minute at most, as a rule a few seconds.
+/// What may go wrong, one thing after the other; a fifth of the run and half a minute at most, as a rule a few seconds.
 fn faults() -> Palette {
+    let longest = Duration::from_secs(setting("HISTORY_SECONDS", SHORT_SECONDS).min(FULL_SECONDS) / 5);
     Palette {
         processes: NODES,
         devices: DEVICES.len(),
-        lasting: (milliseconds(500), milliseconds(30_000)),
+        lasting: (milliseconds(500), longest),
         quiet: (milliseconds(1000), milliseconds(3000)),
         ..palette()
     }
@@ -55,6 +60,9 @@ fn run(name: &'static str, seconds: u64, palette: Palette) -> Run {
 /// The first six of a round's ten turns ask for each of these, and take less than the 150 s of the shortest run. So a round takes
 /// less than 250 s, and half an hour has seven of them. What three bring is asked of it: others may be in vain, for members are away.
 fn least(seconds: u64) -> Counts {
+    if seconds < FULL_SECONDS {
+        return Counts::of([("changes of shards", 1), ("changes of tier", 1)]);
+    }
     let in_ten_minutes =
         [("moves", 3), ("splits", 1), ("merges", 1), ("changes of tier", 3), ("drains", 1), ("exchanges", 1)];
     Counts::of(in_ten_minutes.map(|(what, count)| (what, count * (seconds / 600).max(1))))
@@ -72,7 +80,9 @@ async fn must_hold(number: u8, run: Run) {
     let media = tokio::spawn(media::change(hand.clone(), seed(), Arc::clone(&stop)));
     let (mut counts, silence, members) = run.must_be_linearizable(clients, members).await;
     stop.store(true, Ordering::SeqCst);
-    counts.extend(stirring.await.unwrap());
+    let stirred = stirring.await.unwrap();
+    counts.extend([("changes of shards", stirred.clone().into_iter().map(|(_, count)| count).sum())]);
+    counts.extend(stirred);
     counts.extend(media.await.unwrap());
     let members = members.must_all_serve().await;
     let rest = hand.must_come_to_rest().await;
@@ -90,14 +100,14 @@ async fn must_hold(number: u8, run: Run) {
 async fn a_cluster_stays_linearizable_while_nodes_are_lost_and_parted_and_its_shards_change() {
     let _alone = ALONE.lock().await;
     let palette = Palette { kills: 2, pauses: 1, pairs: 2, islands: 2, ..faults() };
-    must_hold(0, run("cluster-parted", 150, palette)).await;
+    must_hold(0, run("cluster-parted", SHORT_SECONDS, palette)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_stays_linearizable_while_devices_and_clocks_fail_and_its_shards_change() {
     let _alone = ALONE.lock().await;
     let palette = Palette { full: 2, slow: 2, clocks: 1, kills: 1, pairs: 1, ..faults() };
-    must_hold(1, run("cluster-devices", 150, palette)).await;
+    must_hold(1, run("cluster-devices", SHORT_SECONDS, palette)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -320,11 +320,13 @@ fn install(run: &mut Run, engine: &Engine) {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
-/// More than one: what two of three seeds show, the first one did not for weeks.
-const RUNS: usize = 3;
+/// Seeds of each test. `make soak` runs three, because some faults show with only some seeds.
+fn runs() -> usize {
+    std::env::var("ENGINE_MODEL_RUNS").map_or(1, |runs| runs.parse().expect("ENGINE_MODEL_RUNS is a number"))
+}
 
 fn every_operation_leaves_what_a_map_in_memory_has(tiers: usize) {
-    for run in 0..RUNS {
+    for run in 0..runs() {
         run_of_every_operation(&format!("{tiers} tiers, run {run}"), tiers, &mut |_| tiers);
     }
 }
@@ -382,7 +384,7 @@ fn run_of_every_operation(name: &str, tiers: usize, next: &mut dyn FnMut(&mut Ru
 
 #[test]
 fn tiers_that_come_and_go_hold_what_a_map_in_memory_has() {
-    for run in 0..RUNS {
+    for run in 0..runs() {
         let next = &mut |run: &mut Run| (run.tiers + run.random.random_range(0..3)).clamp(2, 5) - 1;
         run_of_every_operation(&format!("other tiers, run {run}"), 3, next);
     }
