@@ -1,4 +1,4 @@
-# Thermocline: everything a person or a pipeline runs. `make help` lists it.
+# Thermocline: every command for developers and CI. `make help` lists it.
 #
 # `test` and `verify` share the dev profile (dependencies and the engine are optimised in it). `run`, the benches and `image`
 # use the release profile. RocksDB is compiled once for each profile.
@@ -14,24 +14,33 @@ CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
-.PHONY: help bootstrap run test verify format lint docs deny generated shell fix test-long random mutation coverage \
-	leaks balance bench bench-tiers bench-etcd bench-promises bench-consensus checker e2e e2e-full cluster-up cluster-down image alerts
+.PHONY: help bootstrap run test test-upgrade check verify format lint docs deny semver examples generated shell fix test-long soak random \
+	mutation coverage leaks balance bench bench-tiers bench-etcd bench-promises bench-consensus checker \
+	e2e e2e-full cluster-up cluster-down image alerts
 
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 17
 
-bootstrap: ## Install the packages that build and tests miss (Debian, Ubuntu), or say which
+bootstrap: ## Install missing build and test dependencies (Debian, Ubuntu), or list them
 	@scripts/bootstrap --tests
 
 run: ## Build optimised, start a local cluster, import real data, watch it tier (about 6 minutes after the build)
 	@scripts/bootstrap --data
 	@$(RELEASE) --bin thermoctl --bin thermocline-node
-	@$(TARGET)/release/thermoctl demo $(ARGS)
+	@$(TARGET)/release/thermoctl demo $(if $(findstring --seconds,$(ARGS)),,--seconds 150) $(ARGS)
 
-test: bootstrap ## All tests, doctests included
+test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
 
-verify: bootstrap format lint docs deny generated shell checker alerts ## The gate: changes nothing, fails on any finding
+test-upgrade: bootstrap ## Build the released commit, and roll a loaded cluster from it to this build
+	@scripts/build
+	@$(CARGO) build --locked --workspace --bin histories
+	@released=$$(scripts/released) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
+		--profile long --test rolling --run-ignored only --no-capture
+
+check: bootstrap format lint generated examples ## The static checks of CI: formatters, linters and generated files
+
+verify: check semver docs deny shell checker alerts ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
 format: ## rustfmt, checking only
@@ -40,7 +49,7 @@ format: ## rustfmt, checking only
 lint: ## clippy; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 
-docs: ## rustdoc; a warning fails, and so does a test that the docs name and nobody has
+docs: ## rustdoc; fails on a warning, and on a test name in the docs that does not exist
 	@RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps --document-private-items --quiet
 	@for test in $$(grep -ohE '`[a-z0-9]+(_[a-z0-9]+){5,}' docs/*.md | tr -d '`' | sort -u); do \
 		grep -rqw --include='*.rs' "$$test" client node operator tests || { echo "docs name no test: $$test"; exit 1; }; done
@@ -48,7 +57,13 @@ docs: ## rustdoc; a warning fails, and so does a test that the docs name and nob
 deny: ## cargo-deny: licences, duplicates, sources; advisories where their database can be fetched
 	@scripts/deny
 
-generated: ## Generated files are what their sources say
+semver: ## The client and engine crates keep the public API of the released commit
+	@scripts/semver
+
+examples: ## ruff, mypy, gofmt and go vet on the gRPC examples
+	@scripts/grpc-examples --lint
+
+generated: ## Check that generated files are up to date
 	@scripts/build
 	@$(TARGET)/debug/crdgen --check
 	@$(TARGET)/debug/thermocline-operator --rights | diff -u charts/thermocline/files/rights.yaml -
@@ -59,10 +74,10 @@ shell: ## The shell scripts parse
 		if head -n 1 $$script | grep -q bash; then bash -n $$script; else sh -n $$script; fi; done
 	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); fi
 
-checker: ## The checker of histories, in Go: formatted, vetted, its dependency vendored as pinned
+checker: ## gofmt and go vet on the history checker
 	@scripts/checker
 
-alerts: ## The alerts speak when they should, and each has a runbook
+alerts: ## Test the alert rules, and check that each has a runbook
 	@scripts/alerts
 
 fix: bootstrap ## Format, apply clippy's suggestions, write the generated files again
@@ -72,13 +87,20 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 	@$(TARGET)/debug/crdgen
 	@$(TARGET)/debug/thermocline-operator --rights >charts/thermocline/files/rights.yaml
 	@scripts/chart-readme
+	@THERMOCLINE_UPDATE_GENERATED=1 scripts/nextest run --locked --workspace --test-threads 1 \
+		-E 'test(/reference_is_up_to_date|outline_of_the_command_line/)'
 
-test-long: bootstrap random mutation coverage leaks balance ## Hours: random runs, mutation of the guards, coverage, leaks, balance
+test-long: bootstrap soak random mutation coverage leaks balance ## Hours: full soaks, random runs, mutation, coverage, leaks, balance
+
+soak: bootstrap ## Every test off Kubernetes, with the soaks and crash cycles at full length
+	@CRASH_CYCLES=100 POWER_LOSS_CYCLES=104 HISTORY_SECONDS=150 SIMULATION_FIXED_SEEDS=10 ENGINE_MODEL_RUNS=3 \
+		scripts/test --workspace --profile long
+	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'
 
 random: ## The random tests with many more cases (RANDOM_FACTOR=N, default 20)
 	@scripts/random
 
-balance: ## A fleet relieves full and overloaded nodes, and moves nothing under a steady load (BALANCE_QUIET_SECONDS=600)
+balance: ## A local cluster relieves full and overloaded nodes, and moves nothing under a steady load (BALANCE_QUIET_SECONDS=600)
 	@scripts/build
 	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} $(CARGO) test --locked --workspace --test thermoctl -- \
 		--ignored --nocapture --test-threads 1 local_fleet::balance local_fleet::effects
@@ -92,10 +114,10 @@ coverage: ## Line coverage of node/engine; fails under 90 %
 leaks: ## A short run of the engine under a leak checker
 	@scripts/leaks
 
-e2e: ## What needs a Kubernetes: one of this machine, made for it, or the one that KUBECONFIG names
+e2e: ## The tests on Kubernetes, on a cluster made on this host or the one that KUBECONFIG names
 	@scripts/e2e
 
-e2e-full: ## As e2e, and volumes, monitoring, machines and operators that are lost (more than an hour)
+e2e-full: ## As e2e, plus lost Kubernetes nodes, operator outages and upgrades (more than an hour)
 	@scripts/e2e --full
 
 cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says how to reach it
@@ -103,10 +125,10 @@ cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says h
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@THERMOCLINE_CLUSTER_PROGRAMS=$$(scripts/cluster-programs) $(TARGET)/debug/test-cluster up --nodes $${NODES:-4}
 
-cluster-down: ## End it, and remove all it wrote
+cluster-down: ## Stop that cluster and remove its files
 	@THERMOCLINE_CLUSTER_PROGRAMS=$$(scripts/cluster-programs) $(TARGET)/debug/test-cluster down
 
-image: ## Our programs as a container image in target/image.tar, without Docker; in the release profile
+image: ## Build the container image in target/image.tar, without Docker; in the release profile
 	@scripts/bootstrap
 	@$(CARGO) build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
 	@$(CARGO) build --locked --workspace --bin test-cluster
@@ -126,10 +148,10 @@ bench-etcd: ## Writes to three nodes against three members of etcd, in the relea
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
 		--rounds 3 etcd $(ARGS)
 
-bench-promises: ## What replication promises: gaps, restarts, lost disks, in the release profile (ARGS="--kills 5")
+bench-promises: ## Availability during failovers, restarts and disk loss, in the release profile (ARGS="--kills 5")
 	@$(RELEASE)
 	@$(TARGET)/release/thermocline-benches promises $(ARGS)
 
-bench-consensus: ## What consensus costs a write, and a replica that is idle, in the release profile (ARGS="--shards 16")
+bench-consensus: ## CPU cost of consensus for a write and for an idle replica, in the release profile (ARGS="--shards 16")
 	@$(RELEASE)
 	@$(TARGET)/release/thermocline-benches consensus $(ARGS)
