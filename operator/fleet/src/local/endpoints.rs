@@ -12,7 +12,7 @@ use crate::home::{NodeRun, Reach};
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointsError {
     /// It cannot be written.
-    #[error("cannot write the routing file {}", path.display())]
+    #[error("cannot write the endpoints file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
