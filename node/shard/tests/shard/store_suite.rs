@@ -46,8 +46,9 @@ fn memory(_: &Path) -> MemoryStore {
     MemoryStore::default()
 }
 
+/// The suite sleeps after each purge, which here has ended when it returns. A paused clock skips those waits.
 fn run(suite: impl Future<Output = Result<(), StorageError<TypeConfig>>>) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.block_on(suite).unwrap();
 }
 
