@@ -1,4 +1,4 @@
-//! Changes of a shard's members that its leader carries out, whoever that is.
+//! Membership changes of a shard, which its current leader runs.
 //!
 //! Part of a shard's replicated state: a job begins, is controlled and ends by entries of the log, so that neither a lost
 //! operator nor a lost leader leaves it half done, and a cancellation and a cut-over that race are ordered. Pure; what the

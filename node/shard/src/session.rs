@@ -1,4 +1,4 @@
-//! Which writes of which clients were applied: a retry is applied once, and one that nobody remembers is refused.
+//! Client sessions: a retried write is applied once, and a retry whose outcome the shard has forgotten is refused.
 //!
 //! Part of a shard's replicated state: every replica makes the same decisions from the same entries, in their order,
 //! however they are chunked. Time is the shard's own (`time`), never a clock here. Bounded in writes, so an answer can be "no

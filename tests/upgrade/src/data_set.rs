@@ -113,7 +113,7 @@ impl Writer {
             ensure!(record.as_ref().map(|record| &record.value) == value.as_ref(), "{key:?} has {record:?}");
             expected.records.insert(key, record);
         }
-        ensure!(found.is_empty(), "a scan finds records that nobody wrote: {found:?}");
+        ensure!(found.is_empty(), "a scan returned unexpected records: {found:?}");
         // One probe for each group keeps the tests short. The shards take turns.
         let probes = GROUPS.iter().zip(PREFIXES.iter().cycle()).map(|(group, prefix)| probe(prefix, group));
         expected.probes = probes.collect();

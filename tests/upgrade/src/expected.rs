@@ -95,7 +95,7 @@ impl Expected {
             let found = found.remove(key);
             ensure!(found == *record, "a scan finds {found:?} under {key:?}, not {record:?}");
         }
-        ensure!(found.is_empty(), "a scan finds records that nobody wrote: {found:?}");
+        ensure!(found.is_empty(), "a scan returned unexpected records: {found:?}");
         for Probe { key, .. } in &self.probes {
             let (found, record) = (read(cluster, "get", key)?, self.records.get(key).cloned().flatten());
             let found = if found.is_null() { None } else { Some(Record::parse(&found)?) };

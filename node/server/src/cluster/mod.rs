@@ -2,7 +2,8 @@
 //!
 //! `book` (who is where), `lines` (connections), `greeting` (finding each other), `wire`, `appending`, `sending`, `window`, `limit`, `copies`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
-//! `features` (what every node supports), `sweeping` (replicas that were let go), `warming` and `hinting` (what is hot is told to replicas that are not read), `figures` (what the shards here hold and how they are used).
+//! `features` (feature negotiation), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
+//! `figures` (shard statistics).
 
 mod appending;
 mod arriving;
