@@ -28,7 +28,7 @@ impl Balance {
             let measured = imbalance(fleet, pool);
             disks.settled_percent(pool).unwrap_or(measured.disk.percent).max(measured.load.percent)
         });
-        Self { imbalance_percent: scores.fold(0.0, f64::max), ..Self::of(fleet, now) }
+        Self { imbalance_percent: scores.fold(0.0, f64::max), moves_back: Returns::of_last_day(fleet, now).count() }
     }
 }
 
