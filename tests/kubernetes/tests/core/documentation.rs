@@ -28,6 +28,9 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
             }
             "kubectl thermocline status" => {
                 assert!(said.contains("main-0"), "{said}");
+                // The page has just added and removed nodes. Reports are partial, and exit with 5, until discovery drops them.
+                place.wait_for("the added nodes to be removed", || place.nodes().len() == 3);
+                place.thermoctl(&["tiers"], "");
                 assert!(run("kubectl thermocline tiers").contains("cold"));
                 assert!(of_runbooks.iter().all(|line| !run(line).is_empty()));
             }

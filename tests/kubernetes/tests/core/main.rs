@@ -1,4 +1,4 @@
-//! What every change must keep, on a real Kubernetes: `make e2e`, which leaves `volumes` and `monitoring` to `make e2e-full`.
+//! What every change must keep, on a real Kubernetes: `make e2e`.
 //!
 //! The operator is installed; each test has a namespace of its own, so they run side by side. `KUBECONFIG` names the cluster,
 //! `THERMOCLINE_IMAGE` the image of our programs.
