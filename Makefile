@@ -16,7 +16,7 @@ RELEASE := $(CARGO) build --locked --release --package thermocline-benches --pac
 
 .PHONY: help bootstrap run test test-upgrade check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
-	e2e e2e-full cluster-up cluster-down image alerts
+	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 17
@@ -40,7 +40,7 @@ test-upgrade: bootstrap ## Build the released commit, and roll a loaded cluster 
 
 check: bootstrap format lint generated examples ## The static checks of CI: formatters, linters and generated files
 
-verify: check semver docs deny shell checker alerts ## Every static check; changes nothing, and fails on any finding
+verify: check semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
 format: ## rustfmt, checking only
@@ -79,6 +79,9 @@ checker: ## gofmt and go vet on the history checker
 
 alerts: ## Test the alert rules, and check that each has a runbook
 	@scripts/alerts
+
+dashboards: ## Validate the Grafana dashboards against Grafana's schema (needs Node.js)
+	@scripts/dashboards
 
 fix: bootstrap ## Format, apply clippy's suggestions, write the generated files again
 	@$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
