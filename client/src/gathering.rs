@@ -25,6 +25,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_millis(20);
 const WRITES: usize = 1024;
 /// Keys and values of one call, unless its only write is larger.
 const BYTES: usize = 1 << 20;
+/// Room for the outcomes of one call, even if each is a refusal with routes and keys of the maximum length.
+const RESPONSE_BYTES: usize = WRITES * (64 << 10);
 
 /// What came of a write, and where the next one is better sent if the node is not the one that leads.
 pub(crate) type Answered = Result<(v1::WriteResponse, Option<v1::ShardRoute>), Status>;
@@ -57,7 +59,7 @@ impl KvLine {
             !mem::replace(&mut waiting.is_sending, true)
         };
         if begins {
-            tokio::spawn(send(Arc::clone(self)));
+            tokio::spawn(Sender { line: Arc::clone(self), is_done: false }.run());
         }
         answered
             .await
@@ -65,16 +67,33 @@ impl KvLine {
     }
 }
 
-/// Sends what waits, until nothing does.
-async fn send(line: Arc<KvLine>) {
-    loop {
-        // Who was answered together with others writes again together with them.
-        tokio::task::yield_now().await;
-        let Some(writes) = line.gathering.next_call() else { return };
-        let (answered, mostly) = oneshot::channel();
-        tokio::spawn(call(Arc::clone(&line), writes, answered));
-        // Ended without a word it is over, too.
-        let _ = tokio::time::timeout(PATIENCE, mostly).await;
+/// The task that sends a node's queued writes.
+struct Sender {
+    line: Arc<KvLine>,
+    is_done: bool,
+}
+
+impl Sender {
+    async fn run(mut self) {
+        while !self.is_done {
+            // The callers of one call are woken together, and their next writes should share a call again.
+            tokio::task::yield_now().await;
+            let writes = self.line.gathering.next_call();
+            self.is_done = writes.is_none();
+            let Some(writes) = writes else { continue };
+            let (answered, all_outcomes) = oneshot::channel();
+            tokio::spawn(call(Arc::clone(&self.line), writes, answered));
+            let _ = tokio::time::timeout(PATIENCE, all_outcomes).await;
+        }
+    }
+}
+
+/// A client can outlive the runtime that ran this task. The queued writes are then retried, and start a new task.
+impl Drop for Sender {
+    fn drop(&mut self) {
+        if !self.is_done {
+            *self.line.gathering.0.lock() = Waiting::default();
+        }
     }
 }
 
@@ -125,7 +144,9 @@ async fn call(line: Arc<KvLine>, writes: Vec<Unsent>, answered: oneshot::Sender<
     let mut request = tonic::Request::new(v1::WriteManyRequest { writes: timed });
     request.set_timeout(until - now);
     let told = async {
-        let mut outcomes = line.kv().write_many(request).await?.into_inner();
+        // A lower limit of the client is for records. It must not turn the outcomes of applied writes into refusals.
+        let mut kv = line.kv().max_decoding_message_size(RESPONSE_BYTES);
+        let mut outcomes = kv.write_many(request).await?.into_inner();
         while let Some(message) = outcomes.message().await? {
             for outcome in message.outcomes {
                 if let Some(answer) = answers.get_mut(outcome.index as usize).and_then(Option::take) {

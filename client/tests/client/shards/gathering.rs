@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures::future::join_all;
+use futures::{FutureExt, future::join_all};
 use thermocline_client::{Batch, Client, Error, Options};
 use tonic::Code;
 
@@ -117,4 +117,26 @@ async fn a_write_that_nobody_waits_for_any_more_is_not_sent() {
     }
     client.put("c", "1").await.unwrap();
     assert_eq!(cluster.applied(), 2);
+}
+
+#[tokio::test]
+async fn a_small_message_limit_does_not_hide_the_outcomes_of_writes() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client_with(Options { max_message_bytes: 256, ..options() }).await;
+    assert_eq!(put_many(&client, 200).await.len(), 200);
+}
+
+#[tokio::test]
+async fn a_client_outlives_a_runtime_that_ended_with_queued_requests() {
+    let (_cluster, client) = neighbours().await;
+    let requests = async |client: &Client| tokio::try_join!(client.put("b", "1"), client.get("a"), client.get("z"));
+    let shared = client.clone();
+    let abandon = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let _context = runtime.enter();
+        assert!(requests(&shared).now_or_never().is_none());
+    };
+    std::thread::spawn(abandon).join().unwrap();
+    let (_, first, second) = requests(&client).await.unwrap();
+    assert!(first.is_some() && second.is_some());
 }

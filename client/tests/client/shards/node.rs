@@ -316,10 +316,11 @@ impl Kv for Service {
             let (service, cut) = (self.clone(), cut.clone());
             async move {
                 let outcome = service.write_one(cut, timed.write.unwrap()).await;
-                Ok(v1::WriteManyResponse { outcomes: vec![told(index, outcome)] })
+                told(index, outcome)
             }
         });
-        Ok(Response::new(Box::pin(outcomes.collect::<FuturesUnordered<_>>())))
+        let known = futures::StreamExt::ready_chunks(outcomes.collect::<FuturesUnordered<_>>(), 1024);
+        Ok(Response::new(Box::pin(known.map(|outcomes| Ok(v1::WriteManyResponse { outcomes })))))
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
