@@ -30,6 +30,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// breaks a connection that has more unread ones: 16 MiB are 32,768 answers at once. An adaptive window begins with a few hundred.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 const STREAM_WINDOW: u32 = 4 << 20;
+/// Each HTTP/2 frame costs a system call on both sides. With the default of 16 KiB, a chunk of a scan takes 16 frames.
+const MAX_FRAME: u32 = 256 << 10;
 
 /// The data channels to one address.
 #[derive(Debug)]
@@ -106,6 +108,7 @@ fn endpoint(name: &str, port: &'static str, address: &str, options: &Options) ->
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .max_frame_size(MAX_FRAME)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW))
 }

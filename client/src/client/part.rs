@@ -131,7 +131,7 @@ impl Client {
     pub(crate) fn part_name(&self, part: &Part) -> String {
         match &part.at {
             Place::Alone => self.node_name(),
-            Place::Shard(target) => target.name.clone(),
+            Place::Shard(target) => target.name(),
         }
     }
 }

@@ -85,7 +85,7 @@ impl Client {
     async fn by_owner(&self, keys: &[Bytes]) -> Result<Vec<Vec<usize>>, Error> {
         let mut by_start: BTreeMap<Bytes, (KeyRange, Vec<usize>)> = BTreeMap::new();
         for (index, key) in keys.iter().enumerate() {
-            if let Some((_, (range, indices))) = by_start.range_mut(..=key.clone()).next_back()
+            if let Some((_, (range, indices))) = by_start.range_mut::<Bytes, _>(..=key).next_back()
                 && range.contains(key)
             {
                 indices.push(index);

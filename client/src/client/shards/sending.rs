@@ -51,11 +51,20 @@ pub(crate) struct Sending {
 pub(crate) struct Target {
     pub(crate) route: Arc<ShardRoute>,
     pub(crate) node: u64,
-    pub(crate) name: String,
     pub(crate) address: String,
     pub(crate) line: Arc<KvLine>,
-    /// The replica is unreachable, so the call goes to an endpoint, which routes it.
-    is_relayed: bool,
+    /// The replica's own address, if it is unreachable. The call then goes to an endpoint, which routes it.
+    relayed_to: Option<String>,
+}
+
+impl Target {
+    /// The node and the way to it, for error messages.
+    pub(crate) fn name(&self) -> String {
+        match &self.relayed_to {
+            Some(replica) => format!("{} at {replica} through {}", self.node, self.address),
+            None => format!("{} at {}", self.node, self.address),
+        }
+    }
 }
 
 impl Sending {
@@ -150,7 +159,8 @@ impl ShardRouting {
 
     /// A header that says by which route a request came, and from where.
     pub(crate) fn header(&self, target: &Target) -> v1::RequestHeader {
-        let (shard, epoch) = if target.is_relayed { (0, 0) } else { (target.route.shard, target.route.epoch) };
+        let (shard, epoch) =
+            if target.relayed_to.is_some() { (0, 0) } else { (target.route.shard, target.route.epoch) };
         v1::RequestHeader { shard, epoch, zone: self.zone.clone(), ..v1::RequestHeader::default() }
     }
 
@@ -196,13 +206,13 @@ impl ShardRouting {
     /// A replica, or the endpoint that stands in for it if its advertised address is unreachable from here.
     fn target_at(&self, route: &Arc<ShardRoute>, replica: &ReplicaRoute) -> Result<Target, EndpointsError> {
         let (node, mut address, mut line) = (replica.node, replica.kv.clone(), self.lines.to(&replica.kv)?);
-        let mut name = format!("{node} at {address}");
-        let is_relayed = self.needs_relay(&address, &line);
-        if is_relayed && let Some(seed) = self.seeds.get(self.seed.load(Ordering::Relaxed)) {
+        let relayed_to = self.needs_relay(&address, &line).then(|| address.clone());
+        if relayed_to.is_some()
+            && let Some(seed) = self.seeds.get(self.seed.load(Ordering::Relaxed))
+        {
             (address, line) = (seed.clone(), self.lines.to(seed)?);
-            name = format!("{name} through {seed}");
         }
-        Ok(Target { route: Arc::clone(route), node, name, address, line, is_relayed })
+        Ok(Target { route: Arc::clone(route), node, address, line, relayed_to })
     }
 
     pub(super) fn needs_relay(&self, address: &str, line: &KvLine) -> bool {
@@ -239,7 +249,7 @@ impl ShardRouting {
         status: Status,
     ) -> Result<(), Error> {
         let failure = Failure::of(&status);
-        let (operation, node) = (sending.operation, target.name.clone());
+        let (operation, node) = (sending.operation, target.name());
         let decision = decide_in_shards(sending.kind, failure, sending.unsure);
         tracing::debug!(operation, node, ?failure, ?decision, "an attempt failed");
         let asked = (target.route.shard, target.route.epoch, target.node);
@@ -271,7 +281,8 @@ impl ShardRouting {
             }
             InShards::Elsewhere { unsure } => {
                 sending.unsure |= unsure;
-                sending.was_slow |= status.code() == Code::DeadlineExceeded;
+                // tonic reports its own timeout as CANCELLED.
+                sending.was_slow |= matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
                 // An unreachable replica gets another attempt, through an endpoint.
                 if failure != Failure::NotSent || !self.needs_relay(&target.address, &target.line) {
                     sending.in_vain.push(asked);
