@@ -88,14 +88,19 @@ impl Cluster {
 
     /// Cuts the users' keys into shards and gives every second one to the other node with data.
     pub async fn cut(&self, shards: u8) -> anyhow::Result<()> {
+        let mut numbers = vec![FIRST_SHARD];
         // From the last one down: what is left of the first shard is cut again.
         for number in (1..shards).rev() {
             let at = vec![number * (u8::MAX / shards)];
-            let right = self.change(FIRST_SHARD, Change::Split(v1::SplitShard { at: at.into() })).await?.new_shard;
-            let led = self.led(right).await?;
-            let other = led.shard.members.iter().find(|member| !member.witness && member.replica != led.shard.replica);
-            if let Some(other) = other.filter(|_| number.is_multiple_of(2)) {
-                self.change(right, Change::TransferLeader(v1::TransferLeader { node: other.node })).await?;
+            numbers.push(self.change(FIRST_SHARD, Change::Split(v1::SplitShard { at: at.into() })).await?.new_shard);
+        }
+        // Either data replica can win the election of a new shard.
+        for (turn, shard) in numbers.into_iter().enumerate() {
+            let led = self.led(shard).await?;
+            let mut data: Vec<_> = led.shard.members.iter().filter(|member| !member.witness).collect();
+            data.sort_by_key(|member| member.node);
+            if let Some(other) = data.iter().cycle().nth(turn).filter(|member| member.replica != led.shard.replica) {
+                self.change(shard, Change::TransferLeader(v1::TransferLeader { node: other.node })).await?;
             }
         }
         self.whole(usize::from(shards) + 1).await
