@@ -113,6 +113,16 @@ impl<T> Queue<T> {
         Some(batch)
     }
 
+    /// Makes the queue due if one of its requests is awaited.
+    pub(super) fn wake_for(&self, is_awaited: impl Fn(&T) -> bool) {
+        let mut state = self.state.lock();
+        if state.items.iter().rev().any(|(_, item)| is_awaited(item)) {
+            state.due = true;
+            drop(state);
+            self.filled.notify_one();
+        }
+    }
+
     /// Lets nothing more in. What is in, and what fills a reserved place, is still taken.
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
@@ -176,6 +186,16 @@ mod tests {
 
     fn queue(requests: usize, bytes: usize, batch_bytes: usize) -> Queue<u32> {
         Queue::new(QueueLimits { requests, bytes, batch_bytes })
+    }
+
+    #[test]
+    fn deferred_requests_become_due_together_once_one_of_them_is_awaited() {
+        let queue = queue(10, 10, 10);
+        [1, 2].into_iter().for_each(|item| queue.reserve(1).unwrap().fill_quietly(item));
+        queue.wake_for(|item| *item == 3);
+        assert!(!queue.state.lock().due);
+        queue.wake_for(|item| *item == 1);
+        assert_eq!(queue.take(0, Duration::ZERO), Some(vec![1, 2]));
     }
 
     #[test]

@@ -157,6 +157,18 @@ impl LogStore {
     /// All of them are in one batch, and readable when this returns; `done` is called when they are durable, after everything
     /// that was asked of the group before. Waits while the queue is full.
     pub fn append(&self, group: u64, entries: Vec<(u64, Bytes)>, done: Completion) {
+        self.append_deferred(group, entries, done);
+        self.start_deferred();
+    }
+
+    /// Wakes the writer for the entries of [`append_deferred`](Self::append_deferred). Does not wait for them.
+    pub fn start_deferred(&self) {
+        self.shared.queue.wake_for(|request| matches!(request.operation, Operation::Append { .. }));
+    }
+
+    /// As [`append`](Self::append), but the write may wait for [`start_deferred`](Self::start_deferred), which the caller must call.
+    /// The appends of several groups then share one sync.
+    pub fn append_deferred(&self, group: u64, entries: Vec<(u64, Bytes)>, done: Completion) {
         let bytes = entries.iter().map(|(_, payload)| payload.len().saturating_add(ENTRY_OVERHEAD_BYTES)).sum();
         if bytes > MAX_REQUEST_BYTES {
             return done.complete(Err(LogError::TooLarge { group, bytes, limit: MAX_REQUEST_BYTES }));
@@ -266,9 +278,9 @@ impl LogStore {
             match decide(&mut state) {
                 Ok(operation) => {
                     let record = record(&group, &mut state, &operation);
-                    let is_note = matches!(operation, Operation::NoteState { .. });
+                    let is_deferred = matches!(operation, Operation::NoteState { .. } | Operation::Append { .. });
                     let request = Request { group: Some(Arc::clone(&group)), record, operation, done };
-                    if is_note { place.fill_quietly(request) } else { place.fill(request) }
+                    if is_deferred { place.fill_quietly(request) } else { place.fill(request) }
                 }
                 Err(refusal) => {
                     // A completion runs without locks.

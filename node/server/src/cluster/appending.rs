@@ -144,9 +144,7 @@ async fn next_message(
 ) -> Option<(Vec<wire::AppendRequest>, u64)> {
     let (mut appends, mut bytes) = (Vec::new(), 0);
     let first = queue.recv().await?;
-    if first.request.entries.is_empty() {
-        gather().await;
-    }
+    gather().await;
     let mut next = Some(first);
     let mut waiting = waiting.lock();
     if waiting.len() >= QUEUE {
@@ -168,9 +166,8 @@ async fn next_message(
     Some((appends, number))
 }
 
-/// Lets others go first who are ready to run. All leaders of a node give their signs of life at the same moments, and are answered
-/// so; but whoever waits for the first one is woken before the second one is there, and would send each by itself. Reads wait for
-/// them too, and only while there is something else to do; entries are not held up.
+/// Lets other ready tasks add to the message. The requests and responses of a node's shards arise together, but the first one wakes
+/// the sender before the second is queued. An idle node does not wait.
 async fn gather() {
     tokio::task::yield_now().await;
 }
@@ -178,14 +175,11 @@ async fn gather() {
 /// The answers to what another node says over a stream.
 pub(super) type Answers = Pin<Box<dyn Stream<Item = Result<wire::AppendAnswers, Status>> + Send>>;
 
-/// An answer, and whether it is one to entries.
-type Answered = (wire::AppendAnswer, bool);
-
 /// A stream from another node, and what of it is not answered yet.
 struct Heard {
     host: Arc<NodeHost>,
     said: Streaming<wire::Appends>,
-    answering: FuturesUnordered<BoxFuture<'static, Answered>>,
+    answering: FuturesUnordered<BoxFuture<'static, wire::AppendAnswer>>,
 }
 
 /// Hands on what another node says to the replicas here. None of them waits for another one.
@@ -210,12 +204,10 @@ impl Heard {
                         }
                     }
                 }
-                Some((first, to_entries)) = self.answering.next() => {
-                    if !to_entries {
-                        gather().await;
-                    }
+                Some(first) = self.answering.next() => {
+                    gather().await;
                     let mut answers = vec![first];
-                    while let Some(Some((next, _))) = self.answering.next().now_or_never() {
+                    while let Some(Some(next)) = self.answering.next().now_or_never() {
                         answers.push(next);
                     }
                     return Some(answers);
@@ -232,8 +224,8 @@ fn sign(host: &NodeHost, to: ReplicaId, vote: &Vote) {
     }
 }
 
-async fn answer(host: Arc<NodeHost>, request: wire::AppendRequest) -> Answered {
-    let (number, to, has_entries) = (request.number, ReplicaId(request.to), !request.entries.is_empty());
+async fn answer(host: Arc<NodeHost>, request: wire::AppendRequest) -> wire::AppendAnswer {
+    let (number, to) = (request.number, ReplicaId(request.to));
     let answered = async {
         let resident = host.resident(to).ok_or_else(|| format!("{to} is not on this node"))?;
         let request = message::known_append_request(request).map_err(|error| error.to_string())?;
@@ -243,5 +235,5 @@ async fn answer(host: Arc<NodeHost>, request: wire::AppendRequest) -> Answered {
         Ok(response) => Answer::Response(message::append_response(&response)),
         Err(reason) => Answer::Refused(reason),
     };
-    (wire::AppendAnswer { number, answer: Some(answer) }, has_entries)
+    wire::AppendAnswer { number, answer: Some(answer) }
 }

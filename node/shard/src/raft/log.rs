@@ -64,7 +64,8 @@ impl ReplicaLog {
             entries.iter().for_each(|(index, bytes)| sizes.append(*index, bytes.len()));
         }
         // Answered by the log's writer, after the sync and in the order of the requests.
-        self.logs.append(self.replica, entries, Box::new(move |outcome| callback.io_completed(outcome)));
+        let done = Box::new(move |outcome| callback.io_completed(outcome));
+        Arc::clone(&self.logs).append_with_others(self.replica, entries, done);
     }
 
     /// The bytes of the log, kept up to date. Those of a log that was there before are estimated from some of its entries.

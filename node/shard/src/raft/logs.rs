@@ -4,6 +4,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thermocline_engine::log::{Completion, LogError, LogStore, Purged, StateKey};
@@ -20,6 +21,11 @@ pub trait Logs: Send + Sync + 'static {
 
     /// Appends entries, which follow each other and the last one.
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable);
+
+    /// As [`append`](Self::append), but other tasks that are ready to run may add their entries to the same sync first.
+    fn append_with_others(self: Arc<Self>, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
+        self.append(replica, entries, done);
+    }
 
     /// Removes the entry at `index` and everything after it.
     fn truncate_from(&self, replica: ReplicaId, index: u64, done: Durable);
@@ -73,6 +79,18 @@ impl Logs for LogStore {
 
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
         Self::append(self, replica.0, entries, completion(done));
+    }
+
+    // One message brings entries for many shards. Woken by the first, the writer would sync it alone, and the others after it.
+    fn append_with_others(self: Arc<Self>, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
+        self.append_deferred(replica.0, entries, completion(done));
+        let store = Arc::downgrade(&self);
+        tokio::spawn(async move {
+            tokio::task::yield_now().await;
+            if let Some(store) = store.upgrade() {
+                store.start_deferred();
+            }
+        });
     }
 
     fn truncate_from(&self, replica: ReplicaId, index: u64, done: Durable) {

@@ -9,9 +9,11 @@
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
 //! up to what was synced in the state machine.
 
+mod apply_queue;
 mod encoding;
 mod freshness;
 mod group_view;
+mod hedge;
 mod leisure;
 mod log;
 mod log_size;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::leisure::Leisure;
 use super::notices::with_fewer_notices;
-use super::standby::{CommitIndex, SmallWrites};
+use super::standby::{SmallWrites, Standby};
 use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::machine::{ShardStore, Snapshot};
@@ -147,7 +147,7 @@ pub struct Network<S, T> {
     silent: Option<Arc<AtomicBool>>,
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
-    committed: Option<CommitIndex>,
+    standby: Option<Standby>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -160,7 +160,8 @@ pub struct Peer<S, T> {
     silent: Option<Arc<AtomicBool>>,
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
-    committed: Option<CommitIndex>,
+    /// Set if the peer is a witness.
+    standby: Option<Standby>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -168,7 +169,7 @@ impl<S, T> Network<S, T> {
     /// Connections over a transport. While no quorum answers the
     /// replica, `unheard`, it sends no entries. `copying` tells who is being sent a snapshot, `leisure` who is in no hurry.
     pub const fn new(transport: T, unheard: Arc<AtomicBool>, copying: Arc<Copying>, leisure: Arc<Leisure>) -> Self {
-        Self { transport, unheard, silent: None, copying, leisure, committed: None, store: std::marker::PhantomData }
+        Self { transport, unheard, silent: None, copying, leisure, standby: None, store: std::marker::PhantomData }
     }
 
     /// Sends no heartbeats while `silent` is set, including those that openraft starts for reads.
@@ -176,9 +177,9 @@ impl<S, T> Network<S, T> {
         Self { silent: Some(silent), ..self }
     }
 
-    /// Sends entries in batches to a witness that commits do not wait for.
-    pub(super) fn batching_for_witnesses(self, committed: CommitIndex) -> Self {
-        Self { committed: Some(committed), ..self }
+    /// Sends fewer messages to a witness that commits and reads do not wait for.
+    pub(super) fn sparing_witnesses(self, standby: Standby) -> Self {
+        Self { standby: Some(standby), ..self }
     }
 }
 
@@ -189,7 +190,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
         let transport = self.transport.clone();
         let (unheard, copying) = (Arc::clone(&self.unheard), Arc::clone(&self.copying));
         let (leisure, silent) = (Arc::clone(&self.leisure), self.silent.clone());
-        let committed = self.committed.clone().filter(|_| member.role == Role::Witness);
+        let standby = self.standby.clone().filter(|_| member.role == Role::Witness);
         Peer {
             to,
             member: *member,
@@ -198,7 +199,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
             silent,
             copying,
             leisure,
-            committed,
+            standby,
             store: std::marker::PhantomData,
         }
     }
@@ -230,14 +231,17 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         }
         let (entries, bytes) = (request.entries.len(), payload_bytes(&request.entries));
         let within = option.hard_ttl() + time_on_the_way(bytes);
-        let standby =
-            self.committed.as_ref().and_then(|committed| Some((committed, SmallWrites::of(&request.entries)?)));
-        let answer = self.transport.append_entries(self.to, self.member, request, within).await;
+        let small = self.standby.as_ref().and_then(|_| SmallWrites::of(&request.entries));
+        let call = std::pin::pin!(self.transport.append_entries(self.to, self.member, request, within));
+        let answer = match &mut self.standby {
+            Some(standby) => standby.hedge.send(entries, call).await,
+            None => call.await,
+        };
         // openraft makes the next request when it has this answer, of all that has gathered by then.
         if let Some(pause) = self.leisure.pause_after(self.to, entries, bytes) {
             tokio::time::sleep(pause).await;
-        } else if let Some((committed, sent)) = standby.filter(|_| answer.is_ok()) {
-            committed.pause_after(sent).await;
+        } else if let (Some(standby), Some(sent), true) = (&self.standby, small, answer.is_ok()) {
+            standby.committed.pause_after(sent, &standby.steady).await;
         }
         answer.map_err(|error| unreachable(error).into())
     }

@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::{Instant, timeout_at};
 
-use super::types::{Payload, TypeConfig};
+use super::types::{LogId, Payload, TypeConfig};
 use crate::command::Command;
 
 /// A notice waits so long for entries to go with.
@@ -21,21 +21,41 @@ type Request = AppendEntriesRequest<TypeConfig>;
 /// The same requests, without the notices that the next one soon replaces. None waits while an entry that changes the shard or its
 /// members is not told as committed: the group of a shard that splits off has no leader before its replicas have applied the split.
 pub(super) fn with_fewer_notices(requests: impl Stream<Item = Request> + Unpin) -> impl Stream<Item = Request> {
-    stream::unfold((requests.fuse(), None), |(mut requests, mut last_change)| async move {
-        let mut request = requests.next().await?;
-        let until = Instant::now() + LINGER;
-        while request.entries.is_empty()
-            && last_change.is_none()
-            && let Ok(Some(next)) = timeout_at(until, requests.next()).await
-        {
-            request = next;
+    stream::unfold(
+        (requests.fuse(), None, Announced::default()),
+        |(mut requests, mut last_change, mut announced)| async move {
+            let mut request = requests.next().await?;
+            let until = Instant::now() + LINGER;
+            while request.entries.is_empty()
+                && last_change.is_none()
+                && let Ok(Some(next)) = timeout_at(until, requests.next()).await
+            {
+                request = next;
+            }
+            announced.limit(&mut request, last_change.is_some(), Instant::now());
+            let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
+            let committed = request.leader_commit.map(|id| id.index);
+            last_change = changes.map(|entry| entry.log_id.index).max().or(last_change);
+            last_change = last_change.filter(|index| Some(*index) > committed);
+            Some((request, (requests, last_change, announced)))
+        },
+    )
+}
+
+/// The commit index that a follower was last sent, and when.
+#[derive(Default)]
+struct Announced(Option<(Instant, Option<LogId>)>);
+
+impl Announced {
+    /// Advances the commit index in requests with entries only every [`LINGER`], so that the follower applies them in batches.
+    fn limit(&mut self, request: &mut Request, is_urgent: bool, now: Instant) {
+        // The commit of these entries causes another request, so the follower never stays behind.
+        let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
+        match self.0 {
+            Some((at, commit)) if is_followed && !is_urgent && now < at + LINGER => request.leader_commit = commit,
+            _ => self.0 = Some((now, request.leader_commit)),
         }
-        let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
-        let committed = request.leader_commit.map(|id| id.index);
-        last_change = changes.map(|entry| entry.log_id.index).max().or(last_change);
-        last_change = last_change.filter(|index| Some(*index) > committed);
-        Some((request, (requests, last_change)))
-    })
+    }
 }
 
 pub(super) fn is_writes(payload: &Payload) -> bool {
@@ -86,7 +106,14 @@ mod tests {
             (6, request(2, None)),
             (100, request(2, Some((3, WRITES)))),
         ];
-        assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 1), (26, 0, 2), (100, 1, 2)]);
+        assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 0), (26, 0, 2), (100, 1, 2)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn under_load_the_commit_index_advances_in_steps_unless_no_request_may_follow() {
+        let mut requests: Vec<_> = (0..5).map(|index| (8 * index, request(index, Some((index + 1, WRITES))))).collect();
+        requests.push((33, request(6, Some((6, WRITES)))));
+        assert_eq!(sent(requests).await, [(0, 1, 0), (8, 1, 0), (16, 1, 0), (24, 1, 3), (32, 1, 3), (33, 1, 6)]);
     }
 
     #[tokio::test(start_paused = true)]

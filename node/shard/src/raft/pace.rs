@@ -95,6 +95,11 @@ pub(super) fn config(pace: Pace, may_lead: bool) -> Result<Config, openraft::Con
     config.validate()
 }
 
+/// The time from `now` to the next multiple of `period`. Timers that use it with the same clock fire together.
+pub(super) const fn until_next(period: Duration, now: Duration) -> Duration {
+    period.saturating_sub(Duration::from_nanos_u128(now.as_nanos() % period.as_nanos()))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

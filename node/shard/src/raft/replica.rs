@@ -33,6 +33,7 @@ use tokio::time::Instant;
 
 use super::freshness::SteadyClock;
 use super::group_view::GroupView;
+use super::hedge::{Confirmed, Hedge};
 use super::leisure::{Leisure, Unhurried};
 use super::log::ReplicaLog;
 use super::log_size::LogSizes;
@@ -40,6 +41,7 @@ use super::logs::Logs;
 use super::network::{Copying, Network, Transport};
 use super::pace::{Pace, config};
 use super::replaced::Replaced;
+use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 use super::types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::command::Command;
@@ -107,6 +109,7 @@ pub struct RaftReplica<S: ShardStore> {
     /// Of one that stores data.
     reader: Option<Reader>,
     confirmations: reading::Confirmations,
+    confirmed: Confirmed,
     replaced: Arc<Replaced>,
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
@@ -140,7 +143,12 @@ impl<S: ShardStore> RaftReplica<S> {
         let leisure = Arc::<Leisure>::default();
         let network =
             Network::<S, _>::new(transport.clone(), Arc::clone(&unheard), Arc::clone(&copying), Arc::clone(&leisure));
-        let network = network.silenced_by(Arc::clone(&silent)).batching_for_witnesses(log.committed.clone());
+        let confirmed = Confirmed::default();
+        let network = network.silenced_by(Arc::clone(&silent)).sparing_witnesses(Standby {
+            committed: log.committed.clone(),
+            hedge: Hedge::new(confirmed.clone()),
+            steady: Arc::clone(&steady),
+        });
         let raft = Raft::new(replica, Arc::new(config), network, log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
         let heard = Arc::new(Mutex::new(Instant::now()));
@@ -182,6 +190,7 @@ impl<S: ShardStore> RaftReplica<S> {
             joins,
             reader,
             confirmations: reading::Confirmations::new(),
+            confirmed,
             replaced,
             copying,
             leisure,

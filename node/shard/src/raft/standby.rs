@@ -10,17 +10,30 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::freshness::SteadyClock;
+use super::hedge::Hedge;
 use super::notices::is_writes;
+use super::pace::until_next;
 use super::types::{Entry, payload_bytes};
 
-/// Entries gather for this long. It is also the longest time that a commit can wait for it, once, when a data replica stalls.
+/// Entries gather for up to this long. It is also the longest time that a commit can wait for it, once, when a data replica stalls.
 const PAUSE: Duration = Duration::from_millis(25);
+/// A batch can end with an entry that the data replicas have only just received. They get this long to commit it.
+const GRACE: Duration = Duration::from_millis(1);
 /// The pause ends once this many entries are committed beyond the last acknowledgement that the leader has seen. Moves, merges and
 /// restarts wait for a replica that lags by more than 128.
 const MAX_LAG: u64 = 96;
 /// A request this large is efficient already, and the witness may be catching up.
 const MANY_ENTRIES: usize = 64;
 const MANY_BYTES: usize = 256 << 10;
+
+/// What tells a leader whether it needs a witness, and the clock that its node's shards share.
+#[derive(Clone)]
+pub(super) struct Standby {
+    pub(super) committed: CommitIndex,
+    pub(super) hedge: Hedge,
+    pub(super) steady: SteadyClock,
+}
 
 /// The highest index that a replica knows to be committed. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -35,6 +48,10 @@ struct Shared {
 }
 
 impl CommitIndex {
+    pub(super) fn get(&self) -> u64 {
+        self.0.index.load(Ordering::SeqCst)
+    }
+
     pub(super) fn advance(&self, index: u64) {
         self.0.index.fetch_max(index, Ordering::SeqCst);
         if index >= self.0.wake_at.load(Ordering::SeqCst) {
@@ -44,11 +61,15 @@ impl CommitIndex {
     }
 
     /// Holds back the request that follows one that a witness has just acknowledged, if that was committed without the witness.
-    pub(super) async fn pause_after(&self, sent: SmallWrites) {
+    pub(super) async fn pause_after(&self, sent: SmallWrites, steady: &SteadyClock) {
+        if (sent.first_index..sent.last_index).contains(&self.get()) {
+            tokio::time::sleep(GRACE).await;
+        }
         let (limit, reached) = (sent.first_index + MAX_LAG, self.0.reached.notified());
         self.0.wake_at.store(limit, Ordering::SeqCst);
-        if (sent.last_index..limit).contains(&self.0.index.load(Ordering::SeqCst)) {
-            let _ = tokio::time::timeout(PAUSE, reached).await;
+        if (sent.last_index..limit).contains(&self.get()) {
+            // The pauses of all shards end together, so that their requests share a message and a sync.
+            let _ = tokio::time::timeout(until_next(PAUSE, steady()), reached).await;
         }
     }
 }
@@ -93,7 +114,8 @@ mod tests {
             index.advance(later);
         };
         let pause = async {
-            index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap()).await;
+            let steady: SteadyClock = Arc::new(move || begun.elapsed());
+            index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
             begun.elapsed()
         };
         tokio::join!(pause, commits).0
@@ -104,7 +126,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_witness_waits_only_if_its_entries_were_committed_without_it() {
-        assert_eq!([pause(4, 4).await, pause(5, 5).await, pause(6, 7).await], [Duration::ZERO, PAUSE, PAUSE]);
+        assert_eq!([pause(2, 2).await, pause(5, 5).await, pause(6, 7).await], [Duration::ZERO, PAUSE, PAUSE]);
+        assert_eq!(pause(4, 4).await, GRACE, "the data replicas did not commit the last entry");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_that_start_at_different_times_end_together() {
+        let begun = tokio::time::Instant::now();
+        let steady: SteadyClock = Arc::new(move || begun.elapsed());
+        let end = async |start| {
+            tokio::time::sleep(start).await;
+            let index = CommitIndex::default();
+            index.advance(5);
+            index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
+            begun.elapsed()
+        };
+        assert_eq!(tokio::join!(end(SOON), end(2 * SOON)), (PAUSE, PAUSE));
     }
 
     #[tokio::test(start_paused = true)]

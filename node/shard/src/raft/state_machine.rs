@@ -10,6 +10,7 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::{mpsc, watch};
 
+use super::apply_queue;
 use super::encoding::{decode_log_id, decode_membership, encode_log_id, encode_membership};
 use super::replaced::Replaced;
 use super::types::{
@@ -172,7 +173,7 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
             let done = work(&mut machine);
             (machine, done)
         };
-        let (machine, done) = if S::WAITS { tokio::task::spawn_blocking(work).await? } else { work() };
+        let (machine, done) = if S::WAITS { apply_queue::run(work).await? } else { work() };
         let done = done.map_err(io::Error::other)?;
         self.machine = Some(machine);
         Ok(done)

@@ -32,6 +32,11 @@ impl Acknowledged {
         self.0 = Some(Prefix { leader, last: last.max(before), at: now });
     }
 
+    /// Whether openraft has acknowledged a request so recently that its election timer needs no heartbeat.
+    pub(super) fn is_recent(&self, now: Instant, pace: Pace) -> bool {
+        self.0.is_some_and(|prefix| now.duration_since(prefix.at) < pace.sync_wait())
+    }
+
     /// Whether a heartbeat of `leader` after index `previous` may be acknowledged without openraft. `saved` is the vote in the log
     /// store, read after the heartbeat arrived.
     pub(super) fn covers(
@@ -56,6 +61,14 @@ mod tests {
 
     fn leader(term: u64) -> Vote {
         Vote::new_committed(term, ReplicaId(1))
+    }
+
+    #[test]
+    fn heartbeats_reach_openraft_again_soon_after_its_last_acknowledgement() {
+        let (mut acknowledged, now, pace) = (Acknowledged::default(), Instant::now(), Pace::default());
+        assert!(!acknowledged.is_recent(now, pace));
+        acknowledged.record(leader(1), Some(9), now);
+        assert!(acknowledged.is_recent(now, pace) && !acknowledged.is_recent(now + pace.heartbeat, pace));
     }
 
     #[test]

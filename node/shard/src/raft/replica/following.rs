@@ -8,8 +8,8 @@ use crate::machine::ShardStore;
 use crate::raft::types::TypeConfig;
 
 impl<S: ShardStore> RaftReplica<S> {
-    /// Passes a request to openraft. A heartbeat that openraft is slow to answer is answered from earlier acknowledgements, where
-    /// they cover it.
+    /// Passes a request to openraft. A heartbeat is answered from earlier acknowledgements where they cover it: at once if they are
+    /// recent, so that reads wait for no log sync, and otherwise if openraft is slow.
     pub(super) async fn follow(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
@@ -21,6 +21,14 @@ impl<S: ShardStore> RaftReplica<S> {
             let saved = self.log.saved_vote().ok().flatten();
             self.acknowledged.lock().covers(leader, last, saved, Instant::now(), self.pace)
         };
+        if is_heartbeat && self.acknowledged.lock().is_recent(Instant::now(), self.pace) && is_covered() {
+            if request.leader_commit.map(|id| id.index).min(last) > Some(self.log.committed.get()) {
+                // Follower reads wait for this commit index. If openraft has stopped, a later request reports that.
+                let raft = self.raft.clone();
+                tokio::spawn(async move { drop(raft.append_entries(request).await) });
+            }
+            return Ok(AppendEntriesResponse::Success);
+        }
         let mut response = std::pin::pin!(self.raft.append_entries(request));
         let response = if is_heartbeat {
             match tokio::time::timeout(self.pace.sync_wait(), &mut response).await {

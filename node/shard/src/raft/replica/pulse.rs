@@ -17,7 +17,7 @@ use crate::raft::freshness::SteadyClock;
 use crate::raft::group_view::GroupView;
 use crate::raft::log::ReplicaLog;
 use crate::raft::network::Transport;
-use crate::raft::pace::Pace;
+use crate::raft::pace::{Pace, until_next};
 use crate::raft::types::TypeConfig;
 
 /// Tells the others that a replica leads, as long as it does, and notes while no quorum answers.
@@ -89,11 +89,6 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
         // One unreachable member must not keep the heartbeat from the others.
         others.filter(|(replica, member)| !self.transport.sign(**replica, **member, &metrics.vote)).count() == 0
     }
-}
-
-/// How long it is until the next of the moments that are so far apart, counted from where the clock began.
-const fn until_next(apart: Duration, now: Duration) -> Duration {
-    apart.saturating_sub(Duration::from_nanos_u128(now.as_nanos() % apart.as_nanos()))
 }
 
 /// Whether a replica may have to stand for election before the next look.

@@ -143,7 +143,8 @@ impl<S: ShardStore> RaftReplica<S> {
     /// # Errors
     /// When another replica leads, or this one has stopped.
     pub async fn read_barrier(&self) -> Result<(), ProposeError> {
-        let round = || async { self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map(drop) };
+        let round =
+            || async { self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map(|_| self.confirmed.increment()) };
         self.confirmations.join(round).await.map_err(|error| refused(self.replica, error))
     }
 
