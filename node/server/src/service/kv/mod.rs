@@ -7,6 +7,7 @@
 
 mod counted;
 mod message_size;
+mod prime;
 mod read;
 mod scan;
 mod sharded;
@@ -165,7 +166,10 @@ impl Kv for KvService {
                 "this node is standalone and does not support WriteMany; send each write as its own request or in a \
                  batch",
             )),
-            Plane::Shards(plane) => Arc::clone(plane).write_many(request.into_inner()).map(Response::new),
+            Plane::Shards(plane) => {
+                let outcomes = Arc::clone(plane).write_many(request.into_inner())?;
+                Ok(Response::new(prime::primed(outcomes).await))
+            }
         }
     }
 

@@ -79,7 +79,7 @@ impl DataPlane {
         consistency::of(request.read)?;
         limits::at_most("keys", "keys", request.keys.len(), limits::MAX_BATCH_GET_KEYS)?;
         for (index, key) in request.keys.iter().enumerate() {
-            limits::key(&format!("keys[{index}]"), key)?;
+            limits::key(format_args!("keys[{index}]"), key)?;
         }
         limits::owned_keys(request.keys.iter().map(AsRef::as_ref), &self.range)?;
         let mut held = self.requests.answer_bytes();
@@ -101,18 +101,10 @@ impl DataPlane {
             let room = size.limit.saturating_sub(size.bytes).min(GROUP_BYTES).min(self.requests.bytes_per_call());
             let reserved = room.min(keys.len() * SMALL_RECORD_BYTES).max(self.requests.value_sizes().expected());
             self.requests.grow_soon(held, reserved, deadline).await.map_err(|error| status::of_admission(&error))?;
-            let asking = keys.iter().map(Bytes::len).sum();
-            let engine = self.engine.clone();
-            let (asked, records) = self
-                .requests
-                .run(asking, deadline, move || {
-                    let records = engine.multi_get_within(&keys, room);
-                    (keys, records)
-                })
-                .await
-                .map_err(|error| status::of_admission(&error))?;
-            let records = records.map_err(|error| status::of_engine(&error))?;
-            keys = asked;
+            let mut records = if results.is_empty() { self.leading_cached(&keys, room) } else { Vec::new() };
+            if records.is_empty() {
+                (keys, records) = self.read_stored(keys, room, deadline).await?;
+            }
             let before = results.len();
             for (key, record) in keys.drain(..records.len()).zip(records) {
                 self.requests.value_sizes().read(record.as_ref().map_or(0, |found| key.len() + found.value.len()));
@@ -125,6 +117,29 @@ impl DataPlane {
             self.requests.grow_soon(held, beyond, deadline).await.map_err(|error| status::of_admission(&error))?;
         }
         Ok(results)
+    }
+
+    /// Reads the first keys on a storage thread, until their values fill `room`. Gives all keys back.
+    async fn read_stored(
+        &self,
+        keys: Vec<Bytes>,
+        room: usize,
+        deadline: Option<Instant>,
+    ) -> Result<(Vec<Bytes>, Vec<Option<Record>>), Status> {
+        let (engine, key_bytes) = (self.engine.clone(), keys.iter().map(Bytes::len).sum());
+        let read = move || engine.multi_get_within(&keys, room).map(|records| (keys, records));
+        let admitted = self.requests.run(key_bytes, deadline, read).await;
+        admitted.map_err(|error| status::of_admission(&error))?.map_err(|error| status::of_engine(&error))
+    }
+
+    /// The records up to the first key that the row cache lacks, or until they fill `room`. They need no storage thread.
+    fn leading_cached(&self, keys: &[Bytes], mut room: usize) -> Vec<Option<Record>> {
+        let cached = keys.iter().map_while(|key| {
+            let record = (room > 0).then(|| self.engine.get_cached(key))??;
+            room = room.saturating_sub(record.value.len());
+            Some(Some(record))
+        });
+        cached.collect()
     }
 }
 

@@ -177,7 +177,7 @@ pub(super) fn parse(conditions: Vec<v1::Condition>, mutations: Vec<v1::Mutation>
 }
 
 fn mutation_parts(index: usize, mutation: v1::Mutation) -> Result<(Bytes, Option<Bytes>), Rejection> {
-    let field = format!("mutations[{index}]");
+    let field = format_args!("mutations[{index}]");
     let (key, value) = match mutation.kind {
         Some(Kind::Put(put)) => (put.key, Some(put.value)),
         Some(Kind::Delete(delete)) => (delete.key, None),
@@ -185,16 +185,16 @@ fn mutation_parts(index: usize, mutation: v1::Mutation) -> Result<(Bytes, Option
             return Err(Rejection::Missing { field: format!("{field}.kind"), allowed: "it must be a put or a delete" });
         }
     };
-    limits::key(&format!("{field}.key"), &key)?;
+    limits::key(format_args!("{field}.key"), &key)?;
     if let Some(value) = &value {
-        limits::value(&format!("{field}.value"), value)?;
+        limits::value(format_args!("{field}.value"), value)?;
     }
     Ok((key, value))
 }
 
 fn condition_parts(index: usize, condition: v1::Condition) -> Result<Condition, Rejection> {
-    let field = format!("conditions[{index}]");
-    limits::key(&format!("{field}.key"), &condition.key)?;
+    let field = format_args!("conditions[{index}]");
+    limits::key(format_args!("{field}.key"), &condition.key)?;
     match condition.expected {
         Some(Expected::Absent(true)) => Ok(Condition::Absent(condition.key)),
         Some(Expected::Exists(true)) => Ok(Condition::Exists(condition.key)),

@@ -23,6 +23,7 @@ use super::read::{Source, hull};
 use super::{Routed, ShardPlane};
 use crate::byte_bound::HeldBytes;
 use crate::metrics::Rpc;
+use crate::service::kv::prime::primed;
 use crate::service::kv::read::answer;
 use crate::service::{consistency, deadline, limits};
 
@@ -58,9 +59,10 @@ impl Reads for ReadsService {
         // behind this one's confirmations. Every response has an outcome, so the channel has room for all of them.
         let (responses, received) = mpsc::channel(MAX_GET_MANY_KEYS);
         let task = AbortOnDropHandle::new(tokio::spawn(call.run(responses)));
-        Ok(Response::new(Box::pin(stream::unfold((received, task), |(mut received, task)| async move {
+        let responses = stream::unfold((received, task), |(mut received, task)| async move {
             Some((Ok(received.recv().await?), (received, task)))
-        }))))
+        });
+        Ok(Response::new(primed(responses.boxed()).await))
     }
 }
 

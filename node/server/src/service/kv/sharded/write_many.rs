@@ -30,6 +30,9 @@ use crate::service::kv::write::parse;
 use crate::service::kv::{message_size, throttle};
 use crate::service::limits;
 
+/// The shards of one call share a log sync, so their outcomes are usually microseconds apart.
+const LINGER: Duration = Duration::from_millis(1);
+
 /// The outcomes of a call's writes, as they come.
 pub type Outcomes = Pin<Box<dyn Stream<Item = Result<v1::WriteManyResponse, Status>> + Send>>;
 
@@ -152,7 +155,7 @@ impl ShardPlane {
         };
         let parts = parse(write.conditions, write.mutations)?;
         for (number, (key, _)) in parts.mutations.iter().enumerate() {
-            routed.key(&format!("mutations[{number}].key"), key)?;
+            routed.key(format_args!("mutations[{number}].key"), key)?;
         }
         let (write, begun) = self.begin_write(&resident, (&routed, epoch), &keys, parts)?;
         Ok(Placed::Here(resident, write, begun))
@@ -218,6 +221,7 @@ impl Call {
                     }
                 }
                 some = self.told.recv_many(&mut told, limits::MAX_WRITES), if !self.begun.is_empty() => {
+                    self.linger(&mut told).await;
                     for (number, answered) in told {
                         self.end_here(number, answered);
                     }
@@ -232,6 +236,13 @@ impl Call {
             }
         }
         Some(message_size::take_fitting(&mut self.ready))
+    }
+
+    /// Adds the outcomes of other shards that follow within [`LINGER`], so that they share a response.
+    async fn linger(&mut self, told: &mut Vec<Told>) {
+        let others =
+            async { while told.len() < self.begun.len() && self.told.recv_many(told, limits::MAX_WRITES).await > 0 {} };
+        let _ = tokio::time::timeout(LINGER, others).await;
     }
 
     /// Treats a write as a call of its own.
