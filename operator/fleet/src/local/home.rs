@@ -32,6 +32,9 @@ const DRAIN: Duration = Duration::from_secs(25);
 /// Nodes take their memory in huge pages where the system lets them ask (docs/profiles.md), unless the person says how.
 const MALLOC: &str = "GLIBC_TUNABLES";
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
+/// Nodes get a worker thread for every second CPU, unless the user sets this variable. Each request keeps at least two of them
+/// busy, and workers without a CPU of their own only add context switches.
+const WORKERS: &str = "TOKIO_WORKER_THREADS";
 
 /// What the local home fails with.
 #[derive(Debug, thiserror::Error)]
@@ -247,6 +250,9 @@ impl LocalHome {
         }
         if std::env::var_os(MALLOC).is_none() {
             command.env(MALLOC, HUGE_PAGES);
+        }
+        if let (None, Ok(cpus)) = (std::env::var_os(WORKERS), std::thread::available_parallelism()) {
+            command.env(WORKERS, cpus.get().div_ceil(2).to_string());
         }
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         command.stdin(Stdio::null()).stdout(log).stderr(errors);
