@@ -69,6 +69,8 @@ pub struct BenchOptions {
     /// distribution [default: the workload's own mix]
     #[arg(long, value_parser = parse_percent, value_name = "PERCENT")]
     pub read_percent: Option<f64>,
+    #[command(flatten)]
+    pub prefix: PrefixOptions,
 }
 
 /// The added options. Those of other commands than the one that runs have their defaults.

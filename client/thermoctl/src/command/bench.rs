@@ -67,8 +67,8 @@ pub(super) async fn run(context: &Context, arguments: &BenchArguments, options: 
         Interrupt::listen(move || first.first_words(), move || second.last_words())?
     };
     let client = context.connect_for_load().await?;
-    let keys = match &arguments.prefix {
-        Some(prefix) => NumberedKeys::under(prefix.clone()),
+    let keys = match arguments.prefix.clone().map(Bytes::from).or_else(|| options.prefix.prefix_base64.clone()) {
+        Some(prefix) => NumberedKeys::under(prefix),
         None => NumberedKeys::spread("bench/", client.ranges().iter().map(|(range, _)| range)),
     };
     let keys: Arc<dyn KeySource> = Arc::new(keys);

@@ -328,6 +328,14 @@ async fn a_bench_runs_any_mix_of_reads_and_updates() {
 }
 
 #[tokio::test]
+async fn a_bench_takes_a_binary_prefix() {
+    let cluster = Cluster::start().await;
+    cluster.run(&["bench", "ycsb-c", "--records", "7", "--operations", "1", "--keep", "--prefix-base64", "AP8="]).await;
+    let scan = cluster.run(&["scan", "--base64", "--prefix", "AP8=", "--keys-only", "-o", "json"]).await;
+    assert_eq!(scan.stdout.lines().count(), 7, "{scan:?}");
+}
+
+#[tokio::test]
 async fn a_bench_removes_what_it_wrote_and_nothing_else() {
     let cluster = Cluster::start().await;
     cluster.run(&["put", "bench/mine", "1"]).await;
