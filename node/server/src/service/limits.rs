@@ -1,7 +1,5 @@
 //! What a request may hold. Each bound is defined once, named in `docs`, and stated in the refusal.
 
-use std::fmt::Display;
-
 use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
 
 use super::rejection::Rejection;
@@ -23,16 +21,24 @@ pub const MAX_CONDITIONS: usize = 10_000;
 /// transport itself answers OUT_OF_RANGE.
 pub const MAX_MESSAGE_BYTES: usize = 72 << 20;
 
+/// Runs a check, and formats the name of its field only if it fails. A batch has thousands of fields.
+pub(crate) fn named(
+    field: std::fmt::Arguments<'_>,
+    check: impl Fn(&str) -> Result<(), Rejection>,
+) -> Result<(), Rejection> {
+    check("").or_else(|_| check(&field.to_string()))
+}
+
 /// A key of 1 byte to 4 KiB; `field` names it in the refusal.
-pub fn key(field: impl Display, key: &[u8]) -> Result<(), Rejection> {
+pub fn key(field: &str, key: &[u8]) -> Result<(), Rejection> {
     if key.is_empty() {
-        return Err(Rejection::EmptyKey { field: field.to_string() });
+        return Err(Rejection::EmptyKey { field: field.to_owned() });
     }
     at_most(field, "bytes", key.len(), MAX_KEY_BYTES)
 }
 
 /// A value of up to 8 MiB.
-pub fn value(field: impl Display, value: &[u8]) -> Result<(), Rejection> {
+pub fn value(field: &str, value: &[u8]) -> Result<(), Rejection> {
     at_most(field, "bytes", value.len(), MAX_VALUE_BYTES)
 }
 
@@ -44,15 +50,15 @@ pub(crate) fn fits_memory(bytes: usize, memory: u64) -> Result<(), Rejection> {
 }
 
 /// `actual` is not over `limit`.
-pub fn at_most(field: impl Display, what: &'static str, actual: usize, limit: usize) -> Result<(), Rejection> {
+pub fn at_most(field: &str, what: &'static str, actual: usize, limit: usize) -> Result<(), Rejection> {
     if actual > limit {
-        return Err(Rejection::OverLimit { field: field.to_string(), what, actual, limit });
+        return Err(Rejection::OverLimit { field: field.to_owned(), what, actual, limit });
     }
     Ok(())
 }
 
 /// A key that the node owns.
-pub fn owned_key(field: impl Display, bytes: &[u8], range: &OwnedRange) -> Result<(), Rejection> {
+pub fn owned_key(field: &str, bytes: &[u8], range: &OwnedRange) -> Result<(), Rejection> {
     key(field, bytes)?;
     if range.contains(bytes) {
         return Ok(());

@@ -79,7 +79,7 @@ impl DataPlane {
         consistency::of(request.read)?;
         limits::at_most("keys", "keys", request.keys.len(), limits::MAX_BATCH_GET_KEYS)?;
         for (index, key) in request.keys.iter().enumerate() {
-            limits::key(format_args!("keys[{index}]"), key)?;
+            limits::named(format_args!("keys[{index}]"), |name| limits::key(name, key))?;
         }
         limits::owned_keys(request.keys.iter().map(AsRef::as_ref), &self.range)?;
         let mut held = self.requests.answer_bytes();

@@ -185,16 +185,16 @@ fn mutation_parts(index: usize, mutation: v1::Mutation) -> Result<(Bytes, Option
             return Err(Rejection::Missing { field: format!("{field}.kind"), allowed: "it must be a put or a delete" });
         }
     };
-    limits::key(format_args!("{field}.key"), &key)?;
+    limits::named(format_args!("{field}.key"), |name| limits::key(name, &key))?;
     if let Some(value) = &value {
-        limits::value(format_args!("{field}.value"), value)?;
+        limits::named(format_args!("{field}.value"), |name| limits::value(name, value))?;
     }
     Ok((key, value))
 }
 
 fn condition_parts(index: usize, condition: v1::Condition) -> Result<Condition, Rejection> {
     let field = format_args!("conditions[{index}]");
-    limits::key(format_args!("{field}.key"), &condition.key)?;
+    limits::named(format_args!("{field}.key"), |name| limits::key(name, &condition.key))?;
     match condition.expected {
         Some(Expected::Absent(true)) => Ok(Condition::Absent(condition.key)),
         Some(Expected::Exists(true)) => Ok(Condition::Exists(condition.key)),

@@ -51,7 +51,7 @@ impl ShardPlane {
         let call = Call { routed: Routed::parse(header)?, read, consistency: consistency::of(read)?, deadline, size };
         limits::at_most("keys", "keys", keys.len(), limits::MAX_BATCH_GET_KEYS)?;
         for (index, key) in keys.iter().enumerate() {
-            call.routed.key(format_args!("keys[{index}]"), key)?;
+            limits::named(format_args!("keys[{index}]"), |name| call.routed.key(name, key))?;
         }
         match self.read_part(&call, &keys).await? {
             Part::Read(response) => Ok(response),

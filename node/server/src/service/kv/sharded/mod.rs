@@ -16,7 +16,6 @@ mod streams;
 mod write;
 mod write_many;
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 pub use get_many::ReadsService;
@@ -92,10 +91,10 @@ impl Routed {
     }
 
     /// A key that this request may name.
-    pub(super) fn key(&self, field: impl Display, key: &[u8]) -> Result<(), Rejection> {
-        limits::key(&field, key)?;
+    pub(super) fn key(&self, field: &str, key: &[u8]) -> Result<(), Rejection> {
+        limits::key(field, key)?;
         if key >= FIRST_OWN_KEY && !self.header.own_keys {
-            return Err(Rejection::OwnKey { field: field.to_string() });
+            return Err(Rejection::OwnKey { field: field.to_owned() });
         }
         Ok(())
     }

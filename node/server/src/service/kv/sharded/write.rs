@@ -86,7 +86,7 @@ impl ShardPlane {
         let routed = Routed::parse(request.header.clone())?;
         let parts = parse(request.conditions.clone(), request.mutations.clone())?;
         for (number, (key, _)) in parts.mutations.iter().enumerate() {
-            routed.key(format_args!("mutations[{number}].key"), key)?;
+            limits::named(format_args!("mutations[{number}].key"), |name| routed.key(name, key))?;
         }
         let send = |mut kv: KvClient<_>, header, left| {
             let request = v1::WriteRequest { header: Some(header), ..request.clone() };

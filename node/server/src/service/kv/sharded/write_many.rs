@@ -155,7 +155,7 @@ impl ShardPlane {
         };
         let parts = parse(write.conditions, write.mutations)?;
         for (number, (key, _)) in parts.mutations.iter().enumerate() {
-            routed.key(format_args!("mutations[{number}].key"), key)?;
+            limits::named(format_args!("mutations[{number}].key"), |name| routed.key(name, key))?;
         }
         let (write, begun) = self.begin_write(&resident, (&routed, epoch), &keys, parts)?;
         Ok(Placed::Here(resident, write, begun))
