@@ -29,15 +29,44 @@ struct Queue {
 }
 
 impl Queue {
-    fn withdraw(&mut self, ticket: u64) -> Option<Job> {
-        let position = self.jobs.iter().position(|(queued, _)| *queued == ticket)?;
-        self.jobs.remove(position).map(|(_, job)| job)
-    }
-
-    /// The next job, or `None` if the queue's thread has to end.
+    /// The next job, or `None` if the calling thread has to end.
     fn pop(&mut self) -> Option<Job> {
         self.has_thread = !self.jobs.is_empty();
         self.jobs.pop_front().map(|(_, job)| job)
+    }
+}
+
+/// The place of a job in a queue.
+struct Ticket {
+    queue: Arc<Mutex<Queue>>,
+    number: u64,
+}
+
+impl Ticket {
+    /// Also returns whether the caller has to start the queue's thread.
+    fn enqueue(job: Job) -> (Self, bool) {
+        QUEUE.with(|shared| {
+            let mut queue = shared.lock();
+            queue.last_ticket += 1;
+            let number = queue.last_ticket;
+            queue.jobs.push_back((number, job));
+            (Self { queue: Arc::clone(shared), number }, !std::mem::replace(&mut queue.has_thread, true))
+        })
+    }
+
+    /// Takes back a job that has not started. The queue's thread may be blocked or gone, so the next job starts another one.
+    fn withdraw(&self) -> Option<Job> {
+        let mut queue = self.queue.lock();
+        let position = queue.jobs.iter().position(|(number, _)| *number == self.number)?;
+        queue.has_thread = false;
+        queue.jobs.remove(position).map(|(_, job)| job)
+    }
+}
+
+/// A cancelled job must not keep its store open.
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.withdraw();
     }
 }
 
@@ -46,52 +75,25 @@ impl Queue {
 /// # Errors
 /// If `work` panics, or the runtime shuts down.
 pub(super) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    let (queue, (sender, mut result)) = (QUEUE.with(Arc::clone), oneshot::channel());
-    let (ticket, had_thread) = {
-        let mut queue = queue.lock();
-        queue.last_ticket += 1;
-        let ticket = queue.last_ticket;
-        // A cancelled caller no longer wants the result.
-        queue.jobs.push_back((ticket, Box::new(move || drop(sender.send(work())))));
-        (ticket, std::mem::replace(&mut queue.has_thread, true))
-    };
-    if !had_thread {
-        let thread = Drain { queue: Arc::clone(&queue), is_done: false };
+    let (sender, mut result) = oneshot::channel();
+    // A cancelled caller no longer wants the result.
+    let (ticket, starts_thread) = Ticket::enqueue(Box::new(move || drop(sender.send(work()))));
+    if starts_thread {
         // The jobs of other tasks that are ready to run join the queue before its thread can find it empty.
         tokio::task::yield_now().await;
-        tokio::task::spawn_blocking(move || thread.run());
+        let queue = Arc::clone(&ticket.queue);
+        tokio::task::spawn_blocking(move || std::iter::from_fn(|| queue.lock().pop()).for_each(|job| job()));
     }
     let received = match tokio::time::timeout(MAX_WAIT, &mut result).await {
         Ok(received) => received,
         Err(_elapsed) => {
-            let waiting = queue.lock().withdraw(ticket);
-            waiting.map(tokio::task::spawn_blocking);
+            if let Some(job) = ticket.withdraw() {
+                tokio::task::spawn_blocking(job);
+            }
             result.await
         }
     };
     received.map_err(|_| io::Error::other("the thread that applies log entries panicked, or the node is shutting down"))
-}
-
-/// The thread of a queue.
-struct Drain {
-    queue: Arc<Mutex<Queue>>,
-    is_done: bool,
-}
-
-impl Drain {
-    fn run(mut self) {
-        std::iter::from_fn(|| self.queue.lock().pop()).for_each(|job| job());
-        self.is_done = true;
-    }
-}
-
-/// After a panic or a cancellation, the next job starts a new thread.
-impl Drop for Drain {
-    fn drop(&mut self) {
-        if !self.is_done {
-            self.queue.lock().has_thread = false;
-        }
-    }
 }
 
 #[cfg(test)]
@@ -121,9 +123,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_cancelled_job_is_dropped() {
+        let store = Arc::new(());
+        let held = Arc::clone(&store);
+        assert!(futures::FutureExt::now_or_never(run(move || drop(held))).is_none());
+        assert_eq!(Arc::strong_count(&store), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_panic_fails_only_its_own_job() {
         let (panicked, next) = futures::join!(run::<()>(|| panic!("a bug")), run(|| 7));
         assert!(panicked.is_err());
         assert_eq!(next.unwrap(), 7);
+        let begun = tokio::time::Instant::now();
+        run(|| ()).await.unwrap();
+        assert_eq!(begun.elapsed(), Duration::ZERO, "later jobs do not wait for the lost thread");
     }
 }

@@ -137,3 +137,29 @@ impl Logs for LogStore {
         Self::read_state(self, replica.0, key)
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use thermocline_engine::log::LogOptions;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn appends_of_ready_tasks_become_durable_in_one_batch() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Arc::new(LogStore::open(directory.path(), LogOptions::default()).unwrap());
+        let before = store.stats().batches;
+        let appends = [1, 2, 3].map(|replica| {
+            let (sender, durable) = oneshot::channel();
+            let done: Durable = Box::new(move |outcome| drop(sender.send(outcome)));
+            Arc::clone(&store).append_with_others(ReplicaId(replica), vec![(0, "entry".into())], done);
+            durable
+        });
+        for durable in appends {
+            durable.await.unwrap().unwrap();
+        }
+        assert_eq!(store.stats().batches - before, 1);
+    }
+}

@@ -19,7 +19,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::leisure::Leisure;
-use super::notices::with_fewer_notices;
+use super::notices::{Awaited, with_fewer_notices};
 use super::standby::{SmallWrites, Standby};
 use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
@@ -148,6 +148,7 @@ pub struct Network<S, T> {
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
     standby: Option<Standby>,
+    awaited: Option<Awaited>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -160,6 +161,7 @@ pub struct Peer<S, T> {
     silent: Option<Arc<AtomicBool>>,
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
+    awaited: Awaited,
     /// Set if the peer is a witness.
     standby: Option<Standby>,
     store: std::marker::PhantomData<fn() -> S>,
@@ -169,12 +171,26 @@ impl<S, T> Network<S, T> {
     /// Connections over a transport. While no quorum answers the
     /// replica, `unheard`, it sends no entries. `copying` tells who is being sent a snapshot, `leisure` who is in no hurry.
     pub const fn new(transport: T, unheard: Arc<AtomicBool>, copying: Arc<Copying>, leisure: Arc<Leisure>) -> Self {
-        Self { transport, unheard, silent: None, copying, leisure, standby: None, store: std::marker::PhantomData }
+        Self {
+            transport,
+            unheard,
+            silent: None,
+            copying,
+            leisure,
+            standby: None,
+            awaited: None,
+            store: std::marker::PhantomData,
+        }
     }
 
     /// Sends no heartbeats while `silent` is set, including those that openraft starts for reads.
     pub(super) fn silenced_by(self, silent: Arc<AtomicBool>) -> Self {
         Self { silent: Some(silent), ..self }
+    }
+
+    /// Sends the commit index at once while follower reads wait for it.
+    pub(super) fn hurried_by(self, awaited: Awaited) -> Self {
+        Self { awaited: Some(awaited), ..self }
     }
 
     /// Sends fewer messages to a witness that commits and reads do not wait for.
@@ -200,6 +216,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
             copying,
             leisure,
             standby,
+            awaited: self.awaited.clone().filter(|_| member.role == Role::Data).unwrap_or_default(),
             store: std::marker::PhantomData,
         }
     }
@@ -257,7 +274,8 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
     where
         R: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        stream_append_sequential(self, Box::pin(with_fewer_notices(requests)), option)
+        let requests = with_fewer_notices(requests, self.awaited.clone());
+        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(

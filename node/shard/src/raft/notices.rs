@@ -4,6 +4,8 @@
 //! next entries wait for its answer. Nobody waits for a follower to apply writes but its readers, and the heartbeat that confirms their
 //! leader says what is committed too.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
@@ -20,19 +22,23 @@ type Request = AppendEntriesRequest<TypeConfig>;
 
 /// The same requests, without the notices that the next one soon replaces. None waits while an entry that changes the shard or its
 /// members is not told as committed: the group of a shard that splits off has no leader before its replicas have applied the split.
-pub(super) fn with_fewer_notices(requests: impl Stream<Item = Request> + Unpin) -> impl Stream<Item = Request> {
+pub(super) fn with_fewer_notices(
+    requests: impl Stream<Item = Request> + Unpin,
+    awaited: Awaited,
+) -> impl Stream<Item = Request> {
     stream::unfold(
-        (requests.fuse(), None, Announced::default()),
+        (requests.fuse(), None, Announced { last: None, awaited }),
         |(mut requests, mut last_change, mut announced)| async move {
             let mut request = requests.next().await?;
             let until = Instant::now() + LINGER;
             while request.entries.is_empty()
                 && last_change.is_none()
+                && !announced.delays_a_read()
                 && let Ok(Some(next)) = timeout_at(until, requests.next()).await
             {
                 request = next;
             }
-            announced.limit(&mut request, last_change.is_some(), Instant::now());
+            announced.limit(&mut request, last_change.is_some() || announced.delays_a_read(), Instant::now());
             let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
             let committed = request.leader_commit.map(|id| id.index);
             last_change = changes.map(|entry| entry.log_id.index).max().or(last_change);
@@ -42,18 +48,36 @@ pub(super) fn with_fewer_notices(requests: impl Stream<Item = Request> + Unpin) 
     )
 }
 
-/// The commit index that a follower was last sent, and when.
-#[derive(Default)]
-struct Announced(Option<(Instant, Option<LogId>)>);
+/// The highest read index that a leader has given to a follower. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Awaited(Arc<AtomicU64>);
+
+impl Awaited {
+    pub(super) fn advance(&self, index: u64) {
+        self.0.fetch_max(index, Ordering::Relaxed);
+    }
+}
+
+/// What a follower knows of the commit index.
+struct Announced {
+    /// The index that it was last sent, and when.
+    last: Option<(Instant, Option<LogId>)>,
+    awaited: Awaited,
+}
 
 impl Announced {
+    /// Whether a read on the follower may be waiting for a later index.
+    fn delays_a_read(&self) -> bool {
+        self.last.and_then(|(_, commit)| commit).map_or(0, |id| id.index) < self.awaited.0.load(Ordering::Relaxed)
+    }
+
     /// Advances the commit index in requests with entries only every [`LINGER`], so that the follower applies them in batches.
     fn limit(&mut self, request: &mut Request, is_urgent: bool, now: Instant) {
         // The commit of these entries causes another request, so the follower never stays behind.
         let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
-        match self.0 {
+        match self.last {
             Some((at, commit)) if is_followed && !is_urgent && now < at + LINGER => request.leader_commit = commit,
-            _ => self.0 = Some((now, request.leader_commit)),
+            _ => self.last = Some((now, request.leader_commit)),
         }
     }
 }
@@ -84,6 +108,10 @@ mod tests {
 
     /// Of what goes out: milliseconds since the beginning, entries, how far it says that they are committed.
     async fn sent(requests: Vec<(u64, Request)>) -> Vec<(u128, usize, u64)> {
+        sent_while(Awaited::default(), requests).await
+    }
+
+    async fn sent_while(awaited: Awaited, requests: Vec<(u64, Request)>) -> Vec<(u128, usize, u64)> {
         let begun = Instant::now();
         let in_time = stream::iter(requests).then(|(millis, request)| async move {
             tokio::time::sleep_until(begun + Duration::from_millis(millis)).await;
@@ -92,7 +120,7 @@ mod tests {
         let told = |request: Request| {
             (begun.elapsed().as_millis(), request.entries.len(), request.leader_commit.map_or(0, |id| id.index))
         };
-        with_fewer_notices(Box::pin(in_time)).map(told).collect().await
+        with_fewer_notices(Box::pin(in_time), awaited).map(told).collect().await
     }
 
     const WRITES: &Command = &Command::Writes(Writes { at_millis: 0, writes: Vec::new() });
@@ -107,6 +135,19 @@ mod tests {
             (100, request(2, Some((3, WRITES)))),
         ];
         assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 0), (26, 0, 2), (100, 1, 2)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_that_a_follower_read_waits_for_is_not_held_back() {
+        let awaited = Awaited::default();
+        awaited.advance(2);
+        let requests = vec![
+            (0, request(0, Some((1, WRITES)))),
+            (1, request(1, Some((2, WRITES)))),
+            (2, request(2, None)),
+            (3, request(2, Some((3, WRITES)))),
+        ];
+        assert_eq!(sent_while(awaited, requests).await, [(0, 1, 0), (1, 1, 1), (2, 0, 2), (3, 1, 2)]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -39,6 +39,7 @@ use super::log::ReplicaLog;
 use super::log_size::LogSizes;
 use super::logs::Logs;
 use super::network::{Copying, Network, Transport};
+use super::notices::Awaited;
 use super::pace::{Pace, config};
 use super::replaced::Replaced;
 use super::standby::Standby;
@@ -110,6 +111,7 @@ pub struct RaftReplica<S: ShardStore> {
     reader: Option<Reader>,
     confirmations: reading::Confirmations,
     confirmed: Confirmed,
+    awaited: Awaited,
     replaced: Arc<Replaced>,
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
@@ -143,8 +145,8 @@ impl<S: ShardStore> RaftReplica<S> {
         let leisure = Arc::<Leisure>::default();
         let network =
             Network::<S, _>::new(transport.clone(), Arc::clone(&unheard), Arc::clone(&copying), Arc::clone(&leisure));
-        let confirmed = Confirmed::default();
-        let network = network.silenced_by(Arc::clone(&silent)).sparing_witnesses(Standby {
+        let (confirmed, awaited) = (Confirmed::default(), Awaited::default());
+        let network = network.silenced_by(Arc::clone(&silent)).hurried_by(awaited.clone()).sparing_witnesses(Standby {
             committed: log.committed.clone(),
             hedge: Hedge::new(confirmed.clone()),
             steady: Arc::clone(&steady),
@@ -191,6 +193,7 @@ impl<S: ShardStore> RaftReplica<S> {
             reader,
             confirmations: reading::Confirmations::new(),
             confirmed,
+            awaited,
             replaced,
             copying,
             leisure,

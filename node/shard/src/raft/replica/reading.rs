@@ -197,7 +197,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// # Errors
     /// When this one does not lead, or has stopped.
     pub async fn on_read_index(&self) -> Result<u64, ProposeError> {
-        read_index(self.replica, &self.raft).await
+        read_index(self.replica, &self.raft).await.inspect(|index| self.awaited.advance(*index))
     }
 
     fn whole_at(&self) -> Result<Option<Duration>, ReadIndexError> {
