@@ -23,6 +23,11 @@ pub struct Links(Vec<(IpAddr, Crossing)>);
 impl Links {
     /// Starts the proxies and a cluster of at most four nodes behind them.
     pub async fn up(fleet: &Fleet, manifests: &str) -> Self {
+        Self::up_in_zones(fleet, manifests, ["local"; 2]).await
+    }
+
+    /// As [`up`](Self::up), with the first node in one zone and the others in another. A local pool has only one zone.
+    pub async fn up_in_zones(fleet: &Fleet, manifests: &str, [first_zone, other_zone]: [&str; 2]) -> Self {
         let first = fleet.address.parse::<Ipv4Addr>().unwrap().to_bits();
         let address = |index: u32| IpAddr::V4(Ipv4Addr::from_bits(first + index));
         let mut proxies = Vec::new();
@@ -39,9 +44,11 @@ impl Links {
             r#"#!/bin/sh
 own=$(sed -n 's/^ *kv: *\([0-9.]*\):.*/\1/p' "$2")
 proxy=${{own%.*}}.$((${{own##*.}} + {PROXY_OFFSET}))
-exec '{program}' "$@" --set "shards.source=$own" --set "shards.advertise=$proxy" --set "shards.seeds=['{seed}:7403']"
+if [ "$own" = {first_node} ]; then zone={first_zone}; else zone={other_zone}; fi
+exec '{program}' "$@" --set "shards.zone=$zone" --set "shards.source=$own" --set "shards.advertise=$proxy" --set "shards.seeds=['{seed}:7403']"
 "#,
             program = node_program().display(),
+            first_node = address(0),
             seed = address(PROXY_OFFSET),
         );
         let wrapper = fleet.folder.path().join("node-behind-proxy");

@@ -20,18 +20,9 @@ const MIB: u64 = 1 << 20;
 /// Bytes per second.
 const SLOW_LINK: u64 = 2 * MIB;
 
-/// One node in the zone `east`, where the cluster bootstraps, and two in `west`.
-fn two_zones(fleet: &Fleet) -> String {
+/// Manifests whose policy moves leaders without approval.
+fn automatic(fleet: &Fleet) -> String {
     let folder = fleet.manifests("policy.yaml", "mode: Propose", "mode: Auto");
-    let pool = |zone: &str, replicas: u32| {
-        format!(
-            "{{apiVersion: thermocline.dev/v1alpha1, kind: StoragePool,
-              metadata: {{name: {zone}, labels: {{topology.kubernetes.io/zone: {zone}}}}},
-              spec: {{cluster: demo, replicas: {replicas}, tiers: [{{name: hot}}, {{name: warm}}, {{name: cold}}],
-                      resources: {{limits: {{memory: 512Mi}}}}}}}}\n"
-        )
-    };
-    std::fs::write(format!("{folder}/pool.yaml"), [pool("east", 1), pool("west", 2)].join("---\n")).unwrap();
     let path = format!("{folder}/policy.yaml");
     // A busy host must not look like a reason to move the leader.
     let policy =
@@ -54,11 +45,11 @@ fn bench(fleet: &Fleet, options: &[&str]) -> (f64, f64) {
 #[ignore = "takes a minute; `make balance` runs it"]
 async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     let fleet = Fleet::new();
-    let links = Links::up(&fleet, &two_zones(&fleet)).await;
+    let links = Links::up_in_zones(&fleet, &automatic(&fleet), ["east", "west"]).await;
     let client = fleet.client().await;
     whole(&fleet, FIRST).await;
     bench(&fleet, &["--keep", "--operations", "1"]);
-    let [east, west_0, west_1] = ["east-0", "west-0", "west-1"].map(|node| admin_address(&fleet, node).ip());
+    let [east, west_0, west_1] = ["main-0", "main-1", "main-2"].map(|node| admin_address(&fleet, node).ip());
     for in_west in [west_0, west_1, CLIENTS] {
         links.set(east, in_west, Flow::Delay(DELAY));
     }
@@ -70,7 +61,7 @@ async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     .await;
 
     let before = bench(&fleet, &["--skip-load", "--duration", "8s"]);
-    assert_eq!(members(&client).await.0[0], "east-0", "clients without a zone move no leader");
+    assert_eq!(members(&client).await.0[0], "main-0", "clients without a zone move no leader");
     assert_eq!(planned_for(&fleet, "NetworkOptimization"), Vec::<Value>::new());
 
     let moved = until("the leader has moved", async || {
@@ -80,7 +71,7 @@ async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     .await;
     let after = bench(&fleet, &["--zone", "west", "--skip-load", "--duration", "8s"]);
     let leader = members(&client).await.0.remove(0);
-    assert!(leader.starts_with("west-"), "{leader} leads after {moved:#}");
+    assert!(leader != "main-0", "{leader} leads after {moved:#}");
     assert!(moved["spec"]["kind"] == "TransferLeader" && moved["spec"]["to"] == leader.as_str(), "{moved:#}");
 
     // As with one node per zone: the leader is near its clients, but its quorum is not.
