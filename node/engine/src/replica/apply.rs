@@ -12,7 +12,7 @@ use crate::format::{keys, meta};
 use crate::options::Durability;
 use crate::stats::Timer;
 use crate::write::backpressure::put_bytes;
-use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value, in_key_order};
+use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value};
 use crate::write::stripes::{StripeIndex, Stripes};
 use crate::write::versions::check_version;
 
@@ -129,7 +129,7 @@ impl Inner {
             }
         }
         let (mut key_buffer, mut record_buffer) = (Vec::new(), Vec::new());
-        for mutation in in_key_order(&entry.mutations) {
+        for mutation in &entry.mutations {
             let key: &[u8] = mutation.key();
             check_key(key)?;
             check_value(mutation.value().map_or(&[][..], |v| v.as_ref()))?;

@@ -41,15 +41,6 @@ impl Mutation {
     }
 }
 
-/// The mutations sorted by key. Those of one key keep their order, so the last one still wins.
-///
-/// Consecutive inserts into the memtable then follow nearly the same path through its skip list, which stays in the CPU cache.
-pub(crate) fn in_key_order(mutations: &[Mutation]) -> Vec<&Mutation> {
-    let mut sorted: Vec<_> = mutations.iter().collect();
-    sorted.sort_by(|one, other| one.key().cmp(other.key()));
-    sorted
-}
-
 /// Changes that happen together or not at all. A later change of the same key wins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rocksdb::WriteBatch;
 
 use super::backpressure::put_bytes;
-use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value, in_key_order};
+use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value};
 use super::buffered::Queued;
 use super::stripes::{StripeIndex, Stripes};
 use crate::engine::Inner;
@@ -155,7 +155,7 @@ impl Inner {
         BATCH.with_borrow_mut(|rocks| {
             rocks.clear();
             BUFFERS.with_borrow_mut(|(key_buffer, record_buffer)| {
-                for mutation in in_key_order(batch.mutations()) {
+                for mutation in batch.mutations() {
                     keys::encode_into(mutation.key(), key_buffer);
                     let value = mutation.value().map(AsRef::as_ref);
                     self.database.stage(rocks, key_buffer, version, value, record_buffer);
