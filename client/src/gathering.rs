@@ -2,7 +2,7 @@
 //!
 //! A write that comes while nothing is under way goes at once. Those that come while a call is not answered gather, and go together
 //! once it is: or after [`PATIENCE`], so that writes to one shard without a quorum hold up no others for long. Each has an outcome
-//! of its own, which the node tells as soon as it knows it.
+//! of its own, which the node holds for about 1 ms to share a response.
 
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
