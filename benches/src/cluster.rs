@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use thermocline_client::Client;
 use thermocline_proto::v1;
+use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::v1::change_shard_request::Change;
 
 /// The shard of all of the users' keys, before it is split.
@@ -39,7 +40,7 @@ impl Cluster {
     pub async fn statuses(&self) -> Vec<(usize, v1::NodeStatus)> {
         let mut told = Vec::new();
         for place in 0..self.client.nodes().len() {
-            let Some(mut admin) = self.client.admin(place) else { continue };
+            let Some(mut admin) = self.client.admin_channel(place).map(AdminClient::new) else { continue };
             let request = v1::StatusRequest { interval_ms: 0, once: true };
             let answer = tokio::time::timeout(Duration::from_secs(2), admin.status(request)).await;
             let Ok(Ok(answer)) = answer else { continue };
@@ -109,7 +110,8 @@ impl Cluster {
     /// Gives an order to the leader of a shard.
     pub async fn change(&self, shard: u64, change: Change) -> anyhow::Result<v1::ChangeShardResponse> {
         let led = self.led(shard).await?;
-        let mut admin = self.client.admin(led.place).context("the leader has no control plane")?;
+        let mut admin =
+            self.client.admin_channel(led.place).map(AdminClient::new).context("the leader has no control plane")?;
         let request = v1::ChangeShardRequest { shard, epoch: 0, change: Some(change.clone()) };
         Ok(admin.change_shard(request).await.with_context(|| format!("ask {} for {change:?}", led.node))?.into_inner())
     }

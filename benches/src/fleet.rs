@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
-use thermocline_client::{Client, Endpoints, Options};
+use thermocline_client::{Client, Credentials, Endpoints, Options};
 
 /// Beside the addresses of etcd's members and of a fleet that somebody runs.
 pub const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 7, 1);
@@ -59,8 +59,18 @@ impl Fleet {
 
     /// A client of all nodes.
     pub async fn client(&self, options: Options) -> anyhow::Result<Client> {
+        self.client_with(options, &Credentials::default()).await
+    }
+
+    /// Credentials that trust the CA of a secured cluster.
+    pub fn trust(&self, cluster: &str) -> Credentials {
+        Credentials::default().with_ca_file(self.home.join(format!("secrets/{cluster}-client-ca/ca.crt")))
+    }
+
+    /// Like [`client`](Self::client), with TLS or a login.
+    pub async fn client_with(&self, options: Options, credentials: &Credentials) -> anyhow::Result<Client> {
         let endpoints = Endpoints::read(&self.home.join("endpoints.yaml")).context("find the nodes")?;
-        Client::connect(endpoints, options).await.context("connect to the nodes")
+        Client::connect_with(endpoints, options, credentials).await.context("connect to the nodes")
     }
 
     /// The processes of the nodes that run, by name.

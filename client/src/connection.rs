@@ -12,6 +12,7 @@ use std::{
 };
 
 use thermocline_proto::v1::{kv_client::KvClient, reads_client::ReadsClient};
+use thermocline_security::{Authenticated, Dialer};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::{
@@ -36,7 +37,7 @@ const MAX_FRAME: u32 = 256 << 10;
 /// The data channels to one address.
 #[derive(Debug)]
 pub(crate) struct KvLine {
-    channels: Vec<Channel>,
+    channels: Vec<Authenticated>,
     next: AtomicUsize,
     max_message_bytes: usize,
     pub(crate) gathering: Gathering,
@@ -46,10 +47,12 @@ pub(crate) struct KvLine {
 
 impl KvLine {
     /// Prepares the channels; nothing is sent. Must be called on a tokio runtime.
-    pub(crate) fn new(name: &str, address: &str, options: &Options) -> Result<Self, EndpointsError> {
+    pub(crate) fn new(name: &str, address: &str, options: &Options, dialer: &Dialer) -> Result<Self, EndpointsError> {
         let endpoint = endpoint(name, "kv", address, options)?;
         Ok(Self {
-            channels: (0..options.channels_per_node.max(1)).map(|_| endpoint.connect_lazy()).collect(),
+            channels: (0..options.channels_per_node.max(1))
+                .map(|_| dialer.authenticate(dialer.channel(endpoint.clone())))
+                .collect(),
             next: AtomicUsize::new(0),
             max_message_bytes: options.max_message_bytes,
             gathering: Gathering::default(),
@@ -59,16 +62,16 @@ impl KvLine {
     }
 
     /// `Kv` on the next channel.
-    pub(crate) fn kv(&self) -> KvClient<Channel> {
+    pub(crate) fn kv(&self) -> KvClient<Authenticated> {
         KvClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
     }
 
     /// `Reads` on the next channel.
-    pub(crate) fn reads_client(&self) -> ReadsClient<Channel> {
+    pub(crate) fn reads_client(&self) -> ReadsClient<Authenticated> {
         ReadsClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
     }
 
-    fn next_channel(&self) -> Channel {
+    fn next_channel(&self) -> Authenticated {
         self.channels[self.next.fetch_add(1, Ordering::Relaxed) % self.channels.len()].clone()
     }
 }
@@ -77,16 +80,16 @@ impl KvLine {
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) kv: Arc<KvLine>,
-    admin: Channel,
+    pub(crate) admin: Channel,
     max_message_bytes: usize,
 }
 
 impl Connection {
     /// Prepares the channels; nothing is sent. Must be called on a tokio runtime.
-    pub(crate) fn new(node: &NodeEndpoint, options: &Options) -> Result<Self, EndpointsError> {
+    pub(crate) fn new(node: &NodeEndpoint, options: &Options, dialer: &Dialer) -> Result<Self, EndpointsError> {
         Ok(Self {
-            kv: Arc::new(KvLine::new(&node.name, &node.kv, options)?),
-            admin: endpoint(&node.name, "admin", &node.admin, options)?.connect_lazy(),
+            kv: Arc::new(KvLine::new(&node.name, &node.kv, options, dialer)?),
+            admin: dialer.channel(endpoint(&node.name, "admin", &node.admin, options)?),
             max_message_bytes: options.max_message_bytes,
         })
     }

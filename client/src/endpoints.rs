@@ -10,6 +10,7 @@
 use std::{fs, io, path::Path, path::PathBuf};
 
 use serde::Deserialize;
+use thermocline_security::{Credentials, Dialer};
 
 /// Why endpoints could not be used.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +105,19 @@ struct RoutingFile {
 const KV_PORT: u16 = 7400;
 
 impl Endpoints {
+    /// The addresses that these credentials can use, and a dialer for them. Without a client certificate, the admin API of a secured
+    /// node is on its client port.
+    ///
+    /// # Errors
+    /// If a file of the credentials is unusable.
+    pub fn dialled_with(mut self, credentials: &Credentials) -> Result<(Self, Dialer), crate::Error> {
+        if credentials.administers_on_client_port() {
+            self.nodes.iter_mut().for_each(|node| node.admin.clone_from(&node.kv));
+        }
+        let dialer = credentials.dialer(self.nodes.first().map_or("", |node| &node.kv));
+        Ok((self, dialer.map_err(|error| crate::Error::Credentials(Box::new(error)))?))
+    }
+
     /// Checks that there is at least one node, that names differ and addresses are `host:port`.
     ///
     /// # Errors

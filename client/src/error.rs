@@ -157,6 +157,9 @@ pub enum Error {
         /// What was wrong.
         detail: String,
     },
+    /// A CA certificate, client certificate or key cannot be used.
+    #[error("cannot set up TLS")]
+    Credentials(#[source] Box<thermocline_security::TlsError>),
 }
 
 fn actual_text(version: Option<u64>) -> String {
@@ -188,6 +191,7 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Endpoints(_)
+            | Self::Credentials(_)
             | Self::KeyLength { .. }
             | Self::ValueLength { .. }
             | Self::EmptyBatch

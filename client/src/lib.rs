@@ -60,6 +60,7 @@ pub use options::{ClientId, Durability, Options};
 pub use route::{ReplicaRoute, ShardRoute};
 pub use routing::{KeyRange, RangeError, RangeTable};
 pub use scan::{Scan, ScanOptions};
+pub use thermocline_security::{Authenticated, Credentials, Dialer};
 
 /// The generated admin client, for what is not a data call: status, heat, policy, moves.
 pub type AdminClient = thermocline_proto::v1::admin_client::AdminClient<tonic::transport::Channel>;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
+use thermocline_security::Dialer;
 
 use crate::{EndpointsError, Options, connection::KvLine};
 
@@ -15,6 +16,7 @@ pub(crate) struct Lines {
     seeds: BTreeMap<String, Arc<KvLine>>,
     others: Mutex<Others>,
     options: Options,
+    dialer: Dialer,
 }
 
 #[derive(Debug, Default)]
@@ -25,8 +27,12 @@ struct Others {
 
 impl Lines {
     /// Those of the endpoints stay.
-    pub(crate) fn new(seeds: impl IntoIterator<Item = (String, Arc<KvLine>)>, options: &Options) -> Self {
-        Self { seeds: seeds.into_iter().collect(), others: Mutex::default(), options: options.clone() }
+    pub(crate) fn new(
+        seeds: impl IntoIterator<Item = (String, Arc<KvLine>)>,
+        options: &Options,
+        dialer: Dialer,
+    ) -> Self {
+        Self { seeds: seeds.into_iter().collect(), others: Mutex::default(), options: options.clone(), dialer }
     }
 
     /// The connection to an address; prepared where it is new. Must be called on a tokio runtime.
@@ -41,7 +47,7 @@ impl Lines {
             *used = now;
             return Ok(Arc::clone(line));
         }
-        let line = Arc::new(KvLine::new(address, address, &self.options)?);
+        let line = Arc::new(KvLine::new(address, address, &self.options, &self.dialer)?);
         if others.lines.len() >= MOST {
             let oldest = others.lines.iter().min_by_key(|(_, (_, used))| *used).map(|(address, _)| address.clone());
             oldest.and_then(|address| others.lines.remove(&address));
@@ -59,8 +65,8 @@ mod tests {
     #[tokio::test]
     async fn connections_are_used_again_and_bounded_and_those_of_the_endpoints_stay() {
         let options = Options::default();
-        let seed = Arc::new(KvLine::new("seed", "h:1", &options).unwrap());
-        let lines = Lines::new([("h:1".to_owned(), Arc::clone(&seed))], &options);
+        let seed = Arc::new(KvLine::new("seed", "h:1", &options, &Dialer::default()).unwrap());
+        let lines = Lines::new([("h:1".to_owned(), Arc::clone(&seed))], &options, Dialer::default());
         let first = lines.to("other:1").unwrap();
         for port in 2..(MOST + 10) {
             lines.to(&format!("other:{port}")).unwrap();

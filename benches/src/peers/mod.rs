@@ -1,6 +1,7 @@
 //! Three nodes of Thermocline against one Kvrocks node and three etcd members, in turn, on one file system.
 
 mod kvrocks;
+mod tls;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -75,6 +76,8 @@ enum Case {
     Scan,
     /// Synced single puts, against Kvrocks and etcd.
     Writes,
+    /// Reads, puts and scans with TLS and a login, against plaintext.
+    Tls,
 }
 
 /// Starts the three systems, measures them in turn and adds the results to the report.
@@ -157,6 +160,7 @@ impl Systems<'_> {
                 report.single("streaming scan, one client", "MB/s", &rates, "aim >= 1000", |rate| rate >= 1000.0);
             }
             Case::Writes => self.writes(report).await?,
+            Case::Tls => Box::pin(self.tls(report)).await?,
         }
         Ok(())
     }

@@ -39,6 +39,12 @@ pub(super) async fn ask_first(
             Err(status) if matches!(Failure::of(&status), Failure::Answered(Code::Unavailable)) => {
                 return Ok(Told::Shards(Vec::new()));
             }
+            // Another node may already know a new user. If none does, this explains more than a node that is down.
+            Err(status) if status.code() == Code::Unauthenticated => {
+                silent =
+                    Err(Error::Refused { operation: "connect", node: node.name.clone(), source: Box::new(status) });
+            }
+            Err(_) if matches!(silent, Err(Error::Refused { .. })) => {}
             Err(status) => {
                 let (node, address) = (node.name.clone(), node.kv.clone());
                 silent = Err(Error::Silent { node, address, source: Box::new(status) });

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
-use tonic::transport::Channel;
+use thermocline_security::{Authenticated, Credentials, Dialer};
 
 pub(crate) use part::{Part, Tries};
 
@@ -24,7 +24,7 @@ use crate::{
 use learn::{Told, ask_first};
 use shards::ShardRouting;
 
-type KvClient = v1::kv_client::KvClient<Channel>;
+type KvClient = v1::kv_client::KvClient<Authenticated>;
 
 /// A key with its value and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +56,7 @@ struct Shared {
     connections: Vec<Connection>,
     routing: Routing,
     options: Options,
+    dialer: Dialer,
 }
 
 /// How keys are found.
@@ -74,18 +75,37 @@ impl Client {
     /// # Errors
     /// Unusable endpoints, no node that answers, or several where one stands alone.
     pub async fn connect(endpoints: Endpoints, options: Options) -> Result<Self, Error> {
+        Self::connect_with(endpoints, options, &Credentials::default()).await
+    }
+
+    /// As [`connect`](Self::connect), with TLS, a login, or both.
+    ///
+    /// # Errors
+    /// Also [`Error::Credentials`] for unusable files, and [`Error::Refused`] if the cluster does not accept the login.
+    pub async fn connect_with(
+        endpoints: Endpoints,
+        options: Options,
+        credentials: &Credentials,
+    ) -> Result<Self, Error> {
+        let (endpoints, dialer) = endpoints.dialled_with(credentials)?;
         let nodes = endpoints.nodes().to_vec();
-        let connections = nodes.iter().map(|node| Connection::new(node, &options)).collect::<Result<Vec<_>, _>>()?;
+        let connections =
+            nodes.iter().map(|node| Connection::new(node, &options, &dialer)).collect::<Result<Vec<_>, _>>()?;
         let routing = match ask_first(&nodes, &connections, options.timeout).await? {
             Told::StandsAlone(name) if nodes.len() > 1 => return Err(EndpointsError::StandsAlone { name }.into()),
             Told::StandsAlone(_) => Routing::Alone(RequestIds::new(options.client_id)),
             Told::Shards(told) => {
                 let lines = nodes.iter().zip(&connections).map(|(node, one)| (node.kv.clone(), Arc::clone(&one.kv)));
                 let seeds = nodes.iter().map(|node| node.kv.clone()).collect();
-                Routing::Shards(Arc::new(ShardRouting::new(seeds, Lines::new(lines, &options), told, &options)))
+                Routing::Shards(Arc::new(ShardRouting::new(
+                    seeds,
+                    Lines::new(lines, &options, dialer.clone()),
+                    told,
+                    &options,
+                )))
             }
         };
-        let shared = Shared { nodes, connections, routing, options };
+        let shared = Shared { nodes, connections, routing, options, dialer };
         let Options { timeout, durability, consistency, .. } = shared.options;
         Ok(Self { timeout, durability, consistency, shared: Arc::new(shared) })
     }
@@ -150,10 +170,16 @@ impl Client {
         }
     }
 
-    /// The control plane of a node, by its index in [`Self::nodes`].
+    /// The control plane of a node, by its index in [`Self::nodes`]. Its calls carry no login: see [`Self::admin_channel`].
     #[must_use]
     pub fn admin(&self, node: usize) -> Option<AdminClient> {
         self.shared.connections.get(node).map(Connection::admin)
+    }
+
+    /// A channel to a node's admin API whose calls carry the login, for any generated client.
+    #[must_use]
+    pub fn admin_channel(&self, node: usize) -> Option<Authenticated> {
+        self.shared.connections.get(node).map(|connection| self.shared.dialer.authenticate(connection.admin.clone()))
     }
 
     /// Scans a range, over all shards that own a part of it.

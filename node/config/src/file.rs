@@ -8,6 +8,8 @@ use crate::{DefaultDurability, Listen, NodeConfig, OwnedRange, PolicyConfig, Sha
 
 /// The key of the background job limit: in the file, and in a tier's profile in the SetTiers call.
 pub const BACKGROUND_JOBS_KEY: &str = "backgroundJobs";
+/// The key of [`NodeFile::security_directory`].
+pub const SECURITY_DIRECTORY_KEY: &str = "securityDirectory";
 
 /// Everything that a configuration file can contain.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -18,6 +20,10 @@ pub struct NodeFile {
     pub config: NodeConfig,
     /// The most flushes and compactions that run at once, 2 to 64. Default: two for each tier, plus three.
     pub background_jobs: Option<u32>,
+    /// The directory with `ca.crt`, `tls.crt`, `tls.key` and `access.json`. Without it, the node has no TLS or authentication.
+    pub security_directory: Option<PathBuf>,
+    /// The only directory in which checkpoints may be created. Default with `securityDirectory`: `checkpoints` under `root`.
+    pub checkpoint_directory: Option<PathBuf>,
 }
 
 /// Repeats the fields of [`NodeConfig`], because `serde(flatten)` accepts unknown fields and loses the position of errors.
@@ -37,12 +43,15 @@ struct Fields {
     tiers: Vec<TierConfig>,
     policy: Option<PolicyConfig>,
     background_jobs: Option<u32>,
+    security_directory: Option<PathBuf>,
+    checkpoint_directory: Option<PathBuf>,
 }
 
 impl From<Fields> for NodeFile {
     fn from(fields: Fields) -> Self {
         let Fields { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy, .. } = fields;
         let config = NodeConfig { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy };
-        Self { config, background_jobs: fields.background_jobs }
+        let Fields { background_jobs, security_directory, checkpoint_directory, .. } = fields;
+        Self { config, background_jobs, security_directory, checkpoint_directory }
     }
 }

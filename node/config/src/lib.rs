@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use serde::de::{Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use file::{BACKGROUND_JOBS_KEY, NodeFile};
+pub use file::{BACKGROUND_JOBS_KEY, NodeFile, SECURITY_DIRECTORY_KEY};
 pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 
 /// The exit status of a node that refuses what it is started with (flags, configuration, a folder that is not its own):

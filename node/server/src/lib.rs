@@ -22,6 +22,7 @@ pub mod node;
 pub mod owned_range;
 pub mod process;
 pub mod ready_file;
+mod security;
 pub mod service;
 pub mod shutdown;
 pub mod system;

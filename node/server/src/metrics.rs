@@ -7,12 +7,14 @@
 mod replicas;
 mod requests;
 mod resources;
+mod security;
 pub mod snapshot;
 mod traffic;
 
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
+pub(crate) use security::SecurityMetrics;
 pub use traffic::{Metered, MeteredResponse};
 
 /// What a metric does over time.
@@ -145,6 +147,8 @@ definitions! {
     CONNECTIONS_LIMIT = Gauge "thermocline_connections_limit" ["listener"] "Connections that the listener allows, derived from the open file limit and the memory limit.";
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";
+    CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate expires, or 0 if it has none.";
+    AUTHENTICATION_FAILURES = Counter "thermocline_authentication_failures_total" ["reason"] "Refused connections and requests, by reason (handshake, certificate, plaintext, anonymous, password or throttled).";
 }
 
 #[cfg(test)]

@@ -27,13 +27,14 @@ use tokio_util::sync::CancellationToken;
 use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
 use crate::cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
-use crate::config::Settings;
+use crate::config::{Configuration, Settings};
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
 use crate::identity::{self, IdentityError, Owner};
 use crate::memory;
 use crate::metrics::NodeMetrics;
 use crate::ready_file::Addresses;
+use crate::security::Security;
 use crate::service::admin::MoveBoard;
 use crate::system::{LoadSampler, Roots, SaturationSampler};
 
@@ -112,6 +113,7 @@ pub struct Node {
     facade: Arc<Facade>,
     addresses: Addresses,
     moves: Arc<MoveBoard>,
+    security: Option<Arc<Security>>,
     /// Ends the gRPC listeners and every stream without an end of its own.
     accepting: CancellationToken,
     /// Ends the admin HTTP and what runs in the background; probes are answered until the drain is over.
@@ -128,6 +130,18 @@ impl Node {
 
     /// As [`start`](Self::start), with further settings of the engine.
     pub async fn start_tuned(settings: Settings, tuning: Tuning, limits: RequestLimits) -> Result<Self, NodeError> {
+        let configuration = Configuration { settings, tuning, security_directory: None, checkpoint_directory: None };
+        Self::start_secured(configuration, limits, NodeMetrics::new()?, None).await
+    }
+
+    /// `security` has been opened from the configuration's security directory.
+    pub(crate) async fn start_secured(
+        configuration: Configuration,
+        limits: RequestLimits,
+        metrics: Arc<NodeMetrics>,
+        security: Option<Arc<Security>>,
+    ) -> Result<Self, NodeError> {
+        let Configuration { settings, tuning, checkpoint_directory, .. } = configuration;
         let bound = Bound::bind(&settings).map_err(|error| cause(error, &settings.root))?;
         let addresses = bound.addresses();
         // The WAL and the Raft log are under the root, which may have a device of its own.
@@ -143,9 +157,18 @@ impl Node {
             None => None,
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
+                let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
                 Some(
-                    Cluster::open_within(budget, shards, &engine, &settings.root, seed("node number"), me, clock)
-                        .await?,
+                    Cluster::open_within(
+                        (budget, dialer),
+                        shards,
+                        &engine,
+                        &settings.root,
+                        seed("node number"),
+                        me,
+                        clock,
+                    )
+                    .await?,
                 )
             }
         };
@@ -160,7 +183,7 @@ impl Node {
             engine,
             upkeep: cluster.as_ref().map(|cluster| cluster.host.upkeep().clone()).unwrap_or_default(),
             cluster,
-            metrics: NodeMetrics::new()?,
+            metrics,
             requests: AdmissionPool::for_any_message(limits.requests),
             scans: AdmissionPool::for_any_message(limits.scans),
             tier_folders: settings.tiers.iter().map(|tier| tier.path.clone()).collect(),
@@ -174,12 +197,18 @@ impl Node {
             facade,
             addresses,
             moves,
+            security,
             accepting: CancellationToken::new(),
             running: CancellationToken::new(),
             servers: JoinSet::new(),
             background: JoinSet::new(),
         };
         let upkeep = node.facade.upkeep.clone();
+        if let Some(security) = node.security.clone() {
+            let token = node.running.clone();
+            node.background
+                .spawn(upkeep.clone().go_on("security", move || Arc::clone(&security).reload(token.clone())));
+        }
         let (storage, token) = (Arc::clone(&node.facade), node.running.clone());
         node.background
             .spawn(upkeep.clone().go_on("health", move || health::monitor(Arc::clone(&storage), token.clone())));
@@ -199,7 +228,7 @@ impl Node {
         let open_files = descriptors::limit();
         let connections = ConnectionLimits::within(open_files, budget.connections(), settings.shards.is_some());
         tracing::debug!(open_files, ?connections, "connection limits");
-        node.serve(bound.listen()?, settings.engine_durability(), connections)?;
+        node.serve(bound.listen()?, settings.engine_durability(), connections, checkpoint_directory)?;
         Ok(node)
     }
 

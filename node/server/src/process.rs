@@ -13,9 +13,11 @@ use crate::cluster::{BookError, ClusterError};
 use crate::config::{self, ConfigError, Configuration};
 use crate::identity::IdentityError;
 use crate::memory;
+use crate::metrics::NodeMetrics;
 use crate::node::descriptors::{self, LimitTooLow};
 use crate::node::{Node, NodeError, Stopped};
 use crate::ready_file::{self, Ready, ReadyFileError};
+use crate::security::Security;
 use crate::shutdown::{StopSignal, StopSignals};
 use crate::system::allocator;
 use crate::telemetry::{self, TelemetryError};
@@ -62,6 +64,8 @@ impl From<Exit> for ExitCode {
 enum ProcessError {
     #[error("cannot use the configuration")]
     Config(#[from] ConfigError),
+    #[error("cannot use the security directory")]
+    Security(#[from] thermocline_security::BundleError),
     #[error("cannot set up logging")]
     Telemetry(#[from] TelemetryError),
     #[error(transparent)]
@@ -87,7 +91,7 @@ enum ProcessError {
 impl ProcessError {
     fn exit(&self) -> Exit {
         match self {
-            Self::Config(_) | Self::Telemetry(_) | Self::OpenFiles(_) => Exit::Misused,
+            Self::Config(_) | Self::Security(_) | Self::Telemetry(_) | Self::OpenFiles(_) => Exit::Misused,
             Self::Node(NodeError::Open(error)) => match **error {
                 OpenError::InUse { .. } => Exit::InUse,
                 OpenError::Engine(_) => Exit::Failed,
@@ -163,7 +167,10 @@ fn execute_again() -> std::io::Error {
 async fn serve(configuration: Configuration, args: &Args, limits: RequestLimits) -> Result<Next, ProcessError> {
     let mut signals = StopSignals::listen().map_err(ProcessError::Signals)?;
     let name = configuration.settings.node.clone();
-    let starting = Node::start_tuned(configuration.settings, configuration.tuning, limits);
+    let metrics = NodeMetrics::new().map_err(NodeError::from)?;
+    let open = |directory| Security::open(directory, metrics.resources.security.clone());
+    let security = configuration.security_directory.as_deref().map(open).transpose()?;
+    let starting = Node::start_secured(configuration, limits, metrics, security);
     let mut node = tokio::select! {
         node = starting => node?,
         signal = signals.next() => {

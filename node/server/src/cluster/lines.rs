@@ -10,6 +10,7 @@ use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{CLUSTER_METADATA, NODE_METADATA};
+use thermocline_security::Dialer;
 use thermocline_shard::NodeId;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -64,13 +65,19 @@ pub enum LineError {
     },
 }
 
+struct Line {
+    channel: Channel,
+    uses_tls: bool,
+}
+
 /// The connections of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Lines {
     book: Arc<Book>,
     cluster: MetadataValue<Ascii>,
     source: Option<IpAddr>,
-    open: Arc<Mutex<BTreeMap<(String, Lane), Channel>>>,
+    dialer: Dialer,
+    open: Arc<Mutex<BTreeMap<(String, Lane), Line>>>,
     routes: Arc<Routes>,
 }
 
@@ -79,7 +86,16 @@ impl Lines {
     pub fn new(book: Arc<Book>, cluster: &str, source: Option<IpAddr>) -> Self {
         // An id is letters, digits and `-`: the configuration is checked.
         let cluster = MetadataValue::try_from(cluster).unwrap_or_else(|_| MetadataValue::from_static("unnamed"));
-        Self { book, cluster, source, open: Arc::default(), routes: Arc::default() }
+        Self { book, cluster, source, dialer: Dialer::default(), open: Arc::default(), routes: Arc::default() }
+    }
+
+    pub(super) fn dialling_with(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
+    }
+
+    /// Opens connections with this node's certificate, if it has one.
+    pub(crate) const fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     /// The replicas of a node, and of no other that has its address by now.
@@ -182,13 +198,13 @@ impl Lines {
 
     fn channel(&self, address: String, lane: Lane) -> Result<Channel, LineError> {
         let (mut open, key) = (self.open.lock(), (address, lane));
-        if let Some(channel) = open.get(&key) {
-            return Ok(channel.clone());
+        let uses_tls = self.dialer.uses_tls();
+        if let Some(line) = open.get(&key).filter(|line| line.uses_tls == uses_tls) {
+            return Ok(line.channel.clone());
         }
         let wrong = |_| LineError::Address { address: key.0.clone() };
         let endpoint = Endpoint::from_shared(format!("http://{}", key.0)).map_err(wrong)?;
         let endpoint = endpoint
-            .local_address(self.source)
             .connect_timeout(CONNECT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEPALIVE)
@@ -196,8 +212,8 @@ impl Lines {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20);
-        let channel = endpoint.connect_lazy();
-        open.insert(key, channel.clone());
+        let channel = self.dialer.channel_from(self.source, endpoint);
+        open.insert(key, Line { channel: channel.clone(), uses_tls });
         Ok(channel)
     }
 }

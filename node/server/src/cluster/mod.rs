@@ -42,6 +42,7 @@ use thermocline_engine::log::{LogError, LogOptions, LogStore, StorageFailure};
 use thermocline_engine::{Clock, Engine, KeyRange};
 use thermocline_node_config::MemoryBudget;
 use thermocline_proto::FIRST_OWN_KEY;
+use thermocline_security::Dialer;
 use thermocline_shard::host::{Host, HostError, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
 use thermocline_shard::{Epoch, ReplicaId, ShardDescriptor, ShardId};
@@ -142,12 +143,12 @@ impl Cluster {
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
         let budget = MemoryBudget::replicated(crate::memory::enforced_limit());
-        Self::open_within(budget, settings, engine, root, number, me, clock).await
+        Self::open_within((budget, Dialer::default()), settings, engine, root, number, me, clock).await
     }
 
     /// As [`open`](Self::open), with the Raft log and snapshots held to their shares of a memory budget.
     pub(crate) async fn open_within(
-        budget: MemoryBudget,
+        (budget, dialer): (MemoryBudget, Dialer),
         settings: &ClusterSettings,
         engine: &Engine,
         root: &Path,
@@ -158,7 +159,7 @@ impl Cluster {
         let log_room = log_room(engine);
         let book = Arc::new(Book::open(root, &settings.id, number)?);
         book.introduce(NodeEntry { node: book.me().0, ..me });
-        let lines = Lines::new(Arc::clone(&book), &settings.id, settings.source);
+        let lines = Lines::new(Arc::clone(&book), &settings.id, settings.source).dialling_with(dialer);
         let rates = Arc::new(SendRates::default());
         let limit = limit::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
         let copies = Arc::new(Copies::within(budget.snapshots));

@@ -1,4 +1,6 @@
-//! The settings that the exhaustive [`Settings`] cannot hold: Snappy and the number of background jobs.
+//! The settings that the exhaustive [`Settings`] cannot hold: Snappy, the number of background jobs, and security.
+
+use std::path::PathBuf;
 
 use thermocline_engine::{BackgroundJobs, Codec, Codecs, Medium, Profile, Tuning};
 use thermocline_node_config::{BACKGROUND_JOBS_KEY, NodeFile, ProfileConfig};
@@ -19,6 +21,10 @@ pub struct Configuration {
     pub settings: Settings,
     /// Background jobs, and the codecs of the tiers that use Snappy.
     pub tuning: Tuning,
+    /// The directory with the certificates and the access policy.
+    pub security_directory: Option<PathBuf>,
+    /// The directory to which checkpoints are confined.
+    pub checkpoint_directory: Option<PathBuf>,
 }
 
 impl Configuration {
@@ -34,7 +40,14 @@ impl Configuration {
                 tuning.codecs.insert(tier.name.clone(), codecs);
             }
         }
-        Ok(Self { settings, tuning })
+        let security_directory = file.security_directory.clone();
+        let by_default = security_directory.as_ref().map(|_| settings.root.join("checkpoints"));
+        Ok(Self {
+            settings,
+            tuning,
+            security_directory,
+            checkpoint_directory: file.checkpoint_directory.clone().or(by_default),
+        })
     }
 }
 
@@ -122,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_file_without_the_added_settings_is_read_as_before() {
-        let Configuration { settings, tuning } = with(&[]).unwrap();
+        let Configuration { settings, tuning, .. } = with(&[]).unwrap();
         assert_eq!((settings, tuning), (parse(EXAMPLE, "node.yaml", &[]).unwrap(), Tuning::default()));
     }
 

@@ -4,13 +4,16 @@ use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
-use super::{ACCEPT_ERRORS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, IO_SATURATION};
+use super::{
+    ACCEPT_ERRORS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, IO_SATURATION, SecurityMetrics,
+};
 
 /// The instruments of all listeners and devices.
 #[derive(Debug)]
 pub(crate) struct ResourceMetrics {
     /// The latest sample, from 0 to 1.
     pub(crate) io_saturation: Gauge,
+    pub(crate) security: SecurityMetrics,
     open: IntGaugeVec,
     limit: IntGaugeVec,
     dropped: IntCounterVec,
@@ -34,6 +37,7 @@ impl ResourceMetrics {
         let options = |definition: &Definition| Opts::new(definition.name, definition.help);
         Ok(Self {
             io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
+            security: SecurityMetrics::new()?,
             open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
             limit: IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?,
             dropped: IntCounterVec::new(options(&CONNECTIONS_DROPPED), CONNECTIONS_DROPPED.labels)?,
@@ -58,6 +62,6 @@ impl ResourceMetrics {
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
         let collectors: [&dyn Collector; 5] =
             [&self.io_saturation, &self.open, &self.limit, &self.dropped, &self.accept_errors];
-        collectors.into_iter().flat_map(|collector| collector.collect()).collect()
+        collectors.into_iter().flat_map(|collector| collector.collect()).chain(self.security.collect()).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Puts the services behind the sockets.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
+use thermocline_proto::v1::security_server::SecurityServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +27,7 @@ use super::listener::Listeners;
 use super::{Node, NodeError};
 use crate::cluster::{FeaturesService, ReplicasService, only_for};
 use crate::metrics::Metered;
+use crate::security::{Port, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
 use crate::service::limits::MAX_MESSAGE_BYTES;
@@ -50,6 +53,7 @@ impl Node {
         listeners: Listeners,
         durability: Durability,
         limits: ConnectionLimits,
+        checkpoint_directory: Option<PathBuf>,
     ) -> Result<(), NodeError> {
         let facade = Arc::clone(&self.facade);
         let plane = Arc::new(DataPlane {
@@ -73,8 +77,9 @@ impl Node {
         let kv = Counted::new(kv, facade.requests.clone(), ARRIVAL);
         let kv = Metered::new(kv, Arc::clone(&facade.metrics));
         let statistics = StatisticsServer::new(StatisticsService::new(Arc::clone(&facade)));
-        let admin =
-            AdminServer::new(AdminService::new(Arc::clone(&facade), Arc::clone(&self.moves), self.accepting.clone()));
+        let admin = AdminService::new(Arc::clone(&facade), Arc::clone(&self.moves), self.accepting.clone());
+        let admin = AdminServer::new(admin.with_checkpoint_directory(checkpoint_directory));
+        let with_admin_api = |routes: Routes| routes.add_service(admin.clone()).add_service(statistics.clone());
 
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);
@@ -83,14 +88,21 @@ impl Node {
             let reads = Counted::new(reads, facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(reads, Arc::clone(&facade.metrics)));
         }
+        if self.security.is_some() {
+            // Users have no client certificate, which the admin port requires.
+            routes = with_admin_api(routes);
+        }
         let acceptor = self.acceptor("kv", limits.kv, &self.accepting);
-        self.listen(acceptor, listeners.kv, grpc(server(), routes));
+        self.listen(acceptor, listeners.kv, self.grpc(Port::Client, server(), routes));
 
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);
-        let routes = Routes::new(admin).add_service(statistics).add_service(service).add_service(reflection()?);
+        let mut routes = with_admin_api(Routes::new(service).add_service(reflection()?));
+        if let Some(security) = &self.security {
+            routes = routes.add_service(SecurityServer::new(SecurityService(Arc::clone(security))));
+        }
         let acceptor = self.acceptor("admin", limits.admin, &self.accepting);
-        self.listen(acceptor, listeners.admin, grpc(server(), routes));
+        self.listen(acceptor, listeners.admin, self.grpc(Port::Members, server(), routes));
 
         if let (Some(cluster), Some(listener)) = (&facade.cluster, listeners.peer) {
             let service =
@@ -101,7 +113,8 @@ impl Node {
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
-            self.listen(acceptor, listener, grpc(peer_server(), Routes::new(service).add_service(features)));
+            let routes = Routes::new(service).add_service(features);
+            self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 
         let routes = http::routes(Arc::clone(&facade));
@@ -125,11 +138,21 @@ impl Node {
         let board = self.facade.health.clone();
         self.background.spawn(health::report(board, reporter, self.accepting.clone()));
     }
-}
 
-fn grpc(server: Server, routes: Routes) -> impl Fn(Connection) -> BoxFuture<'static, ()> {
-    let routes = routes.prepare();
-    move |connection| protocols::grpc(server.clone(), routes.clone(), connection).boxed()
+    fn grpc(
+        &self,
+        port: Port,
+        server: Server,
+        routes: Routes,
+    ) -> impl Fn(Connection) -> BoxFuture<'static, ()> + use<> {
+        let (routes, security) = (routes.prepare(), self.security.clone());
+        move |connection| match security.clone() {
+            Some(security) => {
+                protocols::secured_grpc(server.clone(), routes.clone(), security, port, connection).boxed()
+            }
+            None => protocols::grpc(server.clone(), routes.clone(), connection).boxed(),
+        }
+    }
 }
 
 fn server() -> Server {

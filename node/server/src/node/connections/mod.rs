@@ -10,6 +10,7 @@ pub(super) mod protocols;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub(super) use acceptor::Acceptor;
 pub(super) use eviction::Timeouts;

@@ -14,20 +14,52 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tonic::transport::server::Connected;
 
 use super::activity::{Activity, OpenRequest};
 use super::stream::Connection;
+use super::tls::TlsConnection;
+use crate::security::handshake::{Peer, TLS_RECORD};
+use crate::security::{Guarded, Port, Security};
 
 /// Serves gRPC until the connection has shut down.
 pub async fn grpc(server: Server, routes: Routes, connection: Connection) {
-    let shutdown = connection.activity.shutdown.clone().cancelled_owned();
-    let service = Tracked { routes, activity: Arc::clone(&connection.activity) };
+    serve_grpc(server, Tracked { routes, activity: Arc::clone(&connection.activity) }, connection).await;
+}
+
+/// As [`grpc`], behind authentication, and with TLS if the client starts a handshake.
+pub async fn secured_grpc(
+    server: Server,
+    routes: Routes,
+    security: Arc<Security>,
+    port: Port,
+    mut connection: Connection,
+) {
+    let activity = Arc::clone(&connection.activity);
+    let source = connection.connect_info().remote_addr().map(|address| address.ip().to_canonical());
+    let mut peer = Peer::plaintext(port, source);
+    let service = |peer| Tracked { routes: Guarded::new(routes, Arc::clone(&security), peer), activity };
+    let Ok(first) = connection.peek().await else { return };
+    if first != TLS_RECORD {
+        serve_grpc(server, service(peer), connection).await;
+    } else if let Some(stream) = Box::pin(peer.accept_tls(&security, connection)).await {
+        serve_grpc(server, service(peer), TlsConnection(Box::new(stream))).await;
+    }
+}
+
+async fn serve_grpc<S, C>(server: Server, service: Tracked<S>, connection: C)
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone + Send + 'static,
+    C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let shutdown = service.activity.shutdown.clone().cancelled_owned();
     // tonic takes the end of the stream for a shutdown.
     let incoming = stream::iter([Ok::<_, io::Error>(connection)]).chain(stream::pending());
     if let Err(error) = server.serve_with_incoming_shutdown(service, incoming, shutdown).await {
@@ -77,12 +109,15 @@ impl axum::serve::Listener for Single {
 
 /// gRPC services whose requests keep their connection busy until the response has ended.
 #[derive(Clone)]
-struct Tracked {
-    routes: Routes,
+struct Tracked<S> {
+    routes: S,
     activity: Arc<Activity>,
 }
 
-impl Service<Request<Body>> for Tracked {
+impl<S> Service<Request<Body>> for Tracked<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>,
+{
     type Response = Response<TrackedBody>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;

@@ -25,6 +25,13 @@ impl Connection {
         Self { stream, _closed: activity.closed.clone().drop_guard(), activity }
     }
 
+    /// Waits for the client's first byte, and leaves it unread.
+    pub(super) async fn peek(&mut self) -> io::Result<u8> {
+        let mut first = [0];
+        std::future::poll_fn(|context| self.socket(context)?.poll_peek(context, &mut ReadBuf::new(&mut first))).await?;
+        Ok(first[0])
+    }
+
     fn socket(&mut self, context: &Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.activity.is_aborted(context.waker()) {
             return Err(io::ErrorKind::ConnectionAborted.into());

@@ -1,5 +1,6 @@
 //! `thermocline.v1.Admin`: the control plane, on a port of its own so that it answers when the data plane is busy.
 
+mod checkpoint;
 mod heat;
 mod moves;
 mod policy;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use thermocline_engine::{Engine, EngineError};
 use thermocline_proto::v1;
 use thermocline_proto::v1::admin_server::Admin;
@@ -27,6 +28,8 @@ pub use statistics::StatisticsService;
 use super::{Rejection, deadline, limits};
 use crate::admission::{AdmissionPool, Limits};
 use crate::facade::Facade;
+use crate::security::Caller;
+use crate::security::keys::authorized;
 
 /// Calls of the control plane are few; what is beyond this is a client gone wild.
 const LIMITS: Limits = Limits { running: 16, waiting: 64, bytes: 16 << 20 };
@@ -38,6 +41,7 @@ pub struct AdminService {
     moves: Arc<MoveBoard>,
     /// Ends the streams, which would otherwise keep a stopping node waiting.
     stop: CancellationToken,
+    checkpoint_directory: Option<PathBuf>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -46,7 +50,12 @@ type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 impl AdminService {
     /// The service over a node; its streams end with `stop`.
     pub fn new(facade: Arc<Facade>, moves: Arc<MoveBoard>, stop: CancellationToken) -> Self {
-        Self { facade, calls: AdmissionPool::new(LIMITS), moves, stop }
+        Self { facade, calls: AdmissionPool::new(LIMITS), moves, stop, checkpoint_directory: None }
+    }
+
+    /// Confines checkpoints to a directory.
+    pub(crate) fn with_checkpoint_directory(self, checkpoint_directory: Option<PathBuf>) -> Self {
+        Self { checkpoint_directory, ..self }
     }
 
     /// Calls the engine on a blocking thread.
@@ -71,22 +80,33 @@ impl Admin for AdminService {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Answer<Self::StatusStream> {
         let stream = status::start(Arc::clone(&self.facade), request.get_ref(), self.stop.clone())?;
         let stream = status::with_io_measure(stream, request.metadata(), Arc::clone(&self.facade.metrics));
-        Ok(Response::new(stream))
+        let Some(caller) = Caller::restricted(&request) else { return Ok(Response::new(stream)) };
+        Ok(Response::new(Box::pin(stream.map_ok(move |mut status| {
+            caller.redact_status(&mut status);
+            status
+        }))))
     }
 
     async fn heat(&self, request: Request<v1::HeatRequest>) -> Answer<v1::HeatResponse> {
         let deadline = deadline::of(request.metadata());
-        let question = heat::Question::parse(&request.into_inner())?;
+        let question = heat::Question::parse(request.get_ref())?;
         let policy = self.facade.policy.lock().clone();
-        let answer = self.call(deadline, move |engine| question.ask(engine, &policy)).await?;
+        let mut answer = self.call(deadline, move |engine| question.ask(engine, &policy)).await?;
+        if let Some(caller) = Caller::restricted(&request) {
+            caller.redact_heat(&mut answer);
+        }
         Ok(Response::new(answer))
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Answer<v1::ExplainResponse> {
         let deadline = deadline::of(request.metadata());
-        let key = request.into_inner().key;
+        let caller = Caller::restricted(&request);
+        let key = authorized(request)?.into_inner().key;
         limits::owned_key("key", &key, &self.facade.range)?;
-        let answer = self.call(deadline, move |engine| heat::explain(engine, &key)).await?;
+        let mut answer = self.call(deadline, move |engine| heat::explain(engine, &key)).await?;
+        if let Some(caller) = caller {
+            caller.redact_explanation(&mut answer);
+        }
         Ok(Response::new(answer))
     }
 
@@ -143,6 +163,9 @@ impl Admin for AdminService {
                 allowed: "an absolute path on the node that does not exist yet".to_owned(),
             }
             .into());
+        }
+        if let Some(directory) = &self.checkpoint_directory {
+            checkpoint::confine(&folder, directory)?;
         }
         self.call(deadline, move |engine| engine.checkpoint(&folder)).await?;
         Ok(Response::new(v1::CheckpointResponse {}))

@@ -25,6 +25,8 @@ use crate::admission::AdmissionPool;
 use crate::byte_bound::HeldBytes;
 use crate::metrics::{NodeMetrics, Rpc};
 use crate::owned_range::OwnedRange;
+use crate::security::Caller;
+use crate::security::keys::authorized;
 use crate::service::{deadline, status};
 
 use counted::AnswerHeld;
@@ -115,6 +117,7 @@ impl KvService {
 #[tonic::async_trait]
 impl Kv for KvService {
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
+        let request = authorized(request)?;
         let (metadata, (answer, held), mut extensions) =
             self.timed(Rpc::Get, self.counted_get(request)).await?.into_parts();
         if let Some(held) = held {
@@ -124,6 +127,7 @@ impl Kv for KvService {
     }
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {
+        let request = authorized(request)?;
         let answered = match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,
             Plane::Shards(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,
@@ -134,6 +138,7 @@ impl Kv for KvService {
     }
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::WriteResponse>, Status> {
+        let request = authorized(request)?;
         match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::Put, plane.put(request)).await,
             Plane::Shards(plane) => self.timed(Rpc::Put, plane.put(request)).await,
@@ -141,6 +146,7 @@ impl Kv for KvService {
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
+        let request = authorized(request)?;
         match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::Delete, plane.delete(request)).await,
             Plane::Shards(plane) => self.timed(Rpc::Delete, plane.delete(request)).await,
@@ -148,6 +154,7 @@ impl Kv for KvService {
     }
 
     async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
+        let request = authorized(request)?;
         match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::Write, plane.write(request)).await,
             Plane::Shards(plane) => self.timed(Rpc::Write, plane.write(request)).await,
@@ -167,7 +174,8 @@ impl Kv for KvService {
                  batch",
             )),
             Plane::Shards(plane) => {
-                let outcomes = Arc::clone(plane).write_many(request.into_inner())?;
+                let outcomes =
+                    Arc::clone(plane).write_many(Caller::restricted(&request).as_ref(), request.into_inner())?;
                 Ok(Response::new(prime::primed(outcomes).await))
             }
         }
@@ -176,6 +184,7 @@ impl Kv for KvService {
     type ScanStream = scan::ScanStream;
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
+        let request = authorized(request)?;
         let timer = self.metrics.start(Rpc::Scan);
         match &self.plane {
             Plane::Alone(plane) => scan::start(Arc::clone(plane), request, timer).await,

@@ -23,6 +23,7 @@ use super::read::{Source, hull};
 use super::{Routed, ShardPlane};
 use crate::byte_bound::HeldBytes;
 use crate::metrics::Rpc;
+use crate::security::keys::authorized;
 use crate::service::kv::prime::primed;
 use crate::service::kv::read::answer;
 use crate::service::{consistency, deadline, limits};
@@ -39,7 +40,8 @@ impl Reads for ReadsService {
 
     async fn get_many(&self, request: Request<v1::GetManyRequest>) -> Result<Response<Self::GetManyStream>, Status> {
         let deadline = deadline::of(request.metadata());
-        let groups = request.into_inner().groups;
+        // A client sends the reads of a failed call singly, so the permitted ones still succeed.
+        let groups = authorized(request)?.into_inner().groups;
         limits::at_most("groups", "keys", groups.iter().map(|group| group.keys.len().max(1)).sum(), MAX_GET_MANY_KEYS)?;
         let call = Call {
             plane: Arc::clone(&self.0),

@@ -31,6 +31,7 @@ pub(super) type Lease = Arc<KvClient<Channel>>;
 #[derive(Default)]
 struct Pool {
     address: String,
+    uses_tls: bool,
     connections: Vec<Lease>,
 }
 
@@ -44,25 +45,25 @@ impl ScanConnections {
         let address = cluster.lines.kv_address(node).ok()?;
         let mut pools = self.0.lock();
         let pool = pools.entry(node).or_default();
-        if pool.address != address {
-            *pool = Pool { address, connections: Vec::new() };
+        let uses_tls = cluster.lines.dialer().uses_tls();
+        if pool.address != address || pool.uses_tls != uses_tls {
+            *pool = Pool { address, uses_tls, connections: Vec::new() };
         }
         let has_room = |connection: &&Lease| Arc::strong_count(connection) <= STREAMS_PER_CONNECTION as usize;
         if let Some(lease) = pool.connections.iter().find(has_room).cloned() {
             pool.connections.retain(|connection| Arc::strong_count(connection) > 1);
             return Some(lease);
         }
-        let channel = Endpoint::from_shared(format!("http://{}", pool.address))
+        let endpoint = Endpoint::from_shared(format!("http://{}", pool.address))
             .ok()?
-            .local_address(cluster.lines.source())
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .connect_lazy();
+            .initial_connection_window_size(CONNECTION_WINDOW);
+        let channel = cluster.lines.dialer().channel_from(cluster.lines.source(), endpoint);
         let lease = Arc::new(KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES));
         pool.connections.push(Arc::clone(&lease));
         Some(lease)

@@ -26,6 +26,7 @@ use super::read::hull;
 use super::write::Begun;
 use super::{Place, Routed, ShardPlane, misrouted};
 use crate::metrics::{RequestTimer, Rpc};
+use crate::security::{Caller, keys};
 use crate::service::kv::write::parse;
 use crate::service::kv::{message_size, throttle};
 use crate::service::limits;
@@ -89,6 +90,7 @@ impl ShardPlane {
     /// Begins all writes of a call.
     pub(in crate::service::kv) fn write_many(
         self: Arc<Self>,
+        caller: Option<&Arc<Caller>>,
         request: v1::WriteManyRequest,
     ) -> Result<Outcomes, Status> {
         let writes = request.writes;
@@ -110,6 +112,10 @@ impl ShardPlane {
         for (number, v1::TimedWrite { write, within_ms }) in writes.into_iter().enumerate() {
             let write = write.unwrap_or_default();
             call.timers.push(Some(self.local.metrics.start(kind(&write))));
+            if let Err(denied) = keys::check(caller, &write) {
+                call.end(number, Err(denied), None);
+                continue;
+            }
             let until = (within_ms != 0).then(|| arrived + Duration::from_millis(within_ms.into()));
             if Routed::parse(write.header.clone()).is_ok_and(|routed| routed.is_unrouted()) {
                 call.unrouted.insert(number, (write.clone(), until));

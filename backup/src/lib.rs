@@ -1,0 +1,1 @@
+//! Backup repositories in S3 or a directory.

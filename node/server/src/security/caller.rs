@@ -1,0 +1,45 @@
+//! The authenticated sender of a request.
+
+use std::sync::Arc;
+
+use thermocline_proto::FIRST_OWN_KEY;
+use thermocline_security::{Access, Rights};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status};
+
+use crate::owned_range::printable;
+
+/// A sender and its rights. It is in the extensions of every request on a secured node.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    /// The subject of error messages, such as `user app`.
+    pub(super) description: String,
+    /// Whether it has the rights of a node.
+    pub(super) is_member: bool,
+    pub(super) rights: Rights,
+    /// Cancelled when it loses any of these rights.
+    pub(super) revoked: CancellationToken,
+}
+
+impl Caller {
+    /// The caller whose permissions limit a request. `None` for a member, and on a node without security.
+    pub(crate) fn restricted<T>(request: &Request<T>) -> Option<Arc<Self>> {
+        request.extensions().get::<Arc<Self>>().filter(|caller| !caller.is_member).cloned()
+    }
+
+    pub(super) fn may_read(&self, key: &[u8]) -> bool {
+        key < FIRST_OWN_KEY && self.rights.allows(Access::Read, key)
+    }
+
+    pub(super) fn check(&self, access: Access, key: &[u8]) -> Result<(), Status> {
+        if self.rights.allows(access, key) {
+            return Ok(());
+        }
+        let verb = if access == Access::Read { "read" } else { "write" };
+        Err(self.denied(&format!("{verb} the key {}", printable(key))))
+    }
+
+    pub(super) fn denied(&self, action: &str) -> Status {
+        Status::permission_denied(format!("{} has no permission to {action}", self.description))
+    }
+}

@@ -1,0 +1,157 @@
+//! Admits the requests of one connection, before their bodies are read.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body::{Body as HttpBody, Frame};
+use thermocline_security::Login;
+use tokio_util::sync::WaitForCancellationFutureOwned;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
+use tonic::service::Routes;
+
+use super::grants::Subject;
+use super::handshake::Peer;
+use super::logins::Verdict;
+use super::methods::{self, Role};
+use super::{Caller, Port, Security};
+
+/// Bounds what is remembered of a login. It has room for a name of 253 bytes and a password of 1024.
+const MAX_LOGIN_BYTES: usize = 2048;
+const NEEDS_CERTIFICATE: &str =
+    "this port requires mutual TLS with the cluster's certificate; users reach the admin API on the client port";
+
+/// gRPC services behind authentication.
+#[derive(Clone)]
+pub(crate) struct Guarded {
+    routes: Routes,
+    security: Arc<Security>,
+    peer: Arc<Peer>,
+}
+
+impl Guarded {
+    pub(crate) fn new(routes: Routes, security: Arc<Security>, peer: Peer) -> Self {
+        Self { routes, security, peer: Arc::new(peer) }
+    }
+
+    async fn serve(mut self, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        let role = methods::role(request.uri().path());
+        if role == Role::Public {
+            return self.routes.call(request).await;
+        }
+        // Removed, so that no handler can log or forward it.
+        let login = request.headers_mut().remove(AUTHORIZATION);
+        let admitted = self.authenticate(login).await.and_then(|caller| self.authorize(caller, role));
+        let caller = match admitted {
+            Ok(caller) => caller,
+            Err(status) => return Ok(status.into_http()),
+        };
+        request.extensions_mut().insert(Arc::clone(&caller));
+        if methods::outlasts_revocation(request.uri().path()) {
+            return self.routes.call(request).await;
+        }
+        let Some(Ok(response)) = caller.revoked.run_until_cancelled(self.routes.call(request)).await else {
+            return Ok(access_changed().into_http());
+        };
+        let revoked = Box::pin(caller.revoked.clone().cancelled_owned());
+        Ok(response.map(|body| Body::new(Revocable { body, revoked })))
+    }
+
+    async fn authenticate(&self, header: Option<HeaderValue>) -> Result<Arc<Caller>, Status> {
+        let (applied, peer) = (self.security.applied.load_full(), &*self.peer);
+        let policy = &applied.bundle.policy;
+        let subject = match (header, applied.grants.get(Subject::Unchecked, peer.uses_tls)) {
+            (None, _) if peer.is_member => Subject::Member,
+            (_, Some(unchecked)) => return Ok(unchecked),
+            _ if peer.port == Port::Members && !peer.is_member => {
+                return Err(self.refuse("certificate", NEEDS_CERTIFICATE));
+            }
+            _ if !peer.uses_tls && !policy.allow_plaintext => {
+                return Err(self.refuse("plaintext", "the cluster requires TLS; connect with its CA certificate"));
+            }
+            (None, _) => Subject::Anonymous,
+            (Some(header), _) => {
+                let login = Login::from_header(header.as_bytes()).filter(|_| header.len() <= MAX_LOGIN_BYTES);
+                let login = login.ok_or_else(|| {
+                    self.refuse("password", "the authorization metadata must be `Basic` and USER:PASSWORD in base64")
+                })?;
+                match self.security.logins.check(policy, &login, peer.source, &peer.logins).await {
+                    Verdict::Accepted => Subject::User(login.user),
+                    Verdict::Wrong => return Err(self.refuse("password", "the user name or the password is wrong")),
+                    Verdict::Throttled => {
+                        let message = "too many failed logins from this address; try again in 10 s";
+                        return Err(self.refuse("throttled", message));
+                    }
+                }
+            }
+        };
+        let caller = applied.grants.get(subject, peer.uses_tls);
+        caller.ok_or_else(|| self.refuse("anonymous", "the cluster requires a user name and a password"))
+    }
+
+    fn authorize(&self, caller: Arc<Caller>, role: Role) -> Result<Arc<Caller>, Status> {
+        match role {
+            Role::CertifiedMember if !self.peer.is_member => Err(self.refuse("certificate", NEEDS_CERTIFICATE)),
+            Role::CertifiedMember | Role::Member if !caller.is_member => {
+                Err(caller.denied("call this method, which is for nodes and the operator"))
+            }
+            Role::Admin if !caller.rights.admin => Err(caller.denied("call this method, which needs admin rights")),
+            _ => Ok(caller),
+        }
+    }
+
+    fn refuse(&self, reason: &'static str, message: &str) -> Status {
+        self.security.metrics.count_refusal(reason);
+        Status::unauthenticated(message)
+    }
+}
+
+impl Service<Request<Body>> for Guarded {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Service::<Request<Body>>::poll_ready(&mut self.routes, context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        Box::pin(self.clone().serve(request))
+    }
+}
+
+/// It is UNAVAILABLE so that clients retry, and go on if their remaining rights suffice.
+pub(super) fn access_changed() -> Status {
+    Status::unavailable("the caller's access has changed; send the request again")
+}
+
+/// A response that ends when its caller loses access.
+struct Revocable {
+    body: Body,
+    revoked: Pin<Box<WaitForCancellationFutureOwned>>,
+}
+
+impl HttpBody for Revocable {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if !self.body.is_end_stream() && self.revoked.as_mut().poll(context).is_ready() {
+            self.body = Body::empty();
+            let mut trailers = HeaderMap::new();
+            return Poll::Ready(Some(access_changed().add_header(&mut trailers).map(|()| Frame::trailers(trailers))));
+        }
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
