@@ -29,6 +29,32 @@ documented! {
     }
 }
 
+documented! {
+    /// The conditions that describe a cluster's security.
+    #[non_exhaustive]
+    pub enum SecurityCondition {
+        /// All nodes refuse requests without TLS.
+        Encrypted,
+        /// All nodes refuse anonymous clients.
+        Authenticated,
+    }
+}
+
+documented! {
+    /// The reasons of a [`SecurityCondition`], and of a StorageUser's Ready.
+    #[non_exhaustive]
+    pub enum SecurityReason {
+        /// The nodes enforce the security settings.
+        Enforced,
+        /// The cluster's spec does not ask for this protection.
+        NotConfigured,
+        /// The security settings have not reached all nodes yet.
+        RollingOut,
+        /// A Secret is missing, or its certificate or password is unusable.
+        SecretUnusable,
+    }
+}
+
 /// The verdict of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
@@ -70,10 +96,23 @@ pub fn set(
     observed_generation: Option<i64>,
     now: Timestamp,
 ) -> bool {
+    set_named(conditions, about.as_str(), verdict, reason.as_str(), message, observed_generation, now)
+}
+
+/// As [`set`], for any type and reason.
+pub fn set_named(
+    conditions: &mut Vec<Condition>,
+    about: &str,
+    verdict: Verdict,
+    reason: &str,
+    message: impl Into<String>,
+    observed_generation: Option<i64>,
+    now: Timestamp,
+) -> bool {
     let mut new = Condition {
-        type_: about.as_str().to_owned(),
+        type_: about.to_owned(),
         status: verdict.as_str().to_owned(),
-        reason: reason.as_str().to_owned(),
+        reason: reason.to_owned(),
         message: message.into(),
         observed_generation,
         last_transition_time: Time(now),

@@ -10,8 +10,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt;
 
-use crate::reference;
 use crate::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
+use crate::{AuxiliaryKind, extended, reference};
 
 /// Most bytes of one definition: a plain `kubectl apply` keeps a copy in an annotation, which is limited to 256 KiB.
 pub const LARGEST: usize = 200 * 1024;
@@ -49,17 +49,18 @@ pub enum GenerateError {
     },
 }
 
-/// The definitions of the six kinds.
+/// The definitions of all kinds.
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let mut all = vec![
-        StorageCluster::crd(),
+        extended::definition::<StorageCluster>(),
         StorageTier::crd(),
         StoragePool::crd(),
         StorageNode::crd(),
         MigrationPolicy::crd(),
         Migration::crd(),
     ];
+    all.extend(AuxiliaryKind::ALL.iter().map(|kind| kind.definition()));
     let schemas = all
         .iter_mut()
         .flat_map(|definition| definition.spec.versions.iter_mut())

@@ -2,10 +2,11 @@
 //!
 //! # Shape
 //!
-//! - [`v1alpha1`]: the six kinds. `StorageTierSpec` and so on are what a manifest says, with the schema's defaults filled in;
+//! - [`v1alpha1`]: the kinds. `StorageTierSpec` and so on are what a manifest says, with the schema's defaults filled in;
 //!   `ValidatedTier` and so on are the same with every text parsed, reached by `TryFrom<&StorageTier>` (tiers and pools need
 //!   their metadata) or `TryFrom<&MigrationPolicySpec>` and the like.
 //! - [`Object`], [`Kind`], [`Validated`]: one object of any kind; `from_json`, `from_yaml`, `to_json`, `to_yaml`, `validated`.
+//! - [`Auxiliary`], [`Extended`]: the kinds and `spec` fields that those exhaustive types cannot hold.
 //! - [`validate`]: [`validate::manifest`] reads YAML and JSON manifests, [`validate::update`] judges a change,
 //!   [`validate::set`] judges what objects say about each other, [`validate::part`] where there may be more of them. They
 //!   evaluate the generated schemas and their CEL rules.
@@ -26,8 +27,10 @@
 //! # Ok::<(), String>(())
 //! ```
 
+mod auxiliary;
 pub mod condition;
 mod documented;
+mod extended;
 pub mod generate;
 pub mod names;
 mod object;
@@ -40,5 +43,7 @@ pub mod time_span;
 pub mod v1alpha1;
 pub mod validate;
 
+pub use auxiliary::{Auxiliary, AuxiliaryKind};
+pub use extended::{Extended, Extensible};
 pub use object::{Kind, Object, ObjectError, Validated};
 pub use thermocline_notation as notation;

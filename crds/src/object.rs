@@ -10,6 +10,7 @@ use crate::v1alpha1::{
     API_VERSION, FieldError, Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier,
     ValidatedCluster, ValidatedMigration, ValidatedNode, ValidatedPolicy, ValidatedPool, ValidatedTier,
 };
+use crate::{Extended, Extensible};
 
 /// The six kinds, in the order in which they are made: what is named before what names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -236,7 +237,9 @@ impl Object {
         };
         let read = |source| ObjectError::Read { kind, source };
         Ok(match kind {
-            Kind::StorageCluster => Self::StorageCluster(serde_json::from_value(value).map_err(read)?),
+            Kind::StorageCluster => {
+                Self::StorageCluster(serde_json::from_value(value).map(Extended::into_inner).map_err(read)?)
+            }
             Kind::StorageTier => Self::StorageTier(serde_json::from_value(value).map_err(read)?),
             Kind::StoragePool => Self::StoragePool(serde_json::from_value(value).map_err(read)?),
             Kind::StorageNode => Self::StorageNode(serde_json::from_value(value).map_err(read)?),
@@ -255,18 +258,28 @@ impl Object {
         fn write<T: Serialize>(kind: Kind, object: &T) -> Result<Value, ObjectError> {
             serde_json::to_value(object).map_err(|source| ObjectError::Write { kind, source })
         }
-        each!(self, object => write(self.kind(), object))
+        match self {
+            Self::StorageCluster(cluster) => write(self.kind(), &Extended::from(cluster.clone())),
+            _ => each!(self, object => write(self.kind(), object)),
+        }
     }
 
     /// Writes it as one YAML document.
     pub fn to_yaml(&self) -> Result<String, ObjectError> {
-        each!(self, object => serde_yaml::to_string(object)).map_err(ObjectError::WriteYaml)
+        let text = match self {
+            Self::StorageCluster(cluster) => serde_yaml::to_string(&Extended::from(cluster.clone())),
+            _ => each!(self, object => serde_yaml::to_string(object)),
+        };
+        text.map_err(ObjectError::WriteYaml)
     }
 
     /// Parses its texts.
     pub fn validated(&self) -> Result<Validated, FieldError> {
         Ok(match self {
-            Self::StorageCluster(object) => Validated::StorageCluster((&object.spec).try_into()?),
+            Self::StorageCluster(object) => {
+                object.extensions().validate()?;
+                Validated::StorageCluster((&object.spec).try_into()?)
+            }
             Self::StorageTier(object) => Validated::StorageTier(Box::new(object.try_into()?)),
             Self::StoragePool(object) => Validated::StoragePool(object.try_into()?),
             Self::StorageNode(object) => Validated::StorageNode((&object.spec).try_into()?),
@@ -285,11 +298,15 @@ mod tests {
     fn the_names_of_the_kinds_are_those_of_the_generated_definitions() {
         for definition in crate::generate::definitions() {
             let names = &definition.spec.names;
+            assert_eq!(names.categories.as_deref(), Some(["thermocline".to_owned()].as_slice()));
+            if let Some(kind) = crate::AuxiliaryKind::from_manifest(&names.kind) {
+                assert_eq!(crate::AuxiliaryKind::from_argument(&names.plural), Some(kind));
+                continue;
+            }
             let kind = Kind::from_manifest(&names.kind);
             assert_eq!(kind.map(Kind::plural), Some(names.plural.as_str()));
             let short: Vec<&str> = names.short_names.iter().flatten().map(String::as_str).collect();
             assert_eq!(kind.map(|kind| vec![kind.short_name()]), Some(short));
-            assert_eq!(names.categories.as_deref(), Some(["thermocline".to_owned()].as_slice()));
         }
         assert_eq!(StorageCluster::api_version(&()), API_VERSION);
     }

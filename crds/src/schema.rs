@@ -54,6 +54,11 @@ pub(crate) fn node_name(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "string", "pattern": names::pattern(NodeName::MAX)})
 }
 
+/// Schema of the name of a Secret.
+pub(crate) fn secret_name(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"type": "string", "pattern": "^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$"})
+}
+
 /// Schema of a list of pools' names, each at most once.
 pub(crate) fn pool_names(_: &mut SchemaGenerator) -> Schema {
     json_schema!({

@@ -71,6 +71,10 @@ fn violations(case: &Bad) -> Vec<Violation> {
         Mode::Plain => objects(&case.text).err().unwrap_or_default(),
         Mode::Together => validate::set(&accepted(&case.path, &case.text)),
         Mode::Update => {
+            if let [old, new] = validate::mixed_manifest(&case.text).unwrap().auxiliary.as_slice() {
+                assert_eq!(validate::auxiliary_update(old, old), []);
+                return validate::auxiliary_update(old, new);
+            }
             let objects = accepted(&case.path, &case.text);
             let [old, new] = objects.as_slice() else { panic!("{} must have two documents", case.path.display()) };
             assert!(validate::update(old, old).is_ok(), "{}: no change is always allowed", case.path.display());
@@ -116,6 +120,14 @@ fn every_example_is_accepted_alone_and_together() {
             assert!(found.is_empty(), "{folder} with {}: {}", path.display(), shown(&found));
         }
     }
+}
+
+#[test]
+fn the_production_example_is_accepted() {
+    let manifests = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/production"));
+    let all: Vec<Object> =
+        manifests.iter().flat_map(|path| accepted(path, &std::fs::read_to_string(path).unwrap())).collect();
+    assert_eq!(validate::set(&all), []);
 }
 
 #[test]

@@ -242,3 +242,16 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
             exp_annotations: {summary: 'a/demo: the fastest tier and the row cache have lost 40% of all reads to slower tiers', runbook_url: docs/runbooks.md#thermoclinefasttiersharefalling}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="demo",node="main-0"}', values: '500000+0x120'}
+      - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="fresh",node="main-0"}', values: '5000000+0x120'}
+      - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="renewed",node="main-0"}', values: '3600+60x120'}
+      - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="plaintext",node="main-0"}', values: '0+0x120'}
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: ThermoclineCertificateExpires
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: the TLS certificate expires within a week', runbook_url: docs/runbooks.md#thermoclinecertificateexpires}

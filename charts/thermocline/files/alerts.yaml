@@ -156,6 +156,19 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shard moves in the last 24 hours returned a replica to a node that it had left'
           runbook_url: docs/runbooks.md#thermoclinemovesloop
 
+      - alert: ThermoclineCertificateExpires
+        # A short-lived certificate that is still being renewed does not count.
+        expr: |
+          min by (namespace, cluster) (
+            (thermocline_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+            unless changes(thermocline_certificate_expiry_timestamp_seconds[1d]) > 0
+          )
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: the TLS certificate expires within a week'
+          runbook_url: docs/runbooks.md#thermoclinecertificateexpires
+
       - alert: ThermoclineOperatorAway
         # Clusters keep serving without an operator, but lost nodes are not replaced.
         expr: absent(thermocline_operator_leader == 1)

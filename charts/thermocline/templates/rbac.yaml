@@ -3,7 +3,7 @@
 {{- $subject := printf "{kind: ServiceAccount, name: %s, namespace: %s}" (include "thermocline.account" .) .Release.Namespace }}
 {{- $rights := .Files.Get "files/rights.yaml" | fromYaml }}
 {{- $one := eq .Values.scope.kind "Namespace" }}
-# Access to the custom resources and their child objects in the watched namespaces. Secrets are not included.
+# Access to the custom resources and their child objects in the watched namespaces. Secrets are read by name, and never listed.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $one | ternary "Role" "ClusterRole" }}
 metadata:

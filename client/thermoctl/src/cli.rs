@@ -33,6 +33,15 @@ pub enum AnyCommand {
     Stats(StatsArguments),
 }
 
+impl AnyCommand {
+    /// Whether the command manages the cluster, as opposed to using its records like an application.
+    pub fn is_administrative(&self) -> bool {
+        use args::Command::{Bench, Del, Export, Get, Import, Put, Scan};
+        let Self::Base(command) = self else { return true };
+        !matches!(**command, Put(_) | Get(_) | Del(_) | Scan(_) | Import(_) | Export(_) | Bench(_))
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct StatsArguments {
     /// Print JSON. Short for --output json

@@ -1,19 +1,23 @@
 //! What every command is given: its options, its output and a way to the cluster.
 
 mod client_options;
+mod credentials;
 mod discovery;
 mod node;
 mod replica;
 
-use std::{io::IsTerminal, time::Duration};
+use std::{io::IsTerminal, sync::OnceLock, time::Duration};
 
 use futures::future::join_all;
-use thermocline_client::{Client, Consistency, Durability, Endpoints, KeyRange, NodeEndpoint, Options, prefix_end};
+use thermocline_client::{
+    Client, Consistency, Credentials, Dialer, Durability, Endpoints, KeyRange, NodeEndpoint, Options, prefix_end,
+};
 use thermocline_proto::v1::NodeStatus;
 
+use self::credentials::LocalBundle;
 pub use self::{
     client_options::ClientOptions,
-    node::{Node, Nodes},
+    node::{AdminClient, Node, Nodes},
 };
 use crate::{
     CommandError,
@@ -30,17 +34,20 @@ pub struct Context {
     /// Where answers go.
     pub printer: Printer,
     client_options: ClientOptions,
+    is_administrative: bool,
+    /// Resolved once, because a password file may be a pipe.
+    credentials: OnceLock<Credentials>,
 }
 
 impl Context {
-    /// Decides on colours from the environment.
+    /// Decides on colours from the environment. An administrative command uses the certificate of a local cluster.
     #[must_use]
-    pub fn new(global: Global, client_options: ClientOptions) -> Self {
+    pub fn new(global: Global, client_options: ClientOptions, is_administrative: bool) -> Self {
         // An empty NO_COLOR counts as not set (no-color.org).
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let styled = global.color.styled(std::io::stdout().is_terminal(), no_color);
         let printer = Printer { format: global.output, styled };
-        Self { global, printer, client_options }
+        Self { global, printer, client_options, is_administrative, credentials: OnceLock::new() }
     }
 
     /// The options of the client.
@@ -103,7 +110,31 @@ impl Context {
     }
 
     async fn connect_with(&self, options: Options) -> Result<Client, CommandError> {
-        Ok(Client::connect(self.endpoints()?, options).await?)
+        let endpoints = self.endpoints()?;
+        let credentials = self.credentials(&endpoints)?;
+        Ok(Client::connect_with(endpoints, options, credentials).await?)
+    }
+
+    /// The endpoints that the command's credentials can use, and a dialer for them.
+    ///
+    /// # Errors
+    /// If no cluster is found, or the credentials are unusable.
+    pub fn dialled(&self) -> Result<(Endpoints, Dialer), CommandError> {
+        let endpoints = self.endpoints()?;
+        let credentials = self.credentials(&endpoints)?;
+        Ok(endpoints.dialled_with(credentials)?)
+    }
+
+    fn credentials(&self, endpoints: &Endpoints) -> Result<&Credentials, CommandError> {
+        if let Some(resolved) = self.credentials.get() {
+            return Ok(resolved);
+        }
+        // Only the endpoints file of a local cluster names the cluster.
+        let directory =
+            endpoints.cluster.as_deref().and_then(|cluster| home::bundle(self.global.home.as_deref(), cluster));
+        let local = directory.map(|directory| LocalBundle { directory, lends_certificate: self.is_administrative });
+        let resolved = self.client_options.credentials.resolve(local)?;
+        Ok(self.credentials.get_or_init(|| resolved))
     }
 
     fn endpoints(&self) -> Result<Endpoints, CommandError> {
@@ -121,7 +152,7 @@ impl Context {
     /// If no cluster is found, or the addresses do not belong to one cluster.
     pub async fn nodes(&self) -> Result<Nodes, CommandError> {
         if self.discovers() {
-            let all = Box::pin(discovery::discover(&self.endpoints()?, &self.options(), None)).await?;
+            let all = Box::pin(discovery::discover(self.dialled()?, &self.options(), None)).await?;
             return Ok(Nodes { all, restricted: false });
         }
         let client = self.connect().await?;
@@ -141,7 +172,7 @@ impl Context {
             return given.into_iter().next().ok_or_else(|| replica::unavailable("no node is known"));
         };
         let nodes = if self.discovers() {
-            Box::pin(discovery::discover(&self.endpoints()?, &self.options(), route.leader)).await?
+            Box::pin(discovery::discover(self.dialled()?, &self.options(), route.leader)).await?
         } else if given.iter().any(|node| Some(node.id) == route.leader) {
             given
         } else {

@@ -125,9 +125,10 @@ fn status_text(status: &tonic::Status) -> String {
 }
 
 /// What to do where no node answers.
-const fn how_to_start(error: &ClientError) -> &'static str {
+fn how_to_start(error: &ClientError) -> &'static str {
     match error {
         ClientError::Silent { .. } => "; `thermoctl local up -f DIR` starts a local cluster",
+        ClientError::Refused { source, .. } if source.code() == tonic::Code::Unauthenticated => next_step(source),
         _ => "",
     }
 }
@@ -135,6 +136,7 @@ const fn how_to_start(error: &ClientError) -> &'static str {
 /// What to do about a node that cannot be reached.
 fn next_step(status: &tonic::Status) -> &'static str {
     match status.code() {
+        tonic::Code::Unauthenticated => "; see --ca-file and --user",
         tonic::Code::Unavailable => {
             "; check that the node is running (`thermoctl local status`), or start a local cluster with `thermoctl local up -f DIR`"
         }

@@ -10,6 +10,8 @@ use std::{
 };
 
 use thermocline_client::Endpoints;
+use thermocline_fleet::{local::Layout, security::bundle_secret};
+use thermocline_security::ACCESS_FILE;
 
 use crate::CommandError;
 
@@ -71,12 +73,17 @@ pub fn endpoints(list: Option<&str>, home: Option<&Path>) -> Result<Endpoints, C
     if let Some(list) = list {
         return Ok(Endpoints::parse_list(list)?);
     }
-    let root = match home {
-        Some(home) => home.to_owned(),
-        None => default_root()?,
-    };
-    let folder = fleet_folder(home, &root)?;
-    Ok(Endpoints::read(&folder.join(ENDPOINTS_FILE))?)
+    Ok(Endpoints::read(&state_directory(home)?.join(ENDPOINTS_FILE))?)
+}
+
+/// The security directory of a local cluster, if it has one that this user can reach.
+pub fn bundle(home: Option<&Path>, cluster: &str) -> Option<PathBuf> {
+    let directory = Layout::new(state_directory(home).ok()?).secrets().join(bundle_secret(cluster));
+    directory.join(ACCESS_FILE).exists().then_some(directory)
+}
+
+fn state_directory(home: Option<&Path>) -> Result<PathBuf, CommandError> {
+    fleet_folder(home, &home.map_or_else(default_root, |home| Ok(home.to_owned()))?)
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
-//! The six kinds of `thermocline.dev/v1alpha1`, one per module.
+//! The kinds of `thermocline.dev/v1alpha1`, one per module.
 //!
 //! Contract: a raw spec is what a person wrote with the schema's defaults filled in; the `Validated*` type next to it holds
 //! the same with every text parsed, reached by `TryFrom` and by nothing else. A field is here only if it works.
 
 use crate::quantity::ByteSize;
 
+mod cluster_extensions;
 mod engine_profile;
 mod migration;
 mod migration_policy;
@@ -14,8 +15,12 @@ mod storage_cluster;
 mod storage_node;
 mod storage_pool;
 mod storage_tier;
+mod storage_user;
 mod tuning;
 
+pub use cluster_extensions::{
+    Auth, ClusterExtensions, ExternalService, NetworkRules, NetworkSource, ServiceType, Tls, TlsMode,
+};
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{
     Desired, Effect, EffectOutcome, Forecast, KeyRange, MADE_BY_LABEL, Migration, MigrationKind, MigrationPhase,
@@ -38,6 +43,7 @@ pub use storage_pool::{
 pub use storage_tier::{
     Medium, Objective, StorageTier, StorageTierSpec, StorageTierStatus, TierInPool, ValidatedTier, Watermarks,
 };
+pub use storage_user::{KeyAccess, KeyPermission, PasswordSecretRef, StorageUser, StorageUserSpec, StorageUserStatus};
 pub use tuning::{BACKGROUND_JOBS_ANNOTATION, SNAPPY_LEVELS_ANNOTATION, SnappyLevels};
 
 /// The group of every kind.

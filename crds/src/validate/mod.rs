@@ -7,12 +7,12 @@
 //! are compared with each other. Every function is pure.
 
 mod entries;
-mod later;
 mod metadata;
 mod path;
 mod read;
 mod rulebook;
 mod rules;
+mod secret;
 mod structure;
 mod together;
 mod violation;
@@ -21,10 +21,11 @@ mod yaml;
 pub use path::{FieldPath, Step};
 pub use read::{Foreign, Manifest, manifest, mixed_manifest};
 pub use rulebook::{Rulebook, RulebookError};
+pub use secret::Secret;
 pub use together::{part, set};
 pub use violation::Violation;
 
-use crate::Object;
+use crate::{Auxiliary, Object};
 
 /// An object with defaults filled in, and where it stands in the text.
 #[derive(Debug, Clone, PartialEq)]
@@ -46,6 +47,18 @@ pub fn update(old: &Object, new: &Object) -> Result<(), Vec<Violation>> {
         violation.object = Some(format!("{}/{}", new.kind(), new.name()));
     }
     if violations.is_empty() { Ok(()) } else { Err(violations) }
+}
+
+/// As [`update`], for an auxiliary kind. Returns nothing if the change is allowed.
+#[must_use]
+pub fn auxiliary_update(old: &Auxiliary, new: &Auxiliary) -> Vec<Violation> {
+    let violations = match (Rulebook::builtin(), serde_json::to_value([old, new])) {
+        (Ok(rulebook), Ok(both)) => rulebook.judge_change(&both[0], &both[1]),
+        (Err(error), _) => vec![Violation::of_text(error.to_string())],
+        (_, Err(error)) => vec![Violation::of_text(error.to_string())],
+    };
+    let object = Some(format!("{}/{}", new.kind(), new.name()));
+    violations.into_iter().map(|violation| Violation { object: object.clone(), ..violation }).collect()
 }
 
 /// The object with every default of its schema filled in; for objects that were made in code.

@@ -6,8 +6,8 @@ use serde_json::Value;
 use thermocline_notation::document::{self, Limit, MAX_DOCUMENTS, Node, ParseError};
 
 use super::entries::{self, Entry};
-use super::{FieldPath, Located, Rulebook, Violation, yaml};
-use crate::Object;
+use super::{FieldPath, Located, Rulebook, Secret, Violation, yaml};
+use crate::{Auxiliary, AuxiliaryKind};
 
 /// The contents of a valid manifest.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -15,6 +15,10 @@ use crate::Object;
 pub struct Manifest {
     /// The Thermocline objects, with their defaults.
     pub objects: Vec<Located>,
+    /// The Thermocline objects of the auxiliary kinds.
+    pub auxiliary: Vec<Auxiliary>,
+    /// The Secrets.
+    pub secrets: Vec<Secret>,
     /// The objects of other APIs, which are not validated.
     pub foreign: Vec<Foreign>,
 }
@@ -43,7 +47,8 @@ impl fmt::Display for Foreign {
 
 /// Reads YAML or JSON documents and lists, fills in defaults and validates each object by itself.
 ///
-/// Empty documents are skipped. The violations of all objects are returned together, in the order of the text.
+/// Empty documents are skipped. The violations of all objects are returned together, in the order of the text. Objects of the
+/// auxiliary kinds are validated, but only [`mixed_manifest`] returns them.
 pub fn manifest(text: &str) -> Result<Vec<Located>, Vec<Violation>> {
     read(text, |_| false).map(|manifest| manifest.objects)
 }
@@ -72,24 +77,42 @@ fn read(text: &str, is_skipped: fn(&Entry<'_>) -> bool) -> Result<Manifest, Vec<
     let rulebook = Rulebook::builtin().map_err(|error| refuse(error))?;
     let (mut manifest, mut violations) = (Manifest::default(), Vec::new());
     for (document, entry) in entries {
-        if is_skipped(&entry) {
-            manifest.foreign.push(foreign(&entry));
-            continue;
-        }
-        match object(rulebook, &entry) {
-            Ok(object) => manifest.objects.push(Located { object, document, line: entry.node.line }),
-            Err(found) => violations.extend(found.into_iter().map(|violation| Violation {
-                document: Some(document),
-                line: yaml::line(entry.node, &violation.path),
-                ..violation
-            })),
-        }
+        let added = if !is_skipped(&entry) {
+            manifest.add_object(rulebook, &entry, document)
+        } else {
+            manifest.add_foreign(&entry).map_err(|violation| vec![violation])
+        };
+        violations.extend(added.err().into_iter().flatten().map(|violation| Violation {
+            document: Some(document),
+            line: yaml::line(entry.node, &violation.path),
+            ..violation
+        }));
     }
     violations.extend(parsed.error.as_ref().map(|error| Violation::of_syntax(parsed.roots.len() + 1, error)));
     if violations.is_empty() { Ok(manifest) } else { Err(violations) }
 }
 
-fn object(rulebook: &Rulebook, entry: &Entry<'_>) -> Result<Object, Vec<Violation>> {
+impl Manifest {
+    fn add_object(&mut self, rulebook: &Rulebook, entry: &Entry<'_>, document: usize) -> Result<(), Vec<Violation>> {
+        let value = json(rulebook, entry)?;
+        match entry.kind.and_then(AuxiliaryKind::from_manifest) {
+            Some(_) => self.auxiliary.push(rulebook.read_auxiliary(value)?),
+            None => self.objects.push(Located { object: rulebook.read(value)?, document, line: entry.node.line }),
+        }
+        Ok(())
+    }
+
+    fn add_foreign(&mut self, entry: &Entry<'_>) -> Result<(), Violation> {
+        if (entry.api_version, entry.kind) == (Some("v1"), Some("Secret")) {
+            self.secrets.push(Secret::read(&yaml::to_json(entry.node, None, &FieldPath::default())?)?);
+        } else {
+            self.foreign.push(foreign(entry));
+        }
+        Ok(())
+    }
+}
+
+fn json(rulebook: &Rulebook, entry: &Entry<'_>) -> Result<Value, Vec<Violation>> {
     let schema = entry.kind.and_then(|kind| rulebook.schema(kind));
     let mut value = yaml::to_json(entry.node, schema, &FieldPath::default()).map_err(|violation| vec![violation])?;
     if let Value::Object(fields) = &mut value {
@@ -97,7 +120,7 @@ fn object(rulebook: &Rulebook, entry: &Entry<'_>) -> Result<Object, Vec<Violatio
             fields.entry(field).or_insert_with(|| inherited.into());
         }
     }
-    rulebook.read(value)
+    Ok(value)
 }
 
 fn foreign(entry: &Entry<'_>) -> Foreign {

@@ -15,9 +15,9 @@ use super::path::FieldPath;
 use super::rules::Rules;
 use super::structure::{self, Structure};
 use super::violation::Violation;
-use crate::Object;
 use crate::object::kinds;
 use crate::v1alpha1::{API_VERSION, VERSION};
+use crate::{Auxiliary, AuxiliaryKind, Object};
 
 /// A definition that cannot be evaluated.
 #[derive(Debug, thiserror::Error)]
@@ -155,7 +155,9 @@ impl Rulebook {
         }
         let kind = text("kind").unwrap_or_default();
         self.schema(kind).ok_or_else(|| {
-            Violation::new(FieldPath::of(["kind"]), format!("{kind:?} is not known: it must be one of {}", kinds()))
+            let others: Vec<_> = AuxiliaryKind::ALL.iter().map(|kind| kind.as_str()).collect();
+            let message = format!("{kind:?} is not known: it must be one of {}, {}", kinds(), others.join(", "));
+            Violation::new(FieldPath::of(["kind"]), message)
         })
     }
 
@@ -198,6 +200,11 @@ impl Rulebook {
         }
     }
 
+    /// As [`Self::read`], for an auxiliary kind.
+    pub(super) fn read_auxiliary(&self, value: Value) -> Result<Auxiliary, Vec<Violation>> {
+        serde_json::from_value(self.judge(value)?).map_err(|error| vec![Violation::of_text(error.to_string())])
+    }
+
     /// Judges a change by the rules over changes.
     pub fn judge_change(&self, old: &Value, new: &Value) -> Vec<Violation> {
         match self.schema_of(new) {
@@ -207,8 +214,7 @@ impl Rulebook {
     }
 
     fn judge_structure(&self, schema: &JSONSchemaProps, value: &Value) -> Vec<Violation> {
-        let kind = value.get("kind").and_then(Value::as_str).unwrap_or_default();
-        let mut structure = Structure { kind, patterns: &self.patterns, found: Vec::new() };
+        let mut structure = Structure { patterns: &self.patterns, found: Vec::new() };
         let root = FieldPath::default();
         let Value::Object(fields) = value else {
             return structure.found;

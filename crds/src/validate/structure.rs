@@ -12,7 +12,6 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use regex::Regex;
 use serde_json::{Map, Value};
 
-use super::later;
 use super::path::FieldPath;
 use super::violation::Violation;
 
@@ -89,8 +88,6 @@ pub(super) fn fill_defaults(schema: &JSONSchemaProps, value: &mut Value) {
 
 /// Checks values against schemas whose patterns are compiled.
 pub(super) struct Structure<'a> {
-    /// The kind of the object, for hints.
-    pub(super) kind: &'a str,
     /// The patterns of the schema, compiled.
     pub(super) patterns: &'a BTreeMap<String, Regex>,
     /// What was found so far.
@@ -137,8 +134,7 @@ impl Structure<'_> {
                 None => {
                     let allowed: Vec<&str> =
                         schema.properties.iter().flat_map(BTreeMap::keys).map(String::as_str).collect();
-                    let what = later::field(self.kind, &path).unwrap_or_else(|| "unknown field".to_owned());
-                    self.refuse(&path, format!("{what}: allowed fields are {}", allowed.join(", ")));
+                    self.refuse(&path, format!("unknown field: allowed fields are {}", allowed.join(", ")));
                 }
             }
         }

@@ -11,6 +11,8 @@ mod migrate;
 mod migrations;
 mod missed;
 mod publish;
+mod secure;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,6 +24,7 @@ use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 
+use self::settings::{set_policy, set_tiers};
 use crate::chain::chain;
 use crate::desired::{self, Desired, DesiredNode};
 use crate::event::Event;
@@ -34,8 +37,9 @@ use crate::reconcile::{self, Action, Facts, Plan};
 use crate::restart::Wait;
 use crate::revision::Memory;
 use crate::roster;
+use crate::security::Security;
 use crate::status::{self, View};
-use crate::watch::{self, CALL, Watches};
+use crate::watch::Watches;
 
 /// Figures alone are written at most so often for each object.
 const FIGURES: Duration = Duration::from_secs(10);
@@ -81,6 +85,7 @@ pub struct Controller<H> {
     waiting: BTreeMap<String, Instant>,
     migrations: migrations::Migrations,
     missed: missed::Missed,
+    security: Security,
 }
 
 impl<H: Home> Controller<H> {
@@ -90,12 +95,13 @@ impl<H: Home> Controller<H> {
     /// That what was remembered cannot be read.
     pub async fn new(home: Arc<H>, clock: fn() -> Timestamp) -> Result<Self, H::Error> {
         let memory = home.memory().await?;
+        let security = Security::default();
         Ok(Self {
             home,
             clock,
-            watches: Watches::default(),
+            watches: Watches::dialling_with(security.dialer.clone()),
             addresses: addresses::Addresses::default(),
-            moves: Moves::taken_up(&memory.moves),
+            moves: Moves::taken_up(&memory.moves).dialling_with(security.dialer.clone()),
             remembered: memory.clone(),
             memory,
             published: Vec::new(),
@@ -110,6 +116,7 @@ impl<H: Home> Controller<H> {
             waiting: BTreeMap::new(),
             migrations: migrations::Migrations::default(),
             missed: missed::Missed::default(),
+            security,
         })
     }
 
@@ -145,7 +152,8 @@ impl<H: Home> Controller<H> {
             self.end_what_comes_again(&mut objects).await?;
         }
         self.keep_ahead(&statuses, &objects);
-        let mut desired = desired::desired(&objects, &*self.home, &mut self.memory);
+        Box::pin(self.update_bundle(&objects, &observed, act)).await?;
+        let mut desired = desired::desired(&objects, &self.security.placement(&*self.home), &mut self.memory);
         if act && !desired.paused {
             let lost_after = rebalance::policy(&desired).triggers.node_lost_after;
             let is_empty = |node: &str| self.migrations.is_empty(node, lost_after);
@@ -169,6 +177,7 @@ impl<H: Home> Controller<H> {
         if act {
             // Nodes are started again also where others cannot be told of them.
             let told = self.protect(&desired).await.and(self.publish(&desired, &observed, &plan).await);
+            let told = told.and(Box::pin(self.deliver_bundle(&objects, &desired, &observed)).await);
             self.forget_gone(&desired, &observed, &mut objects).await?;
             for (node, reason) in &plan.held {
                 self.failed(Kind::StorageNode, node, "HeldBack", reason).await;
@@ -194,6 +203,8 @@ impl<H: Home> Controller<H> {
         let mut statuses = self.watches.latest();
         self.reads.narrow(&mut statuses, |name| desired.nodes.contains_key(name), Instant::now());
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
+        let mut concerns = self.home.concerns();
+        concerns.extend(self.security.problem().map(str::to_owned));
         self.write_statuses(
             &objects,
             View {
@@ -206,14 +217,18 @@ impl<H: Home> Controller<H> {
                 shard_moves: &shard_moves,
                 balance: self.migrations.balance,
                 refusals: &refusals,
-                concerns: &self.home.concerns(),
+                concerns: &concerns,
                 now: (self.clock)(),
             },
         )
         .await?;
         self.seen = observed;
         let serving = desired.nodes.keys().filter(|name| reconcile::serves(statuses.get(*name))).count();
-        Ok(Round { wanted: desired.nodes.len(), serving, settled: settled(&plan, serving, &desired) })
+        Ok(Round {
+            wanted: desired.nodes.len(),
+            serving,
+            settled: settled(&plan, serving, &desired) && self.security.is_settled(),
+        })
     }
 
     /// Tells once why a node is not replaced yet; what holds it up from then on stands in its status.
@@ -361,6 +376,13 @@ impl<H: Home> Controller<H> {
         let Some(node) = desired.nodes.get(name) else {
             return Ok(());
         };
+        if let (Action::Run(_) | Action::Replace(_), Some(reason)) =
+            (action, self.security.blocker().map(str::to_owned))
+        {
+            self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
+            self.unstarted.insert(name.clone(), reason);
+            return Ok(());
+        }
         let uri = self.watches.heard_at(name).unwrap_or_else(|| self.admin_uri(&node.run));
         match action {
             Action::Run(_) if self.has_lost_disks(name, objects).await => {
@@ -370,13 +392,8 @@ impl<H: Home> Controller<H> {
             Action::Run(_) => match self.run(node, plan.held.contains_key(name)).await {
                 Ok(run) => {
                     self.unstarted.remove(name);
-                    self.note(
-                        Kind::StorageNode,
-                        name,
-                        "Started",
-                        &format!("started the node at {}", run.config.listen.kv),
-                    )
-                    .await;
+                    self.note(Kind::StorageNode, name, "Started", &format!("started the node at {}", run.reach().kv))
+                        .await;
                 }
                 Err(error) => {
                     let reason = chain(&error);
@@ -397,7 +414,7 @@ impl<H: Home> Controller<H> {
                     self.unstarted.insert(name.clone(), reason);
                 }
             },
-            Action::SetPolicy(_) => match set_policy(&uri, &node.policy).await {
+            Action::SetPolicy(_) => match set_policy(&self.security.dialer, &uri, &node.policy).await {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.policy_generation = generation);
                     let words = format!("the node applied generation {generation} of its policy");
@@ -405,7 +422,7 @@ impl<H: Home> Controller<H> {
                 }
                 Err(reason) => self.failed(Kind::StorageNode, name, "PolicyRefused", &reason).await,
             },
-            Action::SetTiers(_) => match set_tiers(&uri, &node.tiers).await {
+            Action::SetTiers(_) => match set_tiers(&self.security.dialer, &uri, &node.tiers).await {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.tiers_generation = generation);
                     let words = format!("the node applied generation {generation} of its tier settings");
@@ -432,6 +449,9 @@ impl<H: Home> Controller<H> {
         let mut told = status::told(objects, view);
         // Who waits until the cluster is ready looks at the others then.
         told.sort_by_key(|object| object.kind() == Kind::StorageCluster);
+        if let Some(Object::StorageCluster(cluster)) = told.last_mut() {
+            self.security.describe(cluster, (self.clock)());
+        }
         let is_due = |new: &Object| {
             let old = objects.iter().find(|old| old.kind() == new.kind() && old.name() == new.name());
             let rested = !self.figures_written.contains_key(&(new.kind(), new.name().to_owned()));
@@ -495,25 +515,6 @@ fn runs_as_declared(node: &str, desired: &Desired, observed: &BTreeMap<String, O
 
 fn settled(plan: &Plan, serving: usize, desired: &Desired) -> bool {
     plan.actions.is_empty() && plan.waits.is_empty() && serving == desired.nodes.len()
-}
-
-async fn set_policy(uri: &str, policy: &v1::Policy) -> Result<u64, String> {
-    let mut client = watch::admin(uri).map_err(|error| error.to_string())?;
-    let call = client.set_policy(v1::SetPolicyRequest { policy: Some(policy.clone()) });
-    match tokio::time::timeout(CALL, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner().generation),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("no response within {CALL:?}")),
-    }
-}
-
-async fn set_tiers(uri: &str, request: &v1::SetTiersRequest) -> Result<u64, String> {
-    let mut client = watch::admin(uri).map_err(|error| error.to_string())?;
-    match tokio::time::timeout(CALL, client.set_tiers(request.clone())).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner().generation),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("no response within {CALL:?}")),
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use thermocline_crds::v1alpha1::{
     DeletionPolicy, Spread, StorageClusterSpec, StoragePoolSpec, ValidatedCluster, ValidatedPolicy, ValidatedPool,
     ValidatedReplication, ValidatedTier,
 };
-use thermocline_crds::{Kind, Object};
+use thermocline_crds::{Extensible, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig, ShardsConfig};
 use thermocline_proto::v1;
 
@@ -341,6 +341,9 @@ pub fn ignored(object: &Object) -> Vec<String> {
             let StorageClusterSpec { image, deletion_policy, defaults, .. } = &cluster.spec;
             let has_template = defaults.as_ref().is_some_and(|defaults| defaults.pod_template.is_some());
             fields.extend(has_template.then_some("spec.defaults.podTemplate"));
+            let extensions = cluster.extensions();
+            fields.extend(extensions.network_policy.map(|_| "spec.networkPolicy"));
+            fields.extend(extensions.external_service.map(|_| "spec.externalService"));
             fields.extend(image.is_some().then_some("spec.image"));
             fields.extend((*deletion_policy != DeletionPolicy::Retain).then_some("spec.deletionPolicy"));
         }

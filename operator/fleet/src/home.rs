@@ -10,8 +10,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use thermocline_crds::v1alpha1::{ValidatedPool, ValidatedTier};
-use thermocline_crds::{Kind, Object};
+use thermocline_crds::{Auxiliary, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig};
+use thermocline_security::Files;
 
 use crate::event::Event;
 use crate::revision::Memory;
@@ -78,7 +79,22 @@ pub struct Reach {
     pub http: String,
 }
 
+/// Ends [`NodeRun::runs_in`] of a node that needs the cluster's security bundle.
+pub(crate) const SECURED: &str = "\nsecured";
+
 impl NodeRun {
+    /// Whether the node starts with the files of the cluster's [bundle Secret](crate::security::bundle_secret).
+    #[must_use]
+    pub fn is_secured(&self) -> bool {
+        self.runs_in.ends_with(SECURED)
+    }
+
+    /// The platform's own [`Place::runs_in`].
+    #[must_use]
+    pub fn surroundings(&self) -> &str {
+        self.runs_in.strip_suffix(SECURED).unwrap_or(&self.runs_in)
+    }
+
     /// How others reach it.
     #[must_use]
     pub fn reach(&self) -> Reach {
@@ -268,6 +284,36 @@ pub trait Home: Placement + Send + Sync + 'static {
 
     /// Remembers it.
     fn remember(&self, memory: &Memory) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// The cluster's objects of the auxiliary kinds.
+    fn auxiliary(&self) -> impl Future<Output = Result<Vec<Auxiliary>, Self::Error>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Replaces the status of such an object, unless it has been deleted.
+    fn write_auxiliary_status(&self, _object: Auxiliary) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// The content of a Secret. Changes by others may take a few seconds to show.
+    fn secret(&self, _name: &str) -> impl Future<Output = Result<Option<Files>, Self::Error>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Creates or replaces a Secret that belongs to the cluster.
+    fn write_secret(&self, _name: &str, _files: &Files) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// The time after which a changed Secret has reached everyone who has mounted it.
+    fn secret_delay(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+
+    /// The DNS names under which clients reach the cluster. The first one identifies the cluster's certificate.
+    fn dns_names(&self) -> Vec<String> {
+        vec!["localhost".to_owned()]
+    }
 
     /// Tells an event.
     fn event(&self, event: Event) -> impl Future<Output = Result<(), Self::Error>> + Send;

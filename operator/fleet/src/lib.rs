@@ -11,6 +11,7 @@
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
+//! - [`security`]: certificates and users, and their rollout to the nodes.
 //! - [`controller`]: the loop that reads, decides, executes and tells.
 //! - [`local`]: the local home: objects as files, nodes as processes on 127.0.0.N.
 
@@ -38,6 +39,7 @@ pub mod render;
 pub mod restart;
 pub mod revision;
 pub mod roster;
+pub mod security;
 pub mod status;
 mod status_codec;
 mod tier_settings;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thermocline_proto::v1;
+use thermocline_security::Dialer;
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -34,9 +35,14 @@ struct State {
 #[derive(Debug, Clone, Default)]
 pub struct Moves {
     state: Arc<Mutex<State>>,
+    dialer: Dialer,
 }
 
 impl Moves {
+    pub(crate) fn dialling_with(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
+    }
+
     /// Takes up the moves that an earlier controller began, as [`Self::ids`] gave them.
     #[must_use]
     pub fn taken_up(ids: &BTreeMap<String, BTreeMap<String, u64>>) -> Self {
@@ -142,14 +148,14 @@ impl Moves {
     pub async fn cancel(&self, migration: &str, node: &str, uri: &str) -> Result<(), tonic::Status> {
         let id = self.state.lock().ids.get(&(migration.to_owned(), node.to_owned())).copied();
         match id {
-            Some(id) => cancel(uri, id).await,
+            Some(id) => cancel_with(&self.dialer, uri, id).await,
             None => Ok(()),
         }
     }
 
     /// How a move ended. Its id stays known if the node did not tell the end.
     async fn follow(&self, place: &Place, uri: &str, request: v1::MoveRangeRequest) -> Part {
-        let Ok(mut client) = watch::admin(uri) else {
+        let Ok(mut client) = watch::admin_with(&self.dialer, uri) else {
             return Part::Failed { reason: format!("{uri} is not a valid address") };
         };
         let mut stream = match client.move_range(request).await {
@@ -177,7 +183,12 @@ impl Moves {
 
 /// Ends a move of a node; one that has ended or is not known is no error.
 pub async fn cancel(uri: &str, id: u64) -> Result<(), tonic::Status> {
-    let mut client = watch::admin(uri).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
+    cancel_with(&Dialer::default(), uri, id).await
+}
+
+pub(crate) async fn cancel_with(dialer: &Dialer, uri: &str, id: u64) -> Result<(), tonic::Status> {
+    let mut client =
+        watch::admin_with(dialer, uri).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
     let call = client.cancel_move(v1::CancelMoveRequest { move_id: id });
     let answer = tokio::time::timeout(CALL, call).await;
     match answer.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded(format!("no response within {CALL:?}")))) {

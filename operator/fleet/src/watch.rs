@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::{IO_MEASURE_METADATA, IO_SATURATION, v1};
+use thermocline_security::Dialer;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -52,6 +53,7 @@ type Voices = Arc<Mutex<BTreeMap<String, Voice>>>;
 /// The streams of all nodes.
 #[derive(Debug, Default)]
 pub struct Watches {
+    dialer: Dialer,
     voices: Voices,
     changed: Arc<Notify>,
     tasks: BTreeMap<String, (String, AbortHandle)>,
@@ -62,18 +64,26 @@ pub struct Watches {
 /// # Errors
 /// That the URI is none.
 pub fn admin(uri: &str) -> Result<AdminClient<Channel>, tonic::transport::Error> {
-    channel(uri).map(AdminClient::new)
+    admin_with(&Dialer::default(), uri)
 }
 
-fn channel(uri: &str) -> Result<Channel, tonic::transport::Error> {
+pub(crate) fn admin_with(dialer: &Dialer, uri: &str) -> Result<AdminClient<Channel>, tonic::transport::Error> {
+    channel(dialer, uri).map(AdminClient::new)
+}
+
+pub(crate) fn channel(dialer: &Dialer, uri: &str) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(uri.to_owned())?
         .connect_timeout(CONNECT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(CALL);
-    Ok(endpoint.connect_lazy())
+    Ok(dialer.channel(endpoint))
 }
 
 impl Watches {
+    pub(crate) fn dialling_with(dialer: Dialer) -> Self {
+        Self { dialer, voices: Voices::default(), changed: Arc::default(), tasks: BTreeMap::new() }
+    }
+
     /// Watches these nodes (name to URI) and no others.
     pub fn watch(&mut self, nodes: &BTreeMap<String, String>) {
         let voices = Arc::clone(&self.voices);
@@ -90,7 +100,13 @@ impl Watches {
             if !self.tasks.contains_key(name) {
                 let voice = Voice { latest: None, heard: Instant::now(), bandwidths: Vec::new() };
                 self.voices.lock().insert(name.clone(), voice);
-                let follow = follow(name.clone(), uri.clone(), Arc::clone(&self.voices), Arc::clone(&self.changed));
+                let follow = follow(
+                    self.dialer.clone(),
+                    name.clone(),
+                    uri.clone(),
+                    Arc::clone(&self.voices),
+                    Arc::clone(&self.changed),
+                );
                 let task = tokio::spawn(follow).abort_handle();
                 self.tasks.insert(name.clone(), (uri.clone(), task));
             }
@@ -154,15 +170,15 @@ impl Drop for Watches {
     }
 }
 
-async fn follow(name: String, uri: String, voices: Voices, changed: Arc<Notify>) {
+async fn follow(dialer: Dialer, name: String, uri: String, voices: Voices, changed: Arc<Notify>) {
     loop {
         let outdated = Notify::new();
         let refresh = async {
-            bandwidth::refresh(&name, &uri, &voices, &outdated).await;
+            bandwidth::refresh(&dialer, &name, &uri, &voices, &outdated).await;
             std::future::pending::<Result<(), String>>().await
         };
         let ended = tokio::select! {
-            ended = follow_once(&name, &uri, &voices, &changed, &outdated) => ended,
+            ended = follow_once(&dialer, &name, &uri, &voices, &changed, &outdated) => ended,
             ended = refresh => ended,
         };
         if let Err(reason) = ended {
@@ -176,8 +192,8 @@ async fn follow(name: String, uri: String, voices: Voices, changed: Arc<Notify>)
 }
 
 /// A node's stream. It outlives its client, whose queues are a third of what a connection takes.
-async fn open(uri: &str) -> Result<Streaming<v1::NodeStatus>, String> {
-    let mut client = Grpc::new(channel(uri).map_err(|error| error.to_string())?);
+async fn open(dialer: &Dialer, uri: &str) -> Result<Streaming<v1::NodeStatus>, String> {
+    let mut client = Grpc::new(channel(dialer, uri).map_err(|error| error.to_string())?);
     client.ready().await.map_err(|error| error.to_string())?;
     let mut request = Request::new(v1::StatusRequest { interval_ms: INTERVAL_MS, once: false });
     // The planner decides on saturation. An older node ignores this and reports utilization.
@@ -189,13 +205,14 @@ async fn open(uri: &str) -> Result<Streaming<v1::NodeStatus>, String> {
 
 /// Follows one Status stream to its end, and notifies `outdated` when the node may have measured a transfer.
 async fn follow_once(
+    dialer: &Dialer,
     name: &str,
     uri: &str,
     voices: &Voices,
     changed: &Notify,
     outdated: &Notify,
 ) -> Result<(), String> {
-    let mut stream = Box::pin(open(uri)).await?;
+    let mut stream = Box::pin(open(dialer, uri)).await?;
     let mut last_mark = None;
     loop {
         let message = tokio::time::timeout(SILENCE, stream.message()).await.map_err(|error| error.to_string())?;

@@ -148,6 +148,7 @@ async fn follow(
     if controller.is_none() && home.has_leftovers() {
         return Ok(false);
     }
+    Box::pin(home.reconcile_network()).await;
     home.tend_volumes().await?;
     if controller.is_none() {
         *controller = Some(Controller::new(Arc::clone(home), settings.clock).await?);

@@ -36,6 +36,11 @@ pub fn nodes_service(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
+/// The Service for clients outside Kubernetes.
+pub fn external_service(cluster: &str) -> String {
+    format!("{cluster}-external")
+}
+
 /// What the fleet remembers of a cluster.
 pub fn memory(cluster: &str) -> String {
     format!("{cluster}-fleet")

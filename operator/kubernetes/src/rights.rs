@@ -1,13 +1,16 @@
 //! What the operator may ask of the API server. The chart's roles are made of this, by way of its `files/rights.yaml`.
 
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::events::v1::Event;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Resource;
-use thermocline_crds::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
+use thermocline_crds::v1alpha1::{
+    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+};
 
 const FOLLOW: &str = "get, list, watch";
 const KEEP: &str = "get, list, watch, create, patch";
@@ -23,12 +26,15 @@ pub fn rights() -> String {
         ours::<MigrationPolicy>(FOLLOW),
         ours::<StorageNode>(OWN),
         ours::<Migration>(OWN),
+        ours::<StorageUser>(FOLLOW),
         // To name it as an owner.
         rule::<StorageCluster>("/finalizers", "update"),
         rule::<Pod>("", "get, list, watch, create, delete"),
         rule::<PersistentVolumeClaim>("", OWN),
         rule::<ConfigMap>("", OWN),
-        rule::<Service>("", KEEP),
+        rule::<Secret>("", "get, create, patch"),
+        rule::<Service>("", OWN),
+        rule::<NetworkPolicy>("", OWN),
         rule::<PodDisruptionBudget>("", KEEP),
         rule::<Event>("", "create, patch"),
     ];

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
-use thermocline_crds::{Kind, generate};
+use thermocline_crds::generate;
 
 /// One column.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,9 +13,9 @@ pub(super) struct Column {
 }
 
 /// The columns of a kind: the name, then what its definition names with priority 0.
-pub(super) fn columns(kind: Kind) -> Vec<Column> {
+pub(super) fn columns(kind: &str) -> Vec<Column> {
     let mut columns = vec![Column { title: "NAME".to_owned(), path: ".metadata.name".to_owned(), is_date: false }];
-    for definition in generate::definitions().into_iter().filter(|one| one.spec.names.kind == kind.as_str()) {
+    for definition in generate::definitions().into_iter().filter(|one| one.spec.names.kind == kind) {
         let declared = definition.spec.versions.into_iter().flat_map(|version| version.additional_printer_columns);
         for column in declared.flatten().filter(|column| column.priority.unwrap_or(0) == 0) {
             columns.push(Column {
@@ -80,12 +80,14 @@ fn age(since: Timestamp, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use thermocline_crds::Kind;
+
     use super::*;
 
     #[test]
     fn every_column_of_every_definition_has_a_path_that_is_understood() {
         for kind in Kind::ALL {
-            let columns = columns(kind);
+            let columns = columns(kind.as_str());
             assert!(columns.len() > 2, "{kind}");
             for column in columns {
                 let plain = column.path.replace("[?(@.type==\"", "").replace("\")]", "").replace("[0]", "");

@@ -6,14 +6,18 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use thermocline_crds::{Kind, Object, v1alpha1::Tiering, validate};
+use thermocline_crds::{AuxiliaryKind, Kind, Object, v1alpha1::Tiering, validate};
 use thermocline_fleet::chain;
 use thermocline_fleet::event::EventType;
 use thermocline_fleet::home::Change;
 use thermocline_fleet::local::{EventLog, Layout, ObjectStore, StoreError, SupervisorRecord};
 use thermocline_fleet::{desired, parts};
 
-use super::{Ended, columns, manifests::violations_text, reference::Reference};
+use super::{
+    Ended, auxiliary, columns,
+    manifests::{Manifests, violations_text},
+    reference::Reference,
+};
 use crate::{CommandError, ExitCode, context::Context, home};
 
 /// Events that `describe` shows.
@@ -66,17 +70,20 @@ pub(super) async fn get(context: &Context, reference: &Reference) -> Ended {
     if let (Some(name), [only]) = (&reference.name, found.as_slice()) {
         let value = json(only)?;
         tracing::debug!(name, "found");
-        context.printer.print(&value, |value| table(context, only.kind(), std::slice::from_ref(value)))?;
+        context.printer.print(&value, |value| table(context, only.kind().as_str(), std::slice::from_ref(value)))?;
         return Ok(ExitCode::Success);
     }
     if reference.name.is_some() {
         return Err(CommandError::NotFound(format!("{reference} does not exist")));
     }
-    let values = found.iter().map(|object| json(object)).collect::<Result<Vec<_>, _>>()?;
+    let mut values = found.iter().map(|object| json(object)).collect::<Result<Vec<_>, _>>()?;
+    if reference.kind.is_none() {
+        values.extend(auxiliary::list(&layout)?);
+    }
     context.printer.print(&values, |values| {
         let mut text = String::new();
-        for kind in Kind::ALL {
-            let of_kind: Vec<Value> = values.iter().filter(|value| value["kind"] == kind.as_str()).cloned().collect();
+        for kind in Kind::ALL.map(Kind::as_str).into_iter().chain(AuxiliaryKind::ALL.iter().map(|kind| kind.as_str())) {
+            let of_kind: Vec<Value> = values.iter().filter(|value| value["kind"] == kind).cloned().collect();
             if !of_kind.is_empty() {
                 if !text.is_empty() {
                     text.push('\n');
@@ -89,7 +96,7 @@ pub(super) async fn get(context: &Context, reference: &Reference) -> Ended {
     Ok(ExitCode::Success)
 }
 
-fn table(context: &Context, kind: Kind, values: &[Value]) -> String {
+pub(super) fn table(context: &Context, kind: &str, values: &[Value]) -> String {
     let columns = columns::columns(kind);
     let now = Timestamp::now();
     let titles: Vec<&str> = columns.iter().map(|column| column.title.as_str()).collect();
@@ -103,15 +110,20 @@ pub(super) async fn describe(context: &Context, kind: Kind, name: &str) -> Ended
     let Some(object) = store(&layout).get(kind, name).map_err(failure(reading()))? else {
         return Err(CommandError::NotFound(format!("{kind}/{name} does not exist")));
     };
-    let events = EventLog::new(layout.events()).read().map_err(|error| CommandError::Fleet {
-        attempted: reading(),
+    let text = object.to_yaml().map_err(|error| CommandError::Encode(error.into()))?;
+    print_with_events(context, (kind.as_str(), name), &json(&object)?, text)
+}
+
+/// Prints an object, whose YAML is `text`, and its latest events.
+pub(super) fn print_with_events(context: &Context, (kind, name): (&str, &str), object: &Value, text: String) -> Ended {
+    let events = EventLog::new(layout(context)?.events()).read().map_err(|error| CommandError::Fleet {
+        attempted: format!("reading {kind}/{name}"),
         detail: chain(&error),
         code: ExitCode::Failed,
     })?;
-    let own: Vec<_> = events.into_iter().filter(|event| event.kind == kind.as_str() && event.name == name).collect();
+    let own: Vec<_> = events.into_iter().filter(|event| event.kind == kind && event.name == name).collect();
     let shown = &own[own.len().saturating_sub(EVENTS_SHOWN)..];
-    let answer = serde_json::json!({ "object": json(&object)?, "events": shown });
-    let text = object.to_yaml().map_err(|error| CommandError::Encode(error.into()))?;
+    let answer = serde_json::json!({ "object": object, "events": shown });
     context.printer.print(&answer, |_| {
         let mut told = text;
         told.push_str("\nEvents:\n");
@@ -127,19 +139,19 @@ pub(super) async fn describe(context: &Context, kind: Kind, name: &str) -> Ended
     Ok(ExitCode::Success)
 }
 
-pub(super) async fn apply(context: &Context, objects: Vec<Object>) -> Ended {
-    if objects.is_empty() {
+pub(super) async fn apply(context: &Context, manifests: Manifests) -> Ended {
+    if manifests.names().is_empty() {
         return Err(CommandError::Usage("the manifests contain no objects".to_owned()));
     }
     let layout = layout(context)?;
-    apply_to(context, &layout, objects)?;
+    apply_to(context, &layout, manifests)?;
     remind(context, &layout);
     Ok(ExitCode::Success)
 }
 
 /// Applies objects to a state folder and says what came of each.
-fn apply_to(context: &Context, layout: &Layout, objects: Vec<Object>) -> Result<(), CommandError> {
-    let changes = write_to(context, layout, objects)?;
+fn apply_to(context: &Context, layout: &Layout, manifests: Manifests) -> Result<(), CommandError> {
+    let changes = write_to(context, layout, manifests)?;
     let answer: Vec<Value> = changes
         .iter()
         .map(|(object, change)| {
@@ -156,14 +168,23 @@ fn apply_to(context: &Context, layout: &Layout, objects: Vec<Object>) -> Result<
 pub(super) fn write_to(
     context: &Context,
     layout: &Layout,
-    objects: Vec<Object>,
+    manifests: Manifests,
 ) -> Result<Vec<(String, Change)>, CommandError> {
-    for remark in objects.iter().flat_map(desired::ignored) {
+    for remark in manifests.objects.iter().flat_map(desired::ignored) {
         context.printer.remark(&remark);
     }
-    let names: Vec<String> = objects.iter().map(|object| format!("{}/{}", object.kind(), object.name())).collect();
-    let changes = store(layout).apply(objects).map_err(failure(format!("applying {} objects", names.len())))?;
-    Ok(names.into_iter().zip(changes).collect())
+    let (names, store) = (manifests.names(), store(layout));
+    let failed = || failure(format!("applying {} objects", names.len()));
+    // Everything is checked first. Users are written before the cluster that may start to require them.
+    store.plan(manifests.objects.clone()).map_err(failed())?;
+    auxiliary::check(
+        layout,
+        &manifests.auxiliary,
+        &[store.list().map_err(failed())?, manifests.objects.clone()].concat(),
+    )?;
+    let others = auxiliary::write(layout, &manifests)?;
+    let changes = store.apply(manifests.objects).map_err(failed())?;
+    Ok(names.into_iter().zip(changes).chain(others).collect())
 }
 
 /// Without a supervisor nothing follows the objects.
@@ -242,7 +263,7 @@ pub(super) async fn set_tiering(context: &Context, name: Option<&str>, tiering: 
         what: "the policy".to_owned(),
         detail: violations_text(&violations),
     })?;
-    apply_to(context, &layout, vec![policy])?;
+    apply_to(context, &layout, vec![policy].into())?;
     remind(context, &layout);
     Ok(ExitCode::Success)
 }

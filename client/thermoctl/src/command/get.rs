@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 
 use thermocline_client::DisplayKey;
 
-use super::{Ended, objects, reference::reference};
+use super::{Ended, auxiliary::Selection, objects, reference::reference};
 use crate::{
     CommandError, ExitCode,
     args::GetArguments,
@@ -16,6 +16,13 @@ use crate::{
 
 pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
     let is_key = arguments.key_only || arguments.base64 || arguments.raw || arguments.max_staleness.is_some();
+    // A word such as `backup/1` is a key unless the object exists, because released versions read it as one.
+    if !is_key
+        && let Some(selection) = Selection::parse(&arguments.key, arguments.name.as_deref())
+        && (arguments.name.is_some() || selection.exists(context))
+    {
+        return selection.get(context);
+    }
     if !is_key && let Some(reference) = reference(&arguments.key, arguments.name.as_deref())? {
         let found = objects::get(context, &reference).await;
         return found.map_err(|error| match error {

@@ -7,9 +7,9 @@ use std::{
 };
 
 use thermocline_crds::{
-    Object,
+    Auxiliary, Object,
     notation::document,
-    validate::{self, Violation},
+    validate::{self, Secret, Violation},
 };
 
 use crate::CommandError;
@@ -19,6 +19,29 @@ const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
 /// Maximum number of violations that are shown for one file.
 const MAX_VIOLATIONS: usize = 100;
+
+/// The content of manifests.
+#[derive(Debug, Default)]
+pub(super) struct Manifests {
+    pub(super) objects: Vec<Object>,
+    pub(super) auxiliary: Vec<Auxiliary>,
+    pub(super) secrets: Vec<Secret>,
+}
+
+impl Manifests {
+    /// `Kind/name` of everything.
+    pub(super) fn names(&self) -> Vec<String> {
+        let objects = self.objects.iter().map(|object| format!("{}/{}", object.kind(), object.name()));
+        let auxiliary = self.auxiliary.iter().map(|object| format!("{}/{}", object.kind(), object.name()));
+        objects.chain(auxiliary).chain(self.secrets.iter().map(|secret| format!("Secret/{}", secret.name))).collect()
+    }
+}
+
+impl From<Vec<Object>> for Manifests {
+    fn from(objects: Vec<Object>) -> Self {
+        Self { objects, ..Self::default() }
+    }
+}
 
 /// Violations, one a line.
 pub(super) fn violations_text(violations: &[Violation]) -> String {
@@ -35,15 +58,15 @@ pub(super) fn text_of(file: &Path) -> Result<String, CommandError> {
 }
 
 /// Reads and validates every object of the manifests. Skipped files and objects are reported on standard error.
-pub(super) fn read_objects(paths: &[PathBuf]) -> Result<Vec<Object>, CommandError> {
+pub(super) fn read_objects(paths: &[PathBuf]) -> Result<Manifests, CommandError> {
     read(paths, &mut |skipped| {
         // A warning that cannot be written is no reason to fail.
         let _ = writeln!(io::stderr().lock(), "skipped {skipped}");
     })
 }
 
-fn read(paths: &[PathBuf], skip: &mut dyn FnMut(String)) -> Result<Vec<Object>, CommandError> {
-    let (mut objects, mut errors) = (Vec::new(), Vec::<String>::new());
+fn read(paths: &[PathBuf], skip: &mut dyn FnMut(String)) -> Result<Manifests, CommandError> {
+    let (mut all, mut errors) = (Manifests::default(), Vec::<String>::new());
     for path in paths {
         for file in files(path, skip)? {
             let source = name_of(&file);
@@ -54,13 +77,16 @@ fn read(paths: &[PathBuf], skip: &mut dyn FnMut(String)) -> Result<Vec<Object>, 
             };
             match validate::mixed_manifest(&text) {
                 Ok(manifest) => {
-                    if manifest.objects.is_empty() && manifest.foreign.is_empty() {
+                    if manifest == validate::Manifest::default() {
                         skip(format!("{source}: it contains no objects"));
                     }
                     for foreign in &manifest.foreign {
                         skip(format!("{foreign} in {source}: not a Thermocline kind"));
                     }
-                    objects.extend(manifest.objects.into_iter().map(|located| without_server_state(located.object)));
+                    all.auxiliary.extend(manifest.auxiliary);
+                    all.secrets.extend(manifest.secrets);
+                    all.objects
+                        .extend(manifest.objects.into_iter().map(|located| without_server_state(located.object)));
                 }
                 Err(violations) => {
                     errors.extend(violations_text(&violations).lines().map(|line| format!("\n  {source}: {line}")));
@@ -69,7 +95,7 @@ fn read(paths: &[PathBuf], skip: &mut dyn FnMut(String)) -> Result<Vec<Object>, 
         }
     }
     if errors.is_empty() {
-        return Ok(objects);
+        return Ok(all);
     }
     Err(CommandError::Manifest { what: "a manifest".to_owned(), detail: errors.concat() })
 }
@@ -168,7 +194,7 @@ mod tests {
         fs::create_dir(directory.path().join("old.yaml")).unwrap();
 
         let mut skipped = Vec::new();
-        let objects = read(&[directory.path().to_owned()], &mut |line| skipped.push(line)).unwrap();
+        let objects = read(&[directory.path().to_owned()], &mut |line| skipped.push(line)).unwrap().objects;
         assert_eq!(objects.iter().map(Object::name).collect::<Vec<_>>(), ["a", "b", "c"]);
         assert_eq!(objects[0].metadata().resource_version, None);
         let expected =

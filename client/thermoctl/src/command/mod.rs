@@ -1,5 +1,6 @@
 //! The commands, one file each. Each takes the context and its own options and returns how it ended.
 
+mod auxiliary;
 mod bench;
 mod columns;
 mod completion;
@@ -46,7 +47,7 @@ type Ended = Result<ExitCode, CommandError>;
 /// # Errors
 /// What the command met.
 pub fn run(arguments: Cli, added: &AddedOptions) -> Ended {
-    let context = Context::new(arguments.global, arguments.client);
+    let context = Context::new(arguments.global, arguments.client, arguments.command.is_administrative());
     let command = arguments.command;
     if let AnyCommand::Base(command) = &command {
         match &**command {

@@ -54,7 +54,7 @@ pub(super) async fn run(context: &Context, command: &PolicyCommand) -> Ended {
         PolicyCommand::Set { file } => {
             // Refused here where the file is no policy, or one that would not be in force; the fleet takes any manifest.
             read(file)?;
-            fleet::refuse_idle(context, &read_objects(std::slice::from_ref(file))?)?;
+            fleet::refuse_idle(context, &read_objects(std::slice::from_ref(file))?.objects)?;
             objects::apply(context, std::slice::from_ref(file)).await
         }
         PolicyCommand::Pause(target) => change(context, target, direct, Tiering::Paused).await,

@@ -1,6 +1,6 @@
 //! Names of objects as they are typed: `KIND`, `KIND NAME`, `KIND/NAME`, `all`.
 
-use thermocline_crds::Kind;
+use thermocline_crds::{AuxiliaryKind, Kind};
 
 use crate::{CommandError, args::ObjectArguments};
 
@@ -47,8 +47,11 @@ pub(super) fn reference(text: &str, name: Option<&str>) -> Result<Option<Referen
 }
 
 fn kinds_text() -> String {
-    let kinds: Vec<String> =
-        Kind::ALL.iter().map(|kind| format!("{} ({})", kind.plural(), kind.short_name())).collect();
+    let kinds: Vec<String> = Kind::ALL
+        .iter()
+        .map(|kind| format!("{} ({})", kind.plural(), kind.short_name()))
+        .chain(AuxiliaryKind::ALL.iter().map(|kind| kind.resource().plural))
+        .collect();
     format!("the kinds are {}", kinds.join(", "))
 }
 

@@ -4,7 +4,7 @@ mod table;
 mod view;
 
 use thermocline_proto::v1::{GetStatisticsRequest, NodeStatistics, statistics_client::StatisticsClient};
-use tonic::{Code, Response, Status, transport::Endpoint};
+use tonic::{Code, Response, Status};
 
 use self::view::StatsView;
 use super::Ended;
@@ -12,7 +12,7 @@ use crate::{
     ExitCode,
     answers::Answers,
     cli::StatsArguments,
-    context::Context,
+    context::{Context, Node},
     output::{Format, Printer},
 };
 
@@ -21,8 +21,7 @@ const OPERATION: &str = "stats";
 pub(super) async fn run(context: &Context, arguments: &StatsArguments) -> Ended {
     let printer = if arguments.json { Printer { format: Format::Json, ..context.printer } } else { context.printer };
     let nodes = context.nodes().await?;
-    let Answers { told, coverage } =
-        nodes.each(|node| node.call(OPERATION, move |_| fetch(&node.endpoint.admin))).await?;
+    let Answers { told, coverage } = nodes.each(|node| node.call(OPERATION, move |_| fetch(node))).await?;
     let view = StatsView::of(told, coverage);
     printer.print(&view, |view| table::render(view, &printer))?;
     let code = view.coverage.conclude(&printer);
@@ -38,10 +37,8 @@ pub(super) async fn run(context: &Context, arguments: &StatsArguments) -> Ended 
 }
 
 /// Returns `None` for a node that predates the service.
-async fn fetch(address: &str) -> Result<Response<Option<NodeStatistics>>, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| Status::invalid_argument(format!("the admin address {address:?} is invalid: {error}")))?;
-    match StatisticsClient::new(endpoint.connect_lazy()).get_statistics(GetStatisticsRequest {}).await {
+async fn fetch(node: &Node) -> Result<Response<Option<NodeStatistics>>, Status> {
+    match StatisticsClient::new(node.channel()?).get_statistics(GetStatisticsRequest {}).await {
         Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
         response => Ok(response?.map(Some)),
     }

@@ -2,6 +2,8 @@
 
 use clap::Args;
 
+use super::credentials::CredentialOptions;
+
 /// Nodes ignore a longer zone name.
 const MAX_ZONE_BYTES: usize = 64;
 
@@ -15,6 +17,8 @@ pub struct ClientOptions {
     /// Zone of this client. Stale reads prefer replicas in it, and NetworkOptimization moves leaders towards it
     #[arg(long, global = true, env = "THERMOCLINE_ZONE", value_parser = parse_zone, value_name = "ZONE")]
     pub zone: Option<String>,
+    #[command(flatten)]
+    pub credentials: CredentialOptions,
 }
 
 fn parse_zone(zone: &str) -> Result<String, String> {

@@ -3,11 +3,18 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use thermocline_client::{AdminClient, Client, NodeEndpoint};
+use thermocline_client::{Authenticated, Client, NodeEndpoint, Options};
 use thermocline_proto::v1::{NodeStatus, StatusRequest};
 use tonic::{Response, Status};
 
 use crate::{CommandError, ExitCode, answers::Answers};
+
+/// The admin API, with the command's login.
+pub type AdminClient = thermocline_proto::v1::admin_client::AdminClient<Authenticated>;
+
+pub(super) fn admin_client(channel: Authenticated) -> AdminClient {
+    AdminClient::new(channel).max_decoding_message_size(Options::default().max_message_bytes)
+}
 
 /// One node, which may be unreachable.
 #[derive(Debug)]
@@ -18,7 +25,7 @@ pub struct Node {
     pub endpoint: NodeEndpoint,
     /// Whether it responded at a given address but not at the one it advertises.
     pub forwarded: bool,
-    pub(super) admin: Option<AdminClient>,
+    pub(super) admin: Option<Authenticated>,
     /// The outcome of discovery's status request. A node that failed it is not waited for again.
     pub(super) probed: Option<Result<NodeStatus, Status>>,
     pub(super) timeout: Duration,
@@ -34,7 +41,7 @@ impl Node {
             id: ids.get(endpoint.kv.as_str()).copied().unwrap_or(0),
             endpoint: endpoint.clone(),
             forwarded: false,
-            admin: client.admin(index),
+            admin: client.admin_channel(index),
             probed: None,
             timeout,
         };
@@ -56,6 +63,14 @@ impl Node {
     /// # Errors
     /// If the node has no usable address.
     pub fn admin(&self) -> Result<AdminClient, Status> {
+        self.channel().map(admin_client)
+    }
+
+    /// The connection of [`admin`](Self::admin), for the other services on it.
+    ///
+    /// # Errors
+    /// If the node has no usable address.
+    pub fn channel(&self) -> Result<Authenticated, Status> {
         let unusable =
             || self.failure().cloned().unwrap_or_else(|| Status::unavailable("the node has no admin address"));
         self.admin.clone().ok_or_else(unusable)

@@ -23,11 +23,7 @@ impl<H: Home> Controller<H> {
         let counts = |node: &String| self.memory.has_begun || desired.nodes.contains_key(node);
         let listed: Vec<String> = roster::listed(&self.memory.rosters).filter(counts).collect();
         let nodes: Vec<&str> = listed.iter().map(String::as_str).collect();
-        let cluster = objects.iter().find_map(|object| match object {
-            Object::StorageCluster(cluster) => Some(cluster),
-            _ => None,
-        });
-        let Some(cluster) = cluster else { return Ok(false) };
+        let Some(cluster) = super::secure::cluster(objects) else { return Ok(false) };
         let name = cluster.metadata.name.clone().unwrap_or_default();
         let begun_on = cluster.status.as_ref().and_then(|status| status.begun_on.clone());
         match begin::next(&nodes, begun_on.as_deref(), &self.watches.latest()) {
@@ -52,7 +48,7 @@ impl<H: Home> Controller<H> {
 
     async fn initialize(&self, node: &str, cluster_id: String) -> Result<(), String> {
         let uri = self.watches.heard_at(node).ok_or_else(|| format!("{node} is unreachable"))?;
-        let mut client = watch::admin(&uri).map_err(|error| error.to_string())?;
+        let mut client = watch::admin_with(&self.security.dialer, &uri).map_err(|error| error.to_string())?;
         match tokio::time::timeout(PATIENCE, client.initialize(v1::InitializeRequest { cluster_id })).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.message().to_owned()),

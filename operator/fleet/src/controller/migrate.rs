@@ -121,7 +121,7 @@ impl<H: Home> Controller<H> {
             // One that does not run has ended its moves with itself, one that is silent is asked when it is heard.
             let ended = match self.watches.heard_at(node) {
                 _ if !runs => true,
-                Some(uri) => moves::cancel(&uri, id).await.is_ok(),
+                Some(uri) => moves::cancel_with(&self.security.dialer, &uri, id).await.is_ok(),
                 None => false,
             };
             if ended {

@@ -11,8 +11,9 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use thermocline_crds::v1alpha1::ValidatedPool;
-use thermocline_crds::{Kind, Object};
-use thermocline_node_config::{MISUSED_EXIT, NodeConfig};
+use thermocline_crds::{Auxiliary, Kind, Object};
+use thermocline_node_config::{MISUSED_EXIT, NodeConfig, SECURITY_DIRECTORY_KEY};
+use thermocline_security::Files;
 
 use super::endpoints::{self, EndpointsError};
 use super::events::{EventLog, EventLogError};
@@ -23,9 +24,11 @@ use super::node_process::NodeProcess;
 use super::object_store::{ObjectStore, StoreError};
 use super::one_machine::OneMachine;
 use super::process::{self, Started};
+use super::{AuxiliaryStore, SecretStore};
 use crate::event::Event;
 use crate::home::{Change, Ended, GOOD_RUN, Home, NodeRun, Observed, Place, Placement, Presence};
 use crate::revision::Memory;
+use crate::security::bundle_secret;
 
 /// A node that has not drained by then is ended; more than the node's own grace period.
 const DRAIN: Duration = Duration::from_secs(25);
@@ -117,6 +120,8 @@ pub struct LocalHome {
     machine: OneMachine,
     program: PathBuf,
     store: ObjectStore,
+    auxiliary: AuxiliaryStore,
+    secrets: SecretStore,
     events: Mutex<EventLog>,
     nodes: Mutex<BTreeMap<String, Node>>,
 }
@@ -140,6 +145,8 @@ impl LocalHome {
             machine: OneMachine { first_address: settings.first_address, nodes_folder: layout.nodes() },
             program,
             store: ObjectStore::new(layout.clone(), clock),
+            auxiliary: AuxiliaryStore::new(&layout, clock),
+            secrets: SecretStore::new(&layout),
             events: Mutex::new(EventLog::new(layout.events())),
             nodes: Mutex::new(nodes),
             layout,
@@ -244,6 +251,12 @@ impl LocalHome {
         }
         let mut command = Command::new(&self.program);
         command.args(NodeProcess::arguments(&self.layout, &run.name));
+        if run.is_secured() {
+            let directory = self.layout.secrets().join(bundle_secret(&run.config.cluster));
+            // The value of `--set` is YAML, and ends at a semicolon.
+            let quoted = serde_json::Value::from(directory.to_string_lossy()).to_string().replace(';', r"\x3B");
+            command.arg(format!("--set={SECURITY_DIRECTORY_KEY}={quoted}"));
+        }
         // A node takes its configuration from its file, whatever the person's environment says.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("THERMOCLINE_")) {
             command.env_remove(name);
@@ -425,6 +438,22 @@ impl Home for LocalHome {
         let path = self.layout.memory();
         let text = serde_json::to_vec_pretty(memory).map_err(|error| failed("write", &path)(error.into()))?;
         write_in_one_step(&path, &text).map_err(failed("write", &path))
+    }
+
+    async fn auxiliary(&self) -> Result<Vec<Auxiliary>, LocalHomeError> {
+        Ok(self.auxiliary.list()?)
+    }
+
+    async fn write_auxiliary_status(&self, object: Auxiliary) -> Result<(), LocalHomeError> {
+        Ok(self.auxiliary.write_status(&object)?)
+    }
+
+    async fn secret(&self, name: &str) -> Result<Option<Files>, LocalHomeError> {
+        Ok(self.secrets.get(name)?)
+    }
+
+    async fn write_secret(&self, name: &str, files: &Files) -> Result<(), LocalHomeError> {
+        Ok(self.secrets.put(name, files).map(drop)?)
     }
 
     async fn event(&self, event: Event) -> Result<(), LocalHomeError> {

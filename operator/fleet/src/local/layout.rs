@@ -132,7 +132,7 @@ impl Layout {
             other => other.map_err(|source| LayoutError::Io { attempt: "remove", path: path.to_owned(), source }),
         };
         // The settings go last: until then a destruction that was interrupted can be repeated.
-        for folder in [self.objects(), self.nodes(), self.runs()] {
+        for folder in [self.objects(), self.nodes(), self.runs(), self.secrets()] {
             gone(fs::remove_dir_all(&folder), &folder)?;
         }
         for file in [
@@ -167,6 +167,12 @@ impl Layout {
     #[must_use]
     pub fn objects(&self) -> PathBuf {
         self.root.join("objects")
+    }
+
+    /// The directory with a subdirectory for each Secret.
+    #[must_use]
+    pub fn secrets(&self) -> PathBuf {
+        self.root.join("secrets")
     }
 
     /// The lock under which objects are written.

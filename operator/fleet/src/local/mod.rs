@@ -5,6 +5,8 @@
 //! ```text
 //! home.yaml          what was chosen when the folder was made: the address of the first node
 //! objects/           one file for each object, KIND.NAME.yaml; written under objects.lock, each in one step
+//! objects/auxiliary/ the objects of the auxiliary kinds, such as StorageUser
+//! secrets/NAME/      one file for each key of a Secret
 //! nodes/NAME/        node.yaml (node.before.yaml, see `kept_config`), node.log, ready.json, root/ and tiers/TIER/ of each node
 //! run/NAME.json      the process of each node: its id and when it started
 //! endpoints.yaml     where clients find the nodes
@@ -17,6 +19,7 @@
 //! supervisor, but do not depend on it: they go on when it is gone, and the next one takes them up ([`process`]).
 
 mod addresses;
+mod auxiliary_store;
 mod endpoints;
 mod events;
 mod home;
@@ -29,9 +32,11 @@ mod node_process;
 mod object_store;
 mod one_machine;
 pub mod process;
+mod secrets;
 mod supervisor;
 
 pub use addresses::{TakenAddress, taken_addresses};
+pub use auxiliary_store::AuxiliaryStore;
 pub use endpoints::EndpointsError;
 pub use events::{EventLog, EventLogError};
 pub use home::{LocalHome, LocalHomeError};
@@ -42,4 +47,5 @@ pub use logs::last_words;
 pub use node_process::NodeProcess;
 pub use object_store::{ObjectStore, StoreError};
 pub use one_machine::OneMachine;
+pub use secrets::SecretStore;
 pub use supervisor::{Stopped, SupervisorError, stop_leftovers, supervise};

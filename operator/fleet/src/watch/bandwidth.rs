@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thermocline_proto::v1;
 use thermocline_proto::v1::statistics_client::StatisticsClient;
+use thermocline_security::Dialer;
 use tokio::sync::{Notify, Semaphore};
 use tonic::{Code, Status};
 
@@ -30,10 +31,10 @@ impl TransferMark {
 }
 
 /// Refreshes a node's bandwidths whenever `outdated` is notified. Returns if the node's version reports none.
-pub(super) async fn refresh(name: &str, uri: &str, voices: &Voices, outdated: &Notify) {
+pub(super) async fn refresh(dialer: &Dialer, name: &str, uri: &str, voices: &Voices, outdated: &Notify) {
     loop {
         outdated.notified().await;
-        match Box::pin(fetch(uri)).await {
+        match Box::pin(fetch(dialer, uri)).await {
             Ok(bandwidths) => {
                 if let Some(voice) = voices.lock().get_mut(name) {
                     voice.bandwidths = bandwidths;
@@ -49,9 +50,9 @@ pub(super) async fn refresh(name: &str, uri: &str, voices: &Voices, outdated: &N
     }
 }
 
-async fn fetch(uri: &str) -> Result<Vec<v1::PeerBandwidth>, Status> {
+async fn fetch(dialer: &Dialer, uri: &str) -> Result<Vec<v1::PeerBandwidth>, Status> {
     let _permit = REQUESTS.acquire().await;
-    let mut client = StatisticsClient::new(channel(uri).map_err(|error| Status::from_error(error.into()))?);
+    let mut client = StatisticsClient::new(channel(dialer, uri).map_err(|error| Status::from_error(error.into()))?);
     let response = tokio::time::timeout(CALL, client.get_statistics(v1::GetStatisticsRequest {})).await;
     let response = response.map_err(|_elapsed| Status::deadline_exceeded(format!("no response within {CALL:?}")))??;
     Ok(response.into_inner().bandwidths)

@@ -1,17 +1,20 @@
 //! The objects of Kubernetes that a cluster's nodes are made of. Pure: the home applies what is built here.
 
 mod configuration;
+mod network;
 mod place;
 mod pod;
 mod pruning;
 mod quantity;
 mod quota;
+mod security;
 mod services;
 mod surroundings;
 mod volumes;
 
 pub use configuration::{configuration, memory, node_config};
-pub use place::place;
+pub use network::{external_service, network_policy};
+pub use place::{dns_names, place};
 pub use pod::{CONTAINER, NodePod, User, pod};
 pub use pruning::missing_annotations;
 pub use quota::QuotaExceeded;

@@ -15,9 +15,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use thermocline_crds::v1alpha1::{Evenly, Spread};
 use thermocline_fleet::home::NodeRun;
 use thermocline_fleet::roster::pool_of;
+use thermocline_node_config::SECURITY_DIRECTORY_KEY;
 
 use super::configuration::{FILE, ZONE};
-use super::{ClaimNames, Owner};
+use super::{ClaimNames, Owner, security};
 use crate::names::{FINGERPRINT, POOL_LABEL, labels, nodes_service};
 
 /// Where a node finds what it is told, its log, and its tiers.
@@ -87,7 +88,7 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
     let pool = BTreeMap::from([(POOL_LABEL.to_owned(), pool_of(&run.name).unwrap_or_default().to_owned())]);
     metadata.labels.get_or_insert_default().extend(pool.clone());
     let user = (made_of.user == User::Fixed).then_some(USER);
-    let spec = PodSpec {
+    let mut spec = PodSpec {
         containers: vec![container(run, made_of)],
         volumes: Some(volumes(run, made_of)),
         // By these it has a name of its own in the cluster.
@@ -115,6 +116,9 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
         ]),
         ..PodSpec::default()
     };
+    if run.is_secured() {
+        security::mount_bundle(&mut spec, &owner.cluster);
+    }
     let built = Pod { metadata, spec: Some(spec), ..Pod::default() };
     let mut pod = with_processor(match made_of.template.clone() {
         None => built,
@@ -230,9 +234,10 @@ fn environment(run: &NodeRun) -> Vec<EnvVar> {
     let from = EnvVarSource { config_map_key_ref: Some(zone), ..EnvVarSource::default() };
     let plain =
         |name: &str, value: &str| EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None };
+    let secured = run.is_secured().then(|| format!(";{SECURITY_DIRECTORY_KEY}={}", security::DIRECTORY));
     vec![
         EnvVar { name: "ZONE".to_owned(), value: None, value_from: Some(from) },
-        plain(SETTINGS, r#"shards.zone="$(ZONE)""#),
+        plain(SETTINGS, &format!(r#"shards.zone="$(ZONE)"{}"#, secured.unwrap_or_default())),
         plain("THERMOCLINE_LOG_FORMAT", "json"),
     ]
 }

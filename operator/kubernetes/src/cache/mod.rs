@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::PartialObjectMeta;
@@ -17,7 +18,10 @@ use kube::runtime::reflector::store::WriterDropped;
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
-use thermocline_crds::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
+use thermocline_crds::Extended;
+use thermocline_crds::v1alpha1::{
+    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -40,12 +44,13 @@ pub type ClusterKey = (String, String);
 
 /// All objects that the operator follows.
 pub struct Cache {
-    pub(crate) clusters: Watched<StorageCluster>,
+    pub(crate) clusters: Watched<Extended<StorageCluster>>,
     pub(crate) tiers: Watched<StorageTier>,
     pub(crate) pools: Watched<StoragePool>,
     pub(crate) nodes: Watched<StorageNode>,
     pub(crate) policies: Watched<MigrationPolicy>,
     pub(crate) migrations: Watched<Migration>,
+    pub(crate) users: Watched<StorageUser>,
     /// Of their specs only what [`trim::pod`] leaves.
     pub(crate) pods: Watched<Pod>,
     pub(crate) claims: Watched<PersistentVolumeClaim>,
@@ -54,6 +59,7 @@ pub struct Cache {
     pub(crate) services: Watched<PartialObjectMeta<Service>>,
     /// Only that they are there.
     pub(crate) budgets: Watched<PartialObjectMeta<PodDisruptionBudget>>,
+    pub(crate) network_policies: Watched<PartialObjectMeta<NetworkPolicy>>,
     /// The machines; of them only their names and labels.
     pub(crate) machines: Watched<PartialObjectMeta<Node>>,
     /// They say which volumes can grow.
@@ -96,16 +102,18 @@ impl Cache {
             };
         }
         let cache = Self {
-            clusters: follow!(StorageCluster, all(), |cluster| Some(cluster.name_any())),
+            clusters: follow!(Extended<StorageCluster>, all(), |cluster| Some(cluster.name_any())),
             tiers: follow!(StorageTier, all(), |tier| Some(tier.spec.cluster.clone())),
             pools: follow!(StoragePool, all(), |pool| Some(pool.spec.cluster.clone())),
             nodes: follow!(StorageNode, all(), |node| Some(node.spec.cluster.clone())),
             policies: follow!(MigrationPolicy, all(), |policy| Some(policy.spec.cluster.clone())),
             migrations: follow!(Migration, all(), |migration| Some(migration.spec.cluster.clone())),
+            users: follow!(StorageUser, all(), |user| Some(user.spec.cluster.clone())),
             pods: Watched::follow(api(client, scope), ours.clone(), &changes, label, trim::pod, &mut watches),
             claims: follow!(PersistentVolumeClaim, ours.clone(), label),
             configurations: follow!(ConfigMap, ours.clone(), label),
             services: follow!(PartialObjectMeta<Service>, ours.clone(), label),
+            network_policies: follow!(PartialObjectMeta<NetworkPolicy>, ours.clone(), label),
             budgets: follow!(PartialObjectMeta<PodDisruptionBudget>, ours, label),
             machines: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
             classes: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
@@ -123,6 +131,8 @@ impl Cache {
         self.nodes.ready().await?;
         self.policies.ready().await?;
         self.migrations.ready().await?;
+        self.users.ready().await?;
+        self.network_policies.ready().await?;
         self.pods.ready().await?;
         self.claims.ready().await?;
         self.configurations.ready().await?;

@@ -1,9 +1,12 @@
 //! One cluster on Kubernetes, as the fleet needs it: nodes are pods, disks are volumes, objects are the API server's.
 
+mod auxiliary;
 mod error;
+mod network;
 mod objects;
 mod observe;
 mod pods;
+mod secrets;
 mod sightings;
 mod spread;
 mod volumes;
@@ -11,6 +14,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
@@ -23,13 +27,14 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thermocline_crds::v1alpha1::{StorageCluster, StorageNode, ValidatedPool, ValidatedTier};
-use thermocline_crds::{Kind, Object};
+use thermocline_crds::{Auxiliary, Kind, Object};
 use thermocline_fleet::desired::run_of;
 use thermocline_fleet::event::{Event, EventType as Told};
 use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Place, Placement, Protection};
 use thermocline_fleet::revision::Memory;
 use thermocline_fleet::roster::{Roster, place_of};
 use thermocline_node_config::NodeConfig;
+use thermocline_security::Files;
 use tokio::time::Instant;
 
 use crate::build::{self, Owner, Surroundings};
@@ -65,6 +70,8 @@ pub struct KubernetesHome {
     /// Volumes that were not given more, and when that was.
     refused_to_grow: Mutex<BTreeMap<String, Instant>>,
     sightings: Sightings,
+    secrets: secrets::RecentSecrets,
+    network: Mutex<network::NetworkState>,
 }
 
 impl KubernetesHome {
@@ -78,6 +85,8 @@ impl KubernetesHome {
             settings,
             refused_to_grow: Mutex::default(),
             sightings: Sightings::default(),
+            secrets: secrets::RecentSecrets::default(),
+            network: Mutex::default(),
         }
     }
 
@@ -298,7 +307,7 @@ impl Home for KubernetesHome {
             let params = PatchParams { field_manager: Some(format!("{MANAGER}-beginning")), ..PatchParams::default() };
             match clusters.patch_status(cluster, &params, &Patch::Merge(patch)).await {
                 Ok(written) => {
-                    self.cache.clusters.catch_up(&written).await;
+                    self.cache.clusters.catch_up(&written.into()).await;
                     return Ok(Some(node.to_owned()));
                 }
                 Err(kube::Error::Api(status)) if status.is_conflict() => {}
@@ -421,7 +430,7 @@ impl Home for KubernetesHome {
     }
 
     fn concerns(&self) -> Vec<String> {
-        self.shortfall().into_iter().chain(self.shared_machine()).collect()
+        self.shortfall().into_iter().chain(self.shared_machine()).chain(self.network.lock().problem.clone()).collect()
     }
 
     fn is_published(&self) -> bool {
@@ -451,6 +460,31 @@ impl Home for KubernetesHome {
         // It says which volumes are whose, and goes when they go.
         let owner = Owner { reference: self.owner_of_volumes(), ..self.owner() };
         self.put(&build::memory(&owner, name, text)).await.map(drop)
+    }
+
+    async fn auxiliary(&self) -> Result<Vec<Auxiliary>, HomeError> {
+        Ok(self.auxiliary_objects())
+    }
+
+    async fn write_auxiliary_status(&self, object: Auxiliary) -> Result<(), HomeError> {
+        self.update_auxiliary_status(object).await
+    }
+
+    async fn secret(&self, name: &str) -> Result<Option<Files>, HomeError> {
+        self.read_secret(name).await
+    }
+
+    async fn write_secret(&self, name: &str, files: &Files) -> Result<(), HomeError> {
+        self.apply_secret(name, files).await
+    }
+
+    /// The kubelet refreshes volumes every 60 to 90 s.
+    fn secret_delay(&self) -> Duration {
+        Duration::from_mins(2)
+    }
+
+    fn dns_names(&self) -> Vec<String> {
+        build::dns_names(&self.namespace, &self.cluster)
     }
 
     async fn event(&self, event: Event) -> Result<(), HomeError> {

@@ -1,7 +1,5 @@
 //! The objects of a cluster: read from the cache, written to the API server.
 
-use std::sync::Arc;
-
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -9,8 +7,10 @@ use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thermocline_crds::reasons::Reason;
-use thermocline_crds::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
-use thermocline_crds::{Kind, Object};
+use thermocline_crds::v1alpha1::{
+    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+};
+use thermocline_crds::{Extended, Kind, Object};
 use thermocline_fleet::home::Change;
 use thermocline_fleet::status;
 
@@ -19,7 +19,7 @@ use crate::cache::{ClusterKey, Watched};
 use crate::names::{CLUSTER_ID_LABEL, MANAGER};
 
 /// What all of our kinds are.
-trait Ours:
+pub(super) trait Ours:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Serialize
     + DeserializeOwned
@@ -31,7 +31,8 @@ trait Ours:
 {
 }
 
-impl Ours for StorageCluster {}
+impl Ours for Extended<StorageCluster> {}
+impl Ours for StorageUser {}
 impl Ours for StorageTier {}
 impl Ours for StoragePool {}
 impl Ours for StorageNode {}
@@ -55,7 +56,7 @@ impl KubernetesHome {
     }
 
     /// A cluster that is created anew is that of the data which is there: as another one, its nodes would refuse their volumes.
-    fn with_the_id_of_its_data(&self, cluster: &Arc<StorageCluster>) -> StorageCluster {
+    fn with_the_id_of_its_data(&self, cluster: &StorageCluster) -> StorageCluster {
         let mut cluster = StorageCluster::clone(cluster);
         let claims = self.cache.claims.of(&self.key());
         let kept = claims.iter().find_map(|claim| claim.labels().get(CLUSTER_ID_LABEL).cloned());
@@ -84,7 +85,7 @@ impl KubernetesHome {
 
     pub(super) async fn write_one_status(&self, object: Object) -> Result<(), HomeError> {
         match object {
-            Object::StorageCluster(object) => self.tell(&self.cache.clusters, &object).await,
+            Object::StorageCluster(object) => self.tell(&self.cache.clusters, &object.into()).await,
             Object::StorageTier(object) => self.tell(&self.cache.tiers, &object).await,
             Object::StoragePool(object) => self.tell(&self.cache.pools, &object).await,
             Object::MigrationPolicy(object) => self.tell(&self.cache.policies, &object).await,
@@ -142,7 +143,7 @@ impl KubernetesHome {
     }
 
     /// Replaces the status of an object; one that was deleted meanwhile needs none.
-    async fn tell<K: Ours>(&self, cache: &Watched<K>, object: &K) -> Result<(), HomeError> {
+    pub(super) async fn tell<K: Ours>(&self, cache: &Watched<K>, object: &K) -> Result<(), HomeError> {
         let name = object.name_any();
         let text = |source| HomeError::Text { name: name.clone(), source };
         let mut whole = serde_json::to_value(object).map_err(text)?;

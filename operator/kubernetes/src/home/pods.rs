@@ -13,7 +13,7 @@ const NO_SCC: &str = "unable to validate against any security context constraint
 impl KubernetesHome {
     /// The pod that runs a node.
     pub(super) fn pod_of(&self, run: &NodeRun, user: User) -> Pod {
-        let Surroundings { image, template } = Surroundings::read(&run.runs_in);
+        let Surroundings { image, template } = Surroundings::read(run.surroundings());
         let made_of = NodePod {
             image: &image,
             root_tier: &self.root_tier(run),

@@ -19,7 +19,7 @@ const CLUSTER: [&str; 2] = ["namespace", "cluster"];
 /// The objects that the figures are taken from.
 #[derive(Default)]
 pub struct Objects {
-    pub clusters: Vec<Arc<StorageCluster>>,
+    pub clusters: Vec<Arc<thermocline_crds::Extended<StorageCluster>>>,
     pub tiers: Vec<Arc<StorageTier>>,
     pub pools: Vec<Arc<StoragePool>>,
     pub nodes: Vec<Arc<StorageNode>>,

@@ -18,5 +18,6 @@ mod place;
 mod quickstart;
 mod recording;
 mod rollout;
+mod security;
 mod tiering;
 mod volumes;

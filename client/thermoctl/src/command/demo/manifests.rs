@@ -18,7 +18,11 @@ const BUILT_IN: [&str; 4] = [
 
 /// Reads the manifests at `path`. If `path` is the default directory and does not exist, returns the built-in copy of it.
 pub(super) fn read(path: &Path) -> Result<Vec<Object>, CommandError> {
-    if path == Path::new(DEFAULT_DIRECTORY) && !path.exists() { built_in() } else { local::read_manifests(path) }
+    if path == Path::new(DEFAULT_DIRECTORY) && !path.exists() {
+        built_in()
+    } else {
+        Ok(local::read_manifests(path)?.objects)
+    }
 }
 
 fn built_in() -> Result<Vec<Object>, CommandError> {

@@ -18,18 +18,21 @@ use thermocline_fleet::{
 use super::{failed, home_flag, node_program, ready::wait_until_ready, refused, supervise_here};
 use crate::{
     CommandError, ExitCode,
-    command::{Ended, fleet, manifests},
+    command::{
+        Ended, auxiliary, fleet,
+        manifests::{self, Manifests},
+    },
     context::Context,
     home,
 };
 
 /// The manifests, judged by themselves and together.
-pub(in crate::command) fn read_manifests(file: &Path) -> Result<Vec<Object>, CommandError> {
-    let objects = manifests::read_objects(&[file.to_owned()])?;
-    if objects.is_empty() {
+pub(in crate::command) fn read_manifests(file: &Path) -> Result<Manifests, CommandError> {
+    let manifests = manifests::read_objects(&[file.to_owned()])?;
+    if manifests.names().is_empty() {
         return Err(CommandError::Usage(format!("{} contains no objects", file.display())));
     }
-    Ok(objects)
+    Ok(manifests)
 }
 
 /// Where a fleet of these manifests lives: the folder that was named, else one with the cluster's name.
@@ -52,14 +55,16 @@ pub(in crate::command) fn prepare(
     context: &Context,
     layout: &Layout,
     settings: HomeSettings,
-    objects: Vec<Object>,
+    manifests: impl Into<Manifests>,
 ) -> Result<(), CommandError> {
     const ATTEMPTED: &str = "starting the cluster";
+    let manifests = manifests.into();
+    let objects = &manifests.objects;
     let known = layout.settings().map_err(|error| failed(ATTEMPTED)(&error))?;
     if known.is_none() {
         // Judged before the folder is made, so that a bad manifest leaves nothing behind.
-        let mut wrong: Vec<String> = validate::set(&objects).iter().map(ToString::to_string).collect();
-        wrong.extend(desired::refusals(&objects));
+        let mut wrong: Vec<String> = validate::set(objects).iter().map(ToString::to_string).collect();
+        wrong.extend(desired::refusals(objects));
         if !wrong.is_empty() {
             return Err(refused(ATTEMPTED, format!("nothing was started:\n  {}", wrong.join("\n  "))));
         }
@@ -77,10 +82,11 @@ pub(in crate::command) fn prepare(
             all
         }
     };
+    auxiliary::check(layout, &manifests.auxiliary, &all)?;
     let settings = known.unwrap_or(settings);
     check_addresses(layout, &all, settings.first_address)?;
     layout.create(settings).map_err(|error| failed(ATTEMPTED)(&error))?;
-    for (object, change) in fleet::write_to(context, layout, objects)? {
+    for (object, change) in fleet::write_to(context, layout, manifests)? {
         tracing::info!(object, change = change.as_str());
     }
     Ok(())
@@ -125,8 +131,8 @@ pub(super) async fn up(
     address: Option<Ipv4Addr>,
     wait: Duration,
 ) -> Ended {
-    let objects = read_manifests(file)?;
-    let layout = home_of(context, &objects)?;
+    let manifests = read_manifests(file)?;
+    let layout = home_of(context, &manifests.objects)?;
     if let Some(record) = SupervisorRecord::alive(&layout) {
         return Err(refused(
             "starting the cluster",
@@ -139,7 +145,7 @@ pub(super) async fn up(
         ));
     }
     let settings = HomeSettings { first_address: address.unwrap_or(Ipv4Addr::LOCALHOST), purpose: Purpose::Fleet };
-    prepare(context, &layout, settings, objects)?;
+    prepare(context, &layout, settings, manifests)?;
     if foreground {
         context.printer.remark("Ctrl-C stops the cluster and keeps its data");
         return supervise_here(&layout).await;

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use thermocline_client::AdminClient;
 use thermocline_proto::v1::{HeatRequest, ListMovesRequest, StatusRequest};
 use tokio::{sync::mpsc, task::JoinSet};
 use tonic::Status;
 
 use super::News;
+use crate::context::AdminClient;
 use crate::{
     context::Node,
     top::{Model, Update},

@@ -14,23 +14,20 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use thermocline_client::{AdminClient, Endpoints, NodeEndpoint, Options};
+use thermocline_client::{Authenticated, Dialer, Endpoints, NodeEndpoint, Options};
 use thermocline_proto::{
     CLUSTER_METADATA, FIRST_OWN_KEY,
     replica::v1::{GreetRequest, NodeRecord, replicas_client::ReplicasClient},
     v1::{RouteRequest, ShardRoute, kv_client::KvClient},
 };
 use tokio::time::timeout;
-use tonic::{
-    Status,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Status, transport::Endpoint};
 
 use self::{
     address::Seed,
     survey::{Member, Request, Response, Survey},
 };
-use super::node::{Node, read_status};
+use super::node::{Node, admin_client, read_status};
 use crate::CommandError;
 
 /// The largest page of routes that a node returns.
@@ -44,12 +41,12 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If the given addresses do not belong to one cluster.
 pub(super) async fn discover(
-    given: &Endpoints,
+    (given, dialer): (Endpoints, Dialer),
     options: &Options,
     wanted: Option<u64>,
 ) -> Result<Vec<Node>, CommandError> {
     let mut survey = Survey::new(join_all(given.nodes().iter().map(|node| resolve(node, options.timeout))).await);
-    let mut channels = Channels { by_address: BTreeMap::new(), options };
+    let mut channels = Channels { by_address: BTreeMap::new(), options, dialer };
     let mut sent = BTreeSet::new();
     let mut in_flight = FuturesUnordered::new();
     while !wanted.is_some_and(|id| survey.has_reached(id)) {
@@ -65,8 +62,7 @@ pub(super) async fn discover(
         survey.record(response);
     }
     let node = |Member { id, endpoint, status, displaced, forwarded }| {
-        let channel = channels.to(&endpoint.admin).ok().filter(|_| !displaced);
-        let admin = channel.map(|channel| admin_client(channel, options));
+        let admin = channels.to(&endpoint.admin).ok().filter(|_| !displaced);
         Node { id, endpoint, forwarded, admin, probed: Some(status), timeout: options.timeout }
     };
     Ok(survey.members()?.into_iter().map(node).collect())
@@ -82,36 +78,33 @@ async fn resolve(given: &NodeEndpoint, limit: Duration) -> Seed {
 
 /// One channel per address, so that a command keeps the connection on which it identified a node.
 struct Channels<'a> {
-    by_address: BTreeMap<String, Channel>,
+    by_address: BTreeMap<String, Authenticated>,
     options: &'a Options,
+    dialer: Dialer,
 }
 
 impl Channels<'_> {
-    fn to(&mut self, address: &str) -> Result<Channel, Status> {
+    fn to(&mut self, address: &str) -> Result<Authenticated, Status> {
         if let Some(channel) = self.by_address.get(address) {
             return Ok(channel.clone());
         }
-        let channel = Endpoint::from_shared(format!("http://{address}"))
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Status::unavailable(format!("the address {address:?} is invalid: {error}")))?
             .connect_timeout(self.options.connect_timeout)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .connect_lazy();
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        let channel = self.dialer.authenticate(self.dialer.channel(endpoint));
         self.by_address.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
 }
 
-fn admin_client(channel: Channel, options: &Options) -> AdminClient {
-    AdminClient::new(channel).max_decoding_message_size(options.max_message_bytes)
-}
-
 /// Only a failed status request is reported. The other requests merely locate nodes, and fail as empty responses.
-async fn send(channel: Result<Channel, Status>, request: Request, options: &Options) -> Response {
+async fn send(channel: Result<Authenticated, Status>, request: Request, options: &Options) -> Response {
     let limit = options.timeout;
     match request {
         Request::Status { admin } => {
-            let status = within(limit, async { read_status(admin_client(channel?, options)).await }).await;
+            let status = within(limit, async { read_status(admin_client(channel?)).await }).await;
             Response::Status { admin, status: status.map(|response| Box::new(response.into_inner())) }
         }
         Request::AllRoutes { kv } => {
@@ -132,7 +125,7 @@ async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>
     outcome.inspect_err(|status| tracing::debug!(%status, "a discovery request failed"))
 }
 
-async fn all_routes(channel: Result<Channel, Status>) -> Result<Vec<ShardRoute>, Status> {
+async fn all_routes(channel: Result<Authenticated, Status>) -> Result<Vec<ShardRoute>, Status> {
     let (mut all, mut key) = (Vec::new(), Bytes::new());
     loop {
         let page = routes(channel.clone(), key.clone(), ROUTES_PER_PAGE).await?;
@@ -145,12 +138,12 @@ async fn all_routes(channel: Result<Channel, Status>) -> Result<Vec<ShardRoute>,
     }
 }
 
-async fn routes(channel: Result<Channel, Status>, key: Bytes, limit: u32) -> Result<Vec<ShardRoute>, Status> {
+async fn routes(channel: Result<Authenticated, Status>, key: Bytes, limit: u32) -> Result<Vec<ShardRoute>, Status> {
     Ok(KvClient::new(channel?).route(RouteRequest { key, limit }).await?.into_inner().shards)
 }
 
 /// A greeting without a sender changes nothing on the node.
-async fn address_book(channel: Result<Channel, Status>, cluster: String) -> Result<Vec<NodeRecord>, Status> {
+async fn address_book(channel: Result<Authenticated, Status>, cluster: String) -> Result<Vec<NodeRecord>, Status> {
     let mut request = tonic::Request::new(GreetRequest { from: None });
     let cluster = cluster.parse().map_err(|_| Status::invalid_argument("the cluster id is not valid metadata"))?;
     request.metadata_mut().insert(CLUSTER_METADATA, cluster);

@@ -11,6 +11,7 @@ mod migrations;
 mod objects;
 mod readers;
 mod replicated;
+mod security;
 mod starts;
 mod support;
 mod tiering;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thermocline_crds::Kind;
 use thermocline_proto::v1;
+use thermocline_security::Dialer;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Code;
@@ -61,12 +62,12 @@ impl Asking {
     }
 
     /// Asks for a Migration.
-    pub(super) fn ask(&mut self, uid: &str, uri: String, request: v1::ChangeShardRequest) {
+    pub(super) fn ask(&mut self, uid: &str, dialer: Dialer, uri: String, request: v1::ChangeShardRequest) {
         let refused = self.asked.remove(uid).and_then(|asked| asked.refused);
         self.asked.insert(uid.to_owned(), Asked { answered: false, at: Instant::now(), refused });
         let uid = uid.to_owned();
         self.under_way.spawn(async move {
-            let outcome = ask(&uri, request).await;
+            let outcome = ask(&dialer, &uri, request).await;
             (uid, outcome)
         });
     }
@@ -98,9 +99,9 @@ impl Asking {
     }
 }
 
-async fn ask(uri: &str, request: v1::ChangeShardRequest) -> Result<(), Refused> {
+async fn ask(dialer: &Dialer, uri: &str, request: v1::ChangeShardRequest) -> Result<(), Refused> {
     let passing = |why: String| Refused { why, passes: true };
-    let mut client = watch::admin(uri).map_err(|error| passing(error.to_string()))?;
+    let mut client = watch::admin_with(dialer, uri).map_err(|error| passing(error.to_string()))?;
     match tokio::time::timeout(PATIENCE, client.change_shard(request)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(status)) => {
@@ -131,7 +132,7 @@ impl<H: Home> Controller<H> {
         };
         let leader = scene.known.values().find(is_leader).map(|heard| heard.name.clone());
         if let Some(uri) = leader.and_then(|name| self.watches.heard_at(&name)) {
-            self.migrations.asking.ask(uid, uri, request);
+            self.migrations.asking.ask(uid, self.security.dialer.clone(), uri, request);
         }
     }
 }

@@ -1,0 +1,154 @@
+//! Adds `spec` fields to a released kind, whose Rust type is exhaustive.
+//!
+//! In manifests and on the API server they are ordinary fields. In memory they are JSON in an annotation, which is never written out.
+
+use std::borrow::Cow;
+use std::ops::Deref;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSONSchemaProps};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::core::schema::StructuralSchemaRewriter;
+use kube::{CustomResourceExt, Resource, ResourceExt};
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use crate::v1alpha1::{ClusterExtensions, StorageCluster};
+
+/// It has a blank, so no API server accepts it as a real annotation.
+const ANNOTATION: &str = "spec extensions";
+
+/// A kind whose `spec` has more fields than its Rust type.
+pub trait Extensible: Resource<DynamicType = ()> + Clone + Serialize + DeserializeOwned {
+    /// The further fields.
+    type Extensions: Default + PartialEq + Serialize + DeserializeOwned + JsonSchema;
+
+    /// The further fields of an object that was read as an [`Extended`] or an [`Object`](crate::Object).
+    fn extensions(&self) -> Self::Extensions {
+        self.annotations().get(ANNOTATION).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+}
+
+impl Extensible for StorageCluster {
+    type Extensions = ClusterExtensions;
+}
+
+/// An object that keeps its further fields when it is read and written.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Extended<K>(K);
+
+impl<K> Extended<K> {
+    /// The object, on which [`Extensible::extensions`] works.
+    pub fn into_inner(self) -> K {
+        self.0
+    }
+}
+
+impl<K: Extensible> From<K> for Extended<K> {
+    fn from(object: K) -> Self {
+        Self(object)
+    }
+}
+
+impl<K> Deref for Extended<K> {
+    type Target = K;
+
+    fn deref(&self) -> &K {
+        &self.0
+    }
+}
+
+fn strip(metadata: &mut ObjectMeta) -> Option<String> {
+    let json = metadata.annotations.as_mut()?.remove(ANNOTATION)?;
+    metadata.annotations.take_if(|rest| rest.is_empty());
+    Some(json)
+}
+
+impl<'de, K: Extensible> Deserialize<'de> for Extended<K> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let mut object = K::deserialize(&value).map_err(D::Error::custom)?;
+        let extensions = K::Extensions::deserialize(&value["spec"]).map_err(D::Error::custom)?;
+        strip(object.meta_mut());
+        if extensions != K::Extensions::default() {
+            let json = serde_json::to_string(&extensions).map_err(D::Error::custom)?;
+            object.annotations_mut().insert(ANNOTATION.to_owned(), json);
+        }
+        Ok(Self(object))
+    }
+}
+
+impl<K: Extensible> Serialize for Extended<K> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = self.0.clone();
+        let Some(json) = strip(object.meta_mut()) else { return object.serialize(serializer) };
+        let mut value = serde_json::to_value(object).map_err(S::Error::custom)?;
+        if let Some(Value::Object(spec)) = value.get_mut("spec") {
+            spec.append(&mut serde_json::from_str(&json).map_err(S::Error::custom)?);
+        }
+        value.serialize(serializer)
+    }
+}
+
+impl<K: Extensible> Resource for Extended<K> {
+    type DynamicType = ();
+    type Scope = K::Scope;
+
+    fn kind(unit: &()) -> Cow<'_, str> {
+        K::kind(unit)
+    }
+
+    fn group(unit: &()) -> Cow<'_, str> {
+        K::group(unit)
+    }
+
+    fn version(unit: &()) -> Cow<'_, str> {
+        K::version(unit)
+    }
+
+    fn plural(unit: &()) -> Cow<'_, str> {
+        K::plural(unit)
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        self.0.meta()
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        self.0.meta_mut()
+    }
+}
+
+/// The CRD of a kind, with its further fields.
+pub(crate) fn definition<K: Extensible + CustomResourceExt>() -> CustomResourceDefinition {
+    let settings = SchemaSettings::openapi3().with(|settings| settings.inline_subschemas = true);
+    let generator = settings.with_transform(StructuralSchemaRewriter).into_generator();
+    // A schema that does not convert leaves its fields out of the committed CRD, which a test compares.
+    let added: JSONSchemaProps =
+        serde_json::from_value(generator.into_root_schema_for::<K::Extensions>().to_value()).unwrap_or_default();
+    let mut definition = K::crd();
+    let specs = definition.spec.versions.iter_mut().filter_map(|version| {
+        version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut("spec")?.properties.as_mut()
+    });
+    specs.for_each(|fields| fields.extend(added.properties.clone().unwrap_or_default()));
+    definition
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn further_fields_are_written_where_they_were_read() {
+        let read = json!({"metadata": {"name": "demo"}, "spec": {"version": "0.1.0", "auth": {"required": true}}});
+        let cluster: Extended<StorageCluster> = serde_json::from_value(read.clone()).unwrap();
+        assert!(cluster.extensions().requires_login());
+        let written = serde_json::to_value(cluster).unwrap();
+        assert_eq!((&written["metadata"], &written["spec"]["auth"]), (&read["metadata"], &read["spec"]["auth"]));
+    }
+}

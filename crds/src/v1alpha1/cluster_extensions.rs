@@ -1,0 +1,177 @@
+//! The fields of a StorageCluster's `spec` that the exhaustive [`StorageClusterSpec`](super::StorageClusterSpec) cannot gain.
+//!
+//! [`Extended`](crate::Extended) reads and writes them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{FieldError, field};
+use crate::schema::{secret_name, time_span};
+use crate::time_span::TimeSpan;
+
+/// Further fields of a StorageCluster's `spec`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ClusterExtensions {
+    /// TLS on the client port, and mutual TLS on the admin and peer ports. Default: plaintext.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Tls>,
+    /// Authentication of clients as StorageUsers. Default: anonymous clients have access to all keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<Auth>,
+    /// NetworkPolicy for the node pods. Only nodes reach the peer port, and only nodes and the operator reach the admin port.
+    /// Default: no NetworkPolicy. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policy: Option<NetworkRules>,
+    /// Service `CLUSTER-external`, which exposes the client port outside Kubernetes. Default: no such Service. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_service: Option<ExternalService>,
+}
+
+impl ClusterExtensions {
+    /// Whether anonymous clients are refused.
+    #[must_use]
+    pub fn requires_login(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.required)
+    }
+
+    /// Whether nodes need certificates and an access policy.
+    #[must_use]
+    pub fn is_secured(&self) -> bool {
+        self.tls.is_some() || self.requires_login()
+    }
+
+    /// Parses the texts that the schema cannot check.
+    pub(crate) fn validate(&self) -> Result<(), FieldError> {
+        self.tls.as_ref().map(Tls::lifetime).transpose().map(drop)
+    }
+}
+
+/// TLS settings.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("(self.mode == 'Secret') == has(self.secretName)")
+    .message("secretName is required with mode Secret, and not allowed with mode Generated"))]
+#[x_kube(validation = Rule::new("self.mode == 'Generated' || !(has(self.extraNames) || has(self.certificateLifetime))")
+    .message("extraNames and certificateLifetime apply only to mode Generated"))]
+#[non_exhaustive]
+pub struct Tls {
+    /// Source of the certificate. With `Generated`, the operator runs a CA and renews the certificate. With `Secret`, it comes from
+    /// `secretName`.
+    #[serde(default)]
+    pub mode: TlsMode,
+    /// Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. The certificate needs the DNS name
+    /// `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "secret_name")]
+    pub secret_name: Option<String>,
+    /// Further DNS names and IP addresses of the generated certificate, such as that of a load balancer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(inner(regex(pattern = r"^(\*\.)?[0-9A-Za-z.:-]{1,253}$")))]
+    pub extra_names: Vec<String>,
+    /// Lifetime of the generated certificate, from `10s` to `825d`. It is renewed after two thirds. Default: `90d`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "time_span")]
+    pub certificate_lifetime: Option<String>,
+    /// Also accepts plaintext on the client port, while existing clients change to TLS.
+    #[serde(default)]
+    pub allow_plaintext: bool,
+}
+
+impl Tls {
+    /// The parsed `certificateLifetime`.
+    pub fn lifetime(&self) -> Result<Duration, FieldError> {
+        const FIELD: &str = "spec.tls.certificateLifetime";
+        let text = self.certificate_lifetime.as_deref().unwrap_or("90d");
+        let lifetime = field::<TimeSpan>(FIELD, text)?.as_duration();
+        if (Duration::from_secs(10)..=Duration::from_hours(825 * 24)).contains(&lifetime) {
+            return Ok(lifetime);
+        }
+        Err(FieldError { field: FIELD.to_owned(), message: format!("{text} is not allowed: it must be 10s to 825d") })
+    }
+}
+
+/// The source of a certificate.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TlsMode {
+    /// The operator's own CA.
+    #[default]
+    Generated,
+    /// A Secret.
+    Secret,
+}
+
+/// Authentication settings.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Auth {
+    /// Refuses anonymous clients. Without `tls`, clients may send their passwords in plaintext, but nodes still use mutual TLS.
+    #[serde(default)]
+    pub required: bool,
+}
+
+/// The sources that may reach node pods.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NetworkRules {
+    /// Sources that may reach the client port. Default: all pods in the cluster's namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub clients: Option<Vec<NetworkSource>>,
+}
+
+/// Pods, or a range of addresses.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "!has(self.cidr) || !(has(self.namespaceName) || has(self.podLabels))",
+    "message": "cidr cannot be combined with namespaceName or podLabels",
+}]))]
+#[non_exhaustive]
+pub struct NetworkSource {
+    /// Namespace of the pods. Default: the cluster's namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace_name: Option<String>,
+    /// Labels of the pods. Default: all pods of the namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_labels: Option<BTreeMap<String, String>>,
+    /// Address range, such as `203.0.113.0/24`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cidr: Option<String>,
+}
+
+/// A Service for clients outside Kubernetes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ExternalService {
+    /// Type of the Service.
+    #[serde(rename = "type")]
+    pub service_type: ServiceType,
+    /// Node port of the Service. Default: Kubernetes assigns one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+    /// Address ranges that the load balancer accepts. Default: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_balancer_source_ranges: Option<Vec<String>>,
+    /// Annotations of the Service, for the cloud's load balancer controller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub annotations: Option<BTreeMap<String, String>>,
+}
+
+/// The type of an external Service.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServiceType {
+    /// A cloud load balancer.
+    LoadBalancer,
+    /// A port on the Kubernetes nodes.
+    NodePort,
+}

@@ -1,0 +1,8 @@
+# expect: spec.externalService.nodePort
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: demo
+spec:
+  version: 0.1.0
+  externalService: {type: NodePort, nodePort: 65536}

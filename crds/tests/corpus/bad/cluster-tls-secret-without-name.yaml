@@ -1,0 +1,8 @@
+# expect: secretName is required with mode Secret
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: demo
+spec:
+  version: 0.1.0
+  tls: {mode: Secret}

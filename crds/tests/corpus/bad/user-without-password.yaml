@@ -1,0 +1,7 @@
+# expect: spec.passwordSecretRef: is required
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageUser
+metadata:
+  name: app
+spec:
+  cluster: demo

@@ -1,0 +1,102 @@
+//! The conditions Encrypted and Authenticated of a cluster, and Ready of its users.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use thermocline_crds::Extensible;
+use thermocline_crds::condition::SecurityCondition::{Authenticated, Encrypted};
+use thermocline_crds::condition::SecurityReason::{Enforced, NotConfigured, RollingOut, SecretUnusable};
+use thermocline_crds::condition::{self, ConditionType, SecurityCondition, SecurityReason};
+use thermocline_crds::v1alpha1::StorageCluster;
+use thermocline_security::Stage;
+
+use super::{Security, name, users};
+use crate::home::Home;
+
+/// A message names at most this many nodes.
+const MAX_NAMES: usize = 5;
+
+type Finding = (SecurityReason, String);
+
+/// Whether the status says that the nodes enforce a policy.
+pub(super) fn is_enforced(cluster: &StorageCluster) -> bool {
+    is_true(cluster, Encrypted) || is_true(cluster, Authenticated)
+}
+
+fn is_true(cluster: &StorageCluster, about: SecurityCondition) -> bool {
+    let mut all = cluster.status.iter().flat_map(|status| &status.conditions);
+    all.any(|one| one.type_ == about.as_str() && one.reason == Enforced.as_str())
+}
+
+fn set(all: &mut Vec<Condition>, about: &str, finding: Finding, generation: Option<i64>, now: Timestamp) -> bool {
+    let (reason, message) = finding;
+    condition::set_named(all, about, (reason == Enforced).into(), reason.as_str(), message, generation, now)
+}
+
+impl Security {
+    pub(crate) fn describe(&self, cluster: &mut StorageCluster, now: Timestamp) {
+        let spec = cluster.extensions();
+        let encrypted = match &spec.tls {
+            None => (NotConfigured, "client traffic is not encrypted; set spec.tls".to_owned()),
+            Some(tls) if tls.allow_plaintext => (NotConfigured, "spec.tls.allowPlaintext is set".to_owned()),
+            Some(_) => self.progress(cluster, Encrypted),
+        };
+        let authenticated = match spec.requires_login() {
+            true => self.progress(cluster, Authenticated),
+            false => {
+                (NotConfigured, "anyone who reaches a node can access all keys; set spec.auth.required".to_owned())
+            }
+        };
+        let conditions = &mut cluster.status.get_or_insert_default().conditions;
+        set(conditions, Encrypted.as_str(), encrypted, cluster.metadata.generation, now);
+        set(conditions, Authenticated.as_str(), authenticated, cluster.metadata.generation, now);
+    }
+
+    /// Once it is true, a condition stays true while later bundles are on their way.
+    fn progress(&self, cluster: &StorageCluster, about: SecurityCondition) -> Finding {
+        let stage = self.active().map(|bundle| bundle.policy.stage);
+        let pending = self.delivery.pending(self.generation());
+        let was_enforced = is_true(cluster, about) && stage.is_none_or(|stage| stage == Stage::Enforce);
+        if was_enforced || (stage == Some(Stage::Enforce) && pending.is_empty()) {
+            return (Enforced, "all nodes enforce it".to_owned());
+        }
+        match (stage, &self.problem) {
+            (None, Some(problem)) => (SecretUnusable, problem.clone()),
+            _ if pending.is_empty() => (RollingOut, "waiting for the next stage".to_owned()),
+            _ => (RollingOut, format!("waiting for {}", pending[..pending.len().min(MAX_NAMES)].join(", "))),
+        }
+    }
+
+    /// Follows [`reconcile`](Self::reconcile) in the same round.
+    pub(crate) async fn describe_users<H: Home>(
+        &mut self,
+        home: &H,
+        cluster: &StorageCluster,
+        now: Timestamp,
+    ) -> Result<(), H::Error> {
+        let is_secured = cluster.extensions().is_secured();
+        let users = match is_secured {
+            true => std::mem::take(&mut self.users.resolved),
+            false => users::list(home, name(cluster)).await?.into_iter().map(|user| (user, None)).collect(),
+        };
+        let is_delivered = self.delivery.has_reached_all_reachable(self.generation())
+            && self.active().is_some_and(|bundle| bundle.policy.stage == Stage::Enforce);
+        for (mut user, problem) in users {
+            let (generation, conditions) =
+                (user.metadata.generation, &mut user.status.get_or_insert_default().conditions);
+            let finding = match problem {
+                Some(problem) => (SecretUnusable, problem),
+                None if !is_secured => {
+                    (NotConfigured, "the cluster has neither spec.tls nor spec.auth.required".to_owned())
+                }
+                None if is_delivered || condition::is_true(conditions, ConditionType::Ready, generation) => {
+                    (Enforced, "the user can log in".to_owned())
+                }
+                None => (RollingOut, "waiting for the nodes".to_owned()),
+            };
+            if set(conditions, ConditionType::Ready.as_str(), finding, generation, now) {
+                home.write_auxiliary_status(user.into()).await?;
+            }
+        }
+        Ok(())
+    }
+}
