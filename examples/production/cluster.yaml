@@ -1,0 +1,16 @@
+# A cluster for real data: TLS, users, a NetworkPolicy and backups. Adapt the storage classes and the bucket, create the Secrets
+# that users.yaml and backup.yaml name, and run
+#   kubectl apply -f examples/production
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: prod
+spec:
+  version: 0.1.0
+  tls:
+    mode: Generated
+  auth:
+    required: true
+  networkPolicy:
+    clients:
+      - namespaceName: shop

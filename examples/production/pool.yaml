@@ -1,0 +1,22 @@
+# With a fourth node, the replicas of a lost node are rebuilt without waiting for its replacement.
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata:
+  name: main
+spec:
+  cluster: prod
+  replicas: 4
+  tiers:
+    - name: hot
+    - name: warm
+    - name: cold
+  resources:
+    limits:
+      memory: 16Gi
+  podTemplate:
+    spec:
+      containers:
+        - name: node
+          resources:
+            requests:
+              cpu: "4"
