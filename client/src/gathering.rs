@@ -2,7 +2,7 @@
 //!
 //! A write that comes while nothing is under way goes at once. Those that come while a call is not answered gather, and go together
 //! once it is: or after [`PATIENCE`], so that writes to one shard without a quorum hold up no others for long. Each has an outcome
-//! of its own, which the node holds for about 1 ms to share a response.
+//! of its own, which the node holds for up to 4 ms to share a response.
 
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::connection::KvLine;
+use crate::{connection::KvLine, rounds::Rounds};
 
 /// So long do writes wait for the answers to others, at most.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(20);
@@ -51,7 +51,12 @@ struct Unsent {
 
 impl KvLine {
     /// Sends a write, with others that are made at the same time.
-    pub(crate) async fn write(self: &Arc<Self>, write: v1::WriteRequest, within: Duration) -> Answered {
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        write: v1::WriteRequest,
+        within: Duration,
+        rounds: &Rounds,
+    ) -> Answered {
         let (answer, answered) = oneshot::channel();
         let begins = {
             let mut waiting = self.gathering.0.lock();
@@ -59,7 +64,7 @@ impl KvLine {
             !mem::replace(&mut waiting.is_sending, true)
         };
         if begins {
-            tokio::spawn(Sender { line: Arc::clone(self), is_done: false }.run());
+            tokio::spawn(Sender { line: Arc::clone(self), rounds: rounds.clone(), is_done: false }.run());
         }
         answered
             .await
@@ -70,20 +75,24 @@ impl KvLine {
 /// The task that sends a node's queued writes.
 struct Sender {
     line: Arc<KvLine>,
+    rounds: Rounds,
     is_done: bool,
 }
 
 impl Sender {
     async fn run(mut self) {
         while !self.is_done {
-            // The callers of one call are woken together, and their next writes should share a call again.
-            tokio::task::yield_now().await;
+            self.line.gathering.let_callers_queue().await;
             let writes = self.line.gathering.next_call();
             self.is_done = writes.is_none();
             let Some(writes) = writes else { continue };
             let (answered, all_outcomes) = oneshot::channel();
+            let participant = self.rounds.join(writes.len());
             tokio::spawn(call(Arc::clone(&self.line), writes, answered));
             let _ = tokio::time::timeout(PATIENCE, all_outcomes).await;
+            if let Some(participant) = participant {
+                participant.finish().await;
+            }
         }
     }
 }
@@ -98,6 +107,19 @@ impl Drop for Sender {
 }
 
 impl Gathering {
+    /// Yields while the queue grows. The callers of one call are woken together, and their next writes should share a call again.
+    async fn let_callers_queue(&self) {
+        const MAX_YIELDS: usize = 5;
+        let mut seen = 0;
+        for _ in 0..MAX_YIELDS {
+            tokio::task::yield_now().await;
+            let queued = self.0.lock().writes.len();
+            if mem::replace(&mut seen, queued) == queued {
+                break;
+            }
+        }
+    }
+
     /// What one call takes of the writes that are still waited for; `None` where there are none, and nobody sends any more.
     fn next_call(&self) -> Option<Vec<Unsent>> {
         let mut waiting = self.0.lock();

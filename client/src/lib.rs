@@ -45,6 +45,7 @@ mod reachability;
 mod read_batching;
 mod request_id;
 pub mod retry;
+mod rounds;
 mod route;
 mod route_table;
 mod routing;

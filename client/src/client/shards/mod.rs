@@ -23,7 +23,7 @@ pub(crate) use sending::{Sending, Target};
 use super::span::KeySpan;
 use crate::{
     Error, Options, RangeTable, ShardRoute, connection::KvLine, distances::Distances, lanes::Lanes, lines::Lines,
-    retry::CallKind, route_table::RouteTable,
+    retry::CallKind, rounds::Rounds, route_table::RouteTable,
 };
 
 /// The routes of a cluster, and what calls by them need.
@@ -40,6 +40,7 @@ pub(super) struct ShardRouting {
     /// The seed that answered last.
     seed: AtomicUsize,
     lanes: Lanes,
+    rounds: Rounds,
     calls: AtomicU64,
     distances: Distances,
     /// Where the client is, as requests say it.
@@ -58,6 +59,7 @@ impl ShardRouting {
             seeds,
             seed: AtomicUsize::new(0),
             lanes: Lanes::new(options.client_id, options.lanes),
+            rounds: Rounds::default(),
             calls: AtomicU64::new(0),
             distances: Distances::default(),
             zone: options.zone.clone().map(Bytes::from).unwrap_or_default(),
@@ -138,7 +140,7 @@ impl ShardRouting {
     ) -> Result<v1::WriteResponse, Error> {
         let send = |line: Arc<KvLine>, header, within| {
             let request = request(header);
-            async move { line.write(request, within).await }
+            async move { line.write(request, within, &self.rounds).await }
         };
         let (response, route) = self.call(sending, span, send).await?;
         if let Some(route) = route {

@@ -31,8 +31,8 @@ use crate::service::kv::write::parse;
 use crate::service::kv::{message_size, throttle};
 use crate::service::limits;
 
-/// The shards of one call share a log sync, so their outcomes are usually microseconds apart.
-const LINGER: Duration = Duration::from_millis(1);
+/// The shards of one call share a log sync, so their outcomes are usually microseconds apart. This leaves room for a second sync.
+const LINGER: Duration = Duration::from_millis(4);
 
 /// The outcomes of a call's writes, as they come.
 pub type Outcomes = Pin<Box<dyn Stream<Item = Result<v1::WriteManyResponse, Status>> + Send>>;
