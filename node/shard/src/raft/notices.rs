@@ -17,6 +17,8 @@ use crate::command::Command;
 
 /// A notice waits so long for entries to go with.
 const LINGER: Duration = Duration::from_millis(20);
+/// Under load, a follower learns of commits and applies them at this interval.
+const APPLY_INTERVAL: Duration = Duration::from_millis(60);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
@@ -71,12 +73,12 @@ impl Announced {
         self.last.and_then(|(_, commit)| commit).map_or(0, |id| id.index) < self.awaited.0.load(Ordering::Relaxed)
     }
 
-    /// Advances the commit index in requests with entries only every [`LINGER`], so that the follower applies them in batches.
+    /// Advances the commit index in requests with entries only every [`APPLY_INTERVAL`], so that the follower applies them in batches.
     fn limit(&mut self, request: &mut Request, is_urgent: bool, now: Instant) {
         // The commit of these entries causes another request, so the follower never stays behind.
         let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
         match self.last {
-            Some((at, commit)) if is_followed && !is_urgent && now < at + LINGER => request.leader_commit = commit,
+            Some((at, commit)) if is_followed && !is_urgent && now < at + APPLY_INTERVAL => request.leader_commit = commit,
             _ => self.last = Some((now, request.leader_commit)),
         }
     }
@@ -152,9 +154,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn under_load_the_commit_index_advances_in_steps_unless_no_request_may_follow() {
-        let mut requests: Vec<_> = (0..5).map(|index| (8 * index, request(index, Some((index + 1, WRITES))))).collect();
-        requests.push((33, request(6, Some((6, WRITES)))));
-        assert_eq!(sent(requests).await, [(0, 1, 0), (8, 1, 0), (16, 1, 0), (24, 1, 3), (32, 1, 3), (33, 1, 6)]);
+        let mut requests: Vec<_> = (0..5).map(|index| (24 * index, request(index, Some((index + 1, WRITES))))).collect();
+        requests.push((97, request(6, Some((6, WRITES)))));
+        assert_eq!(sent(requests).await, [(0, 1, 0), (24, 1, 0), (48, 1, 0), (72, 1, 3), (96, 1, 3), (97, 1, 6)]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,10 +4,12 @@
 //! third of a write's cost and gain nothing. The leader learns that from the race itself: if entries were committed before the witness
 //! acknowledged them, it holds back the next request. If the witness is faster, or a data replica is down, no request is held back.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::select;
 use tokio::sync::Notify;
 
 use super::freshness::SteadyClock;
@@ -16,8 +18,10 @@ use super::notices::is_writes;
 use super::pace::until_next;
 use super::types::{Entry, payload_bytes};
 
-/// Entries gather for up to this long. It is also the longest time that a commit can wait for it, once, when a data replica stalls.
-const PAUSE: Duration = Duration::from_millis(25);
+/// Entries gather for up to this long.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pause ends after a step without a commit. If a data replica stalls, a commit therefore waits for at most two steps.
+const STEP: Duration = Duration::from_millis(12);
 /// A batch can end with an entry that the data replicas have only just received. They get this long to commit it.
 const GRACE: Duration = Duration::from_millis(1);
 /// The pause ends once this many entries are committed beyond the last acknowledgement that the leader has seen. Moves, merges and
@@ -69,7 +73,16 @@ impl CommitIndex {
         self.0.wake_at.store(limit, Ordering::SeqCst);
         if (sent.last_index..limit).contains(&self.get()) {
             // The pauses of all shards end together, so that their requests share a message and a sync.
-            let _ = tokio::time::timeout(until_next(PAUSE, steady()), reached).await;
+            let (reached, stalled) = (pin!(reached), pin!(self.stalled()));
+            let _ = tokio::time::timeout(until_next(PAUSE, steady()), select(reached, stalled)).await;
+        }
+    }
+
+    /// Returns after a step without a commit.
+    async fn stalled(&self) {
+        let mut before = None;
+        while before.replace(self.get()) != Some(self.get()) {
+            tokio::time::sleep(STEP).await;
         }
     }
 }
@@ -105,13 +118,20 @@ mod tests {
         indices.map(entry).collect()
     }
 
-    /// The pause after entries 3 to 5, if the commit index is `first` and reaches `later` after 10 ms.
-    async fn pause(first: u64, later: u64) -> Duration {
-        let (index, begun) = (CommitIndex::default(), tokio::time::Instant::now());
+    /// The pause after entries 3 to 5. The commit index starts at `first`, and takes the next of `later` every [`SOON`].
+    async fn pause(first: u64, later: impl IntoIterator<Item = u64>) -> Duration {
+        pause_on(tokio::time::Instant::now(), first, later).await
+    }
+
+    /// Returns the end of the pause on a clock that started at `begun`.
+    async fn pause_on(begun: tokio::time::Instant, first: u64, later: impl IntoIterator<Item = u64>) -> Duration {
+        let index = CommitIndex::default();
         index.advance(first);
         let commits = async {
-            tokio::time::sleep(SOON).await;
-            index.advance(later);
+            for committed in later {
+                tokio::time::sleep(SOON).await;
+                index.advance(committed);
+            }
         };
         let pause = async {
             let steady: SteadyClock = Arc::new(move || begun.elapsed());
@@ -126,27 +146,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_witness_waits_only_if_its_entries_were_committed_without_it() {
-        assert_eq!([pause(2, 2).await, pause(5, 5).await, pause(6, 7).await], [Duration::ZERO, PAUSE, PAUSE]);
-        assert_eq!(pause(4, 4).await, GRACE, "the data replicas did not commit the last entry");
+        assert_eq!([pause(2, []).await, pause(5, 6..30).await, pause(6, 7..30).await], [Duration::ZERO, PAUSE, PAUSE]);
+        assert_eq!(pause(4, []).await, GRACE, "the data replicas did not commit the last entry");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pause_ends_when_commits_stall() {
+        assert_eq!([pause(5, []).await, pause(5, [6]).await, pause(5, 6..9).await], [STEP, 2 * STEP, 4 * STEP]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn pauses_that_start_at_different_times_end_together() {
         let begun = tokio::time::Instant::now();
-        let steady: SteadyClock = Arc::new(move || begun.elapsed());
         let end = async |start| {
             tokio::time::sleep(start).await;
-            let index = CommitIndex::default();
-            index.advance(5);
-            index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
-            begun.elapsed()
+            pause_on(begun, 5, 6..30).await
         };
         assert_eq!(tokio::join!(end(SOON), end(2 * SOON)), (PAUSE, PAUSE));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_ends_before_the_witness_counts_as_lagging() {
-        assert_eq!([pause(5, 98).await, pause(5, 99).await, pause(99, 99).await], [PAUSE, SOON, Duration::ZERO]);
+        assert_eq!([pause(5, 80..99).await, pause(5, [99]).await, pause(99, []).await], [PAUSE, SOON, Duration::ZERO]);
     }
 
     #[test]
