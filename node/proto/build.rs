@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = [
         "thermocline/v1/kv.proto",
         "thermocline/v1/admin.proto",
+        "thermocline/v1/backup.proto",
         "thermocline/v1/security.proto",
         "thermocline/replica/v1/log.proto",
         "thermocline/replica/v1/replicas.proto",

@@ -32,6 +32,8 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod classify;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 pub mod heat;
 pub mod log;
 
@@ -82,7 +84,7 @@ pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;
 pub use replica::{
     ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash,
-    StagedExport, checksum,
+    StagedExport, TieredPage, TieredRecord, checksum,
 };
 pub use stats::{
     CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveTotal, TierReport,

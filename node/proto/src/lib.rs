@@ -35,6 +35,8 @@ pub const DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ther
 pub const MAX_KEY_BYTES: usize = 4 * 1024;
 /// The longest value a node takes, in bytes.
 pub const MAX_VALUE_BYTES: usize = 8 * 1024 * 1024;
+/// The largest message of the Backups service: a few MiB of records, a longest value and a heat digest.
+pub const MAX_BACKUP_MESSAGE_BYTES: usize = 32 * 1024 * 1024;
 /// The most keys in one [`v1::GetManyRequest`].
 pub const MAX_GET_MANY_KEYS: usize = 128;
 /// A write to a shard is over after so long, answered or not: its client does not send it again, and no node has it wait. Shards

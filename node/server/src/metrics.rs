@@ -148,6 +148,7 @@ definitions! {
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";
     CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate expires, or 0 if it has none.";
+    LAST_BACKUP = Gauge "thermocline_backup_last_success_timestamp_seconds" [] "Start time of the cluster's last complete backup that this node knows of, or 0.";
     AUTHENTICATION_FAILURES = Counter "thermocline_authentication_failures_total" ["reason"] "Refused connections and requests, by reason (handshake, certificate, plaintext, anonymous, password or throttled).";
 }
 

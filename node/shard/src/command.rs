@@ -12,7 +12,10 @@ use crate::job::JobChange;
 use crate::session::{ClientId, RequestId};
 use crate::{Epoch, MAX_WRITES_PER_ENTRY, NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 
+mod load;
 mod merging;
+
+pub use load::Load;
 
 /// A command.
 #[derive(Debug, Clone, PartialEq, Eq)]

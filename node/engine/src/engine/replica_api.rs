@@ -12,7 +12,9 @@ use crate::lease::{Holder, RangeLease};
 use crate::options::Durability;
 use crate::range::KeyRange;
 use crate::read::held::HeldSnapshot;
-use crate::replica::{ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, StagedExport};
+use crate::replica::{
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, StagedExport, TieredRecord,
+};
 use crate::write::batch::WriteOutcome;
 
 impl Engine {
@@ -36,6 +38,17 @@ impl Engine {
         durability: Durability,
     ) -> Result<Vec<WriteOutcome>> {
         self.inner.apply(entries, records, durability)
+    }
+
+    /// Inserts records directly into the tiers of their ranks, or the nearest ones with room. A key that exists keeps its value.
+    ///
+    /// It is not atomic, but repeating it with the same version completes it. As with [`apply`](Self::apply), the caller orders
+    /// all writes to these keys, and `version` is above those of earlier ones.
+    ///
+    /// # Errors
+    /// When the keys do not ascend, a record is too large, the range is fenced, or storage fails.
+    pub fn load(&self, records: &[TieredRecord], version: u64) -> Result<()> {
+        self.inner.load(records, version)
     }
 
     /// One of the caller's own records.

@@ -20,6 +20,7 @@ mod empty;
 mod evict;
 mod follow;
 pub(crate) mod journal;
+mod load;
 mod occupancy;
 #[cfg(test)]
 mod order_test;

@@ -9,6 +9,7 @@ mod install;
 mod manifest;
 mod packing;
 mod stage;
+mod tiered;
 mod wipe;
 
 pub(crate) use apply::caller_records;
@@ -19,3 +20,4 @@ pub use export::{Export, ExportPart};
 pub use hash::LogicalHash;
 pub use manifest::{ExportFile, ExportManifest};
 pub use stage::StagedExport;
+pub use tiered::{TieredPage, TieredRecord};

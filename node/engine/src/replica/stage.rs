@@ -125,7 +125,7 @@ impl Inner {
     }
 
     /// The tier of a rank, or the nearest slower one, or the slowest.
-    fn tier_for_rank(&self, rank: u32) -> usize {
+    pub(crate) fn tier_for_rank(&self, rank: u32) -> usize {
         self.tiers.iter().position(|t| t.identity.rank >= rank).unwrap_or(self.tiers.len() - 1)
     }
 }

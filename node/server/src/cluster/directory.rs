@@ -59,6 +59,11 @@ fn features_key() -> Bytes {
     [FIRST_OWN_KEY, b"features"].concat().into()
 }
 
+/// The key of the restore's state.
+fn restore_key() -> Bytes {
+    [FIRST_OWN_KEY, b"restore"].concat().into()
+}
+
 /// Where the shard is that begins at a key.
 fn index_key(start: &[u8]) -> Bytes {
     [FIRST_OWN_KEY, b"range/", start].concat().into()
@@ -126,6 +131,23 @@ impl Directory {
             }
         }
         Err(DirectoryError::Raced)
+    }
+
+    /// The state of the cluster's restore, and the condition that it is unchanged.
+    pub(crate) async fn restore_state(&self) -> Result<(Option<v1::RestoreState>, Expected), DirectoryError> {
+        let Some(found) = self.get(restore_key()).await? else { return Ok((None, Expected::Absent(true))) };
+        let state =
+            v1::RestoreState::decode(found.value).map_err(|_| DirectoryError::Damaged("the restore's state"))?;
+        Ok((Some(state), Expected::VersionEquals(found.version)))
+    }
+
+    /// Returns whether the condition held.
+    pub(crate) async fn set_restore_state(
+        &self,
+        state: &v1::RestoreState,
+        expected: Expected,
+    ) -> Result<bool, DirectoryError> {
+        self.put_if(restore_key(), state.encode_to_vec().into(), expected).await
     }
 
     /// Writes down where a shard is, unless something newer is there.

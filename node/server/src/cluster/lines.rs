@@ -8,8 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
+use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::v1::kv_client::KvClient;
-use thermocline_proto::{CLUSTER_METADATA, NODE_METADATA};
+use thermocline_proto::{CLUSTER_METADATA, MAX_BACKUP_MESSAGE_BYTES, NODE_METADATA};
 use thermocline_security::Dialer;
 use thermocline_shard::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -164,7 +165,7 @@ impl Lines {
     /// Forgets the connections to the addresses that `dialled` derives from those that a node advertises. Running calls go on.
     fn disconnect(&self, node: NodeId, dialled: impl Fn(&str) -> Option<String>) {
         let Some(entry) = self.book.node(node) else { return };
-        let addresses = [dialled(&entry.peer), dialled(&entry.kv)];
+        let addresses = [dialled(&entry.peer), dialled(&entry.kv), dialled(&entry.admin)];
         self.open.lock().retain(|(address, _), _| !addresses.iter().flatten().any(|gone| gone == address));
     }
 
@@ -185,6 +186,13 @@ impl Lines {
     pub fn kv(&self, node: NodeId) -> Result<KvClient<Channel>, LineError> {
         let channel = self.channel(self.kv_address(node)?, Lane::Data)?;
         Ok(KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The Backups service of a node. It is on the admin port, so a slow backup shares no connection with replication.
+    pub(crate) fn backups(&self, node: NodeId) -> Result<BackupsClient<Channel>, LineError> {
+        let entry = self.book.node(node).ok_or(LineError::Unknown(node))?;
+        let channel = self.channel(self.routes.resolve(node, entry.admin), Lane::Bulk)?;
+        Ok(BackupsClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
     }
 
     /// The `host:port` at which the data plane of a node is dialled.

@@ -5,7 +5,8 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::{
-    ACCEPT_ERRORS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, IO_SATURATION, SecurityMetrics,
+    ACCEPT_ERRORS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, IO_SATURATION, LAST_BACKUP,
+    SecurityMetrics,
 };
 
 /// The instruments of all listeners and devices.
@@ -14,6 +15,7 @@ pub(crate) struct ResourceMetrics {
     /// The latest sample, from 0 to 1.
     pub(crate) io_saturation: Gauge,
     pub(crate) security: SecurityMetrics,
+    pub(crate) last_backup: IntGauge,
     open: IntGaugeVec,
     limit: IntGaugeVec,
     dropped: IntCounterVec,
@@ -38,6 +40,7 @@ impl ResourceMetrics {
         Ok(Self {
             io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
             security: SecurityMetrics::new()?,
+            last_backup: IntGauge::with_opts(options(&LAST_BACKUP))?,
             open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
             limit: IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?,
             dropped: IntCounterVec::new(options(&CONNECTIONS_DROPPED), CONNECTIONS_DROPPED.labels)?,
@@ -60,8 +63,8 @@ impl ResourceMetrics {
     }
 
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
-        let collectors: [&dyn Collector; 5] =
-            [&self.io_saturation, &self.open, &self.limit, &self.dropped, &self.accept_errors];
+        let collectors: [&dyn Collector; 6] =
+            [&self.io_saturation, &self.open, &self.limit, &self.dropped, &self.accept_errors, &self.last_backup];
         collectors.into_iter().flat_map(|collector| collector.collect()).chain(self.security.collect()).collect()
     }
 }

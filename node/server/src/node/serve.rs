@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use thermocline_engine::Durability;
-use thermocline_proto::DESCRIPTOR_SET;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::v1::admin_server::AdminServer;
+use thermocline_proto::v1::backups_server::BackupsServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
 use thermocline_proto::v1::security_server::SecurityServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
+use thermocline_proto::{DESCRIPTOR_SET, MAX_BACKUP_MESSAGE_BYTES};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -29,6 +30,7 @@ use crate::cluster::{FeaturesService, ReplicasService, only_for};
 use crate::metrics::Metered;
 use crate::security::{Port, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
+use crate::service::backups::BackupsService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
 use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::{health, http};
@@ -79,7 +81,14 @@ impl Node {
         let statistics = StatisticsServer::new(StatisticsService::new(Arc::clone(&facade)));
         let admin = AdminService::new(Arc::clone(&facade), Arc::clone(&self.moves), self.accepting.clone());
         let admin = AdminServer::new(admin.with_checkpoint_directory(checkpoint_directory));
-        let with_admin_api = |routes: Routes| routes.add_service(admin.clone()).add_service(statistics.clone());
+        let backups = facade.cluster.clone().map(|cluster| {
+            BackupsServer::new(BackupsService::new(cluster, &facade.metrics, self.accepting.clone()))
+                .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES)
+        });
+        let with_admin_api = |routes: Routes| {
+            let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
+            backups.iter().cloned().fold(routes, Routes::add_service)
+        };
 
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);

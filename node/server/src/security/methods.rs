@@ -21,7 +21,7 @@ pub(super) fn role(path: &str) -> Role {
         | ("thermocline.v1.Reads", "GetMany")
         | ("thermocline.v1.Admin", "Status" | "Heat" | "Explain") => Role::Client,
         ("thermocline.v1.Admin", "Initialize") => Role::Member,
-        ("thermocline.v1.Admin" | "thermocline.v1.Statistics", _) => Role::Admin,
+        ("thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups", _) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         _ => Role::Member,
     }

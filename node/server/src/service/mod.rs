@@ -1,6 +1,7 @@
 //! The gRPC services: they check what a client sent, admit it, call the engine and put its answer into messages.
 
 pub mod admin;
+pub(crate) mod backups;
 pub mod consistency;
 pub mod convert;
 pub mod deadline;

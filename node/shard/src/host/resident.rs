@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::KeyRange;
+use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
 
 use super::proposer::{Proposer, Waiter, WriteError};
-use crate::command::Write;
-use crate::machine::{Answer, ShardStore};
+use crate::command::{Load, Write};
+use crate::machine::{Answer, Applied, ShardStore};
 use crate::raft::{ProposeError, RaftReplica, ReadIndexError, ShardView};
-use crate::{Replica, ReplicaId, Role, ShardDescriptor, ShardId};
+use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
 
 /// A replica on this node; by Raft, where nothing else is said.
 pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
@@ -193,6 +194,25 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
 
     fn other_leader(&self) -> Option<ReplicaId> {
         self.replica.group().leader.filter(|leader| *leader != self.replica.id())
+    }
+}
+
+impl<S: ShardStore> Resident<S> {
+    /// Proposes a [`Load`], at the rate that lagging replicas allow. Every member must support that command.
+    ///
+    /// # Errors
+    /// When another replica leads, or this one has stopped.
+    pub async fn load(&self, epoch: Epoch, request: LoadRecordsRequest) -> Result<Applied, ProposeError> {
+        let command = offload::blocking(|| Load::encode(epoch, request));
+        let (mut rates, began) = (self.rate.subscribe(), tokio::time::Instant::now());
+        loop {
+            let Some(rate) = *rates.borrow_and_update() else { break };
+            let paid_at = began + Duration::from_secs_f64(command.len() as f64 / rate.max(1) as f64);
+            if tokio::time::timeout_at(paid_at, rates.changed()).await.is_err() {
+                break;
+            }
+        }
+        self.replica.propose_encoded(command).await
     }
 }
 

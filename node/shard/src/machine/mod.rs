@@ -6,6 +6,7 @@
 
 mod answer;
 mod hashes;
+mod loading;
 mod memory_store;
 mod merging;
 mod records;
@@ -34,7 +35,7 @@ pub use splitting::Beginning;
 pub use store::{Exported, ExportedData, RangeOf, ShardStore, StoredRecord};
 
 use self::writing::Batch;
-use crate::command::{Command, DecodeError, Split};
+use crate::command::{Command, DecodeError, Load, Split};
 use crate::job::{JobChange, JobKind, Jobs};
 use crate::session::{Election, Sessions};
 use crate::{NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
@@ -231,8 +232,10 @@ impl<S: ShardStore> Machine<S> {
         let mut batch = Batch::default();
         for step in steps {
             let (replica, index) = (self.replica, step.index);
-            let command = step.command.map(Command::decode).transpose();
-            let command = command.map_err(|source| MachineError::Entry { replica, index, source })?;
+            let malformed = |source| MachineError::Entry { replica, index, source };
+            let load = step.command.as_ref().map_or(Ok(None), Load::decode).map_err(malformed)?;
+            let command =
+                step.command.filter(|_| load.is_none()).map(Command::decode).transpose().map_err(malformed)?;
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
             }
@@ -242,6 +245,11 @@ impl<S: ShardStore> Machine<S> {
                     self.pass_time(step.election, writes.at_millis, &mut batch);
                     self.plan_writes(applied.len(), index, writes, &mut batch);
                     Applied::Writes(Vec::with_capacity(room))
+                }
+                None if let Some(load) = &load => {
+                    // Earlier entries decide which of its keys exist.
+                    self.write(std::mem::take(&mut batch), &mut applied)?;
+                    self.load(index, load, &mut batch)?
                 }
                 // A witness has no data to write to, and leaves what was written to those who have.
                 Some(Command::Writes(_)) | None => Applied::Nothing,

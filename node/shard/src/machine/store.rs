@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use super::hashes::HashDone;
+use crate::command::Load;
 use bytes::Bytes;
 use thermocline_engine::{
     ApplyBatch, ApplyEntry, CallerRecord, Durability, Effort, Engine, EngineError, Export, KeyRange, LogicalHash,
-    StagedExport, WriteOutcome, give_way,
+    Mutation, StagedExport, WriteOutcome, give_way,
 };
 
 /// A record as a reader gets it.
@@ -75,6 +76,20 @@ pub trait ShardStore: Send + Sync + 'static {
         records: &mut dyn FnMut(&[WriteOutcome]) -> Vec<CallerRecord>,
     ) -> Result<Vec<WriteOutcome>, EngineError>;
 
+    /// Inserts the records whose keys are absent. Repeating it completes an interrupted call. The default ignores their placement.
+    ///
+    /// # Errors
+    /// When storage fails or refuses.
+    fn load(&self, load: &Load, version: u64) -> Result<(), EngineError> {
+        let mut mutations = Vec::new();
+        for record in &load.records {
+            if self.get(&record.key)?.is_none() {
+                mutations.push(Mutation::Put { key: record.key.clone(), value: record.value.clone() });
+            }
+        }
+        self.apply(&[ApplyEntry { version, conditions: Vec::new(), mutations }], &mut |_| Vec::new()).map(drop)
+    }
+
     /// The replicas' own records whose keys begin with `prefix`, in order.
     ///
     /// # Errors
@@ -128,6 +143,13 @@ impl ShardStore for Engine {
     ) -> Result<Vec<WriteOutcome>, EngineError> {
         // The log is synced: what a power loss takes here is applied again from there.
         self.apply_with(entries, records, Durability::Wal)
+    }
+
+    fn load(&self, load: &Load, version: u64) -> Result<(), EngineError> {
+        if !load.heat.is_empty() {
+            self.take_heat(&load.heat);
+        }
+        Self::load(self, &load.records, version)
     }
 
     fn records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, EngineError> {

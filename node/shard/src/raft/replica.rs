@@ -220,11 +220,15 @@ impl<S: ShardStore> RaftReplica<S> {
     /// # Errors
     /// When another replica leads, or this one has stopped.
     pub async fn propose(&self, command: &Command) -> Result<Applied, ProposeError> {
+        self.propose_encoded(EncodedCommand::from(command).0).await
+    }
+
+    pub(crate) async fn propose_encoded(&self, command: bytes::Bytes) -> Result<Applied, ProposeError> {
         // A witness that leads is about to hand over, and has no data to answer from.
         if self.role == Role::Witness {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: None });
         }
-        let written = self.raft.client_write(EncodedCommand::from(command)).await;
+        let written = self.raft.client_write(EncodedCommand(command)).await;
         written.map(|response| response.data).map_err(|error| self.refused(error))
     }
 

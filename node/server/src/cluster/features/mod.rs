@@ -20,17 +20,20 @@ pub(super) use service::supported_by;
 pub enum Feature {
     /// Leaders send their followers the hot keys of their faster tiers.
     PlacementHints,
+    /// The log command that loads restored records.
+    Restore,
 }
 
 impl Feature {
     /// The features that this build supports.
-    pub const SUPPORTED: &[Self] = &[Self::PlacementHints];
+    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::PlacementHints => "placement-hints",
+            Self::Restore => "restore",
         }
     }
 }

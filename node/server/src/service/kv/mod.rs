@@ -11,7 +11,7 @@ mod prime;
 mod read;
 mod scan;
 mod sharded;
-mod throttle;
+pub(super) mod throttle;
 mod write;
 
 use std::sync::Arc;

@@ -30,7 +30,11 @@ pub(super) fn is_stalled(engine: &Engine) -> bool {
 }
 
 /// Waits for the delay and then for the end of a write stall. A refusal is RESOURCE_EXHAUSTED: nothing was written.
-pub(super) async fn wait(engine: &Engine, delay: Duration, deadline: Option<Instant>) -> Result<(), Status> {
+pub(in crate::service) async fn wait(
+    engine: &Engine,
+    delay: Duration,
+    deadline: Option<Instant>,
+) -> Result<(), Status> {
     let latest = Instant::now() + LONGEST_WAIT;
     let room = async {
         tokio::time::sleep(delay).await;

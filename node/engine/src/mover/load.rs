@@ -1,0 +1,117 @@
+//! Loads records directly into their tiers, for a restore.
+//!
+//! A record enters a slower tier only under a lease (I4), and only if no tier has its key, not even as a tombstone (I2). Existing
+//! keys are skipped, so a load that a crash interrupted can be repeated and needs no journal.
+
+use std::time::Duration;
+
+use super::chunk::Candidate;
+use super::copy::CopyAs;
+use crate::engine::Inner;
+use crate::error::{EngineError, Result};
+use crate::format::keys;
+use crate::format::record::RecordKind;
+use crate::lease::{Holder, RangeLease};
+use crate::options::Durability;
+use crate::placement::MAX_COUNT;
+use crate::range::KeyRange;
+use crate::replica::{ApplyEntry, TieredRecord};
+use crate::write::batch::{Mutation, check_key, check_value};
+
+/// A replica cannot refuse a committed load. Without a lease after this long, the records go to the fastest tier.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Inner {
+    pub(crate) fn load(&self, records: &[TieredRecord], version: u64) -> Result<()> {
+        let Some(range) = checked_range(records)? else { return Ok(()) };
+        self.database.check()?;
+        self.versions.observe(&self.database, version)?;
+        let lease = match self.leases.acquire(&self.database, &range, Holder::RangeOperation, LEASE_TIMEOUT) {
+            Err(EngineError::RangeHeld { .. }) => None,
+            lease => Some(lease?),
+        };
+        self.fences.admit(&range, false)?;
+        let by_tier = self.assign_tiers(records, lease.is_some())?;
+        // The lease ends here, because the write to the fastest tier may wait for an eviction.
+        if let Some(lease) = lease {
+            self.loads.note_range(&range, version);
+            let loaded =
+                (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));
+            self.row_cache.renew(&range);
+            loaded?;
+        }
+        let put = |record: &&TieredRecord| Mutation::Put { key: record.key.clone(), value: record.value.clone() };
+        let entry = ApplyEntry { version, conditions: Vec::new(), mutations: by_tier[0].iter().map(put).collect() };
+        self.apply(&[entry], |_| Vec::new(), Durability::Wal)?;
+        // The slowest tier has no sketch.
+        for (tier, records) in by_tier.iter().enumerate().take(by_tier.len() - 1) {
+            for record in records.iter().filter(|record| record.reads > 0) {
+                self.placement.follow(tier, &record.key, record.reads.min(MAX_COUNT));
+            }
+        }
+        Ok(())
+    }
+
+    /// The records whose keys are absent, by tier.
+    fn assign_tiers<'a>(&self, records: &'a [TieredRecord], is_leased: bool) -> Result<Vec<Vec<&'a TieredRecord>>> {
+        let mut room: Vec<u64> = (0..self.tiers.len()).map(|tier| self.room_for_load(tier)).collect();
+        let mut by_tier = vec![Vec::new(); room.len()];
+        for record in records {
+            let bytes = (record.key.len() + record.value.len()) as u64;
+            let tier = match self.find(&record.key, false)? {
+                Some(found) if found.kind != RecordKind::Tombstone => continue,
+                None if is_leased => nearest_with_room(&room, self.tier_for_rank(record.rank), bytes),
+                _ => 0,
+            };
+            room[tier] = room[tier].saturating_sub(bytes);
+            by_tier[tier].push(record);
+        }
+        Ok(by_tier)
+    }
+
+    /// The bytes that a tier takes without evicting.
+    fn room_for_load(&self, tier: usize) -> u64 {
+        let occupancy = self.occupancy(tier);
+        let limit = if tier + 1 == self.tiers.len() { occupancy.limit() } else { occupancy.high_mark() };
+        if self.accepts_moves(tier) { limit.saturating_sub(occupancy.used) } else { 0 }
+    }
+
+    fn load_slower(&self, lease: &RangeLease, tier: usize, records: &[&TieredRecord], version: u64) -> Result<()> {
+        let candidate = |record: &&TieredRecord| Candidate {
+            data_key: keys::encode(&record.key).to_vec(),
+            kind: RecordKind::Value,
+            version,
+            payload: record.value.to_vec(),
+        };
+        let candidates: Vec<_> = records.iter().map(candidate).collect();
+        let copies: Vec<_> = candidates.iter().map(|candidate| (candidate, CopyAs::Value)).collect();
+        self.copy_down(lease, tier, &copies).map(drop)
+    }
+}
+
+/// The smallest range with all keys; `None` without records.
+fn checked_range(records: &[TieredRecord]) -> Result<Option<KeyRange>> {
+    records.iter().try_for_each(|record| check_key(&record.key).and_then(|()| check_value(&record.value)))?;
+    if !records.is_sorted_by(|left, right| left.key < right.key) {
+        return Err(EngineError::Invalid("the keys of a load must ascend".to_owned()));
+    }
+    let ends = records.first().zip(records.last());
+    Ok(ends.map(|(first, last)| KeyRange::single(&first.key).hull(&KeyRange::single(&last.key))))
+}
+
+/// The wanted tier, else a slower one, else a faster one. If all are full it is the fastest, which then applies backpressure.
+fn nearest_with_room(room: &[u64], wanted: usize, bytes: u64) -> usize {
+    (wanted..room.len()).chain((0..wanted).rev()).find(|tier| room[*tier] >= bytes).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_record_overflows_to_a_slower_tier_before_a_faster_one() {
+        for (room, wanted, tier) in [([9, 9, 9], 1, 1), ([9, 1, 9], 1, 2), ([9, 9, 1], 2, 1), ([1, 1, 1], 2, 0)] {
+            assert_eq!(nearest_with_room(&room, wanted, 5), tier, "{room:?}");
+        }
+    }
+}

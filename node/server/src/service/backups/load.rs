@@ -1,0 +1,56 @@
+//! Proposes restored records to their shard.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_engine::Engine;
+use thermocline_proto::v1;
+use thermocline_shard::ShardDescriptor;
+use thermocline_shard::host::Resident;
+use thermocline_shard::machine::{Answer, Applied};
+use tonic::Status;
+
+use super::{unavailable, user_key};
+use crate::cluster::{Cluster, Feature};
+use crate::service::kv::throttle;
+use crate::service::limits;
+
+/// Leaves a shard half of all versions.
+const MAX_VERSION_FLOOR: u64 = u64::MAX / 2;
+
+/// Refuses a request that a replica could not apply. Returns its first key.
+pub(super) fn check(request: &v1::LoadRecordsRequest) -> Result<Bytes, Status> {
+    for record in &request.records {
+        limits::key("records.key", &record.key)?;
+        limits::value("records.value", &record.value)?;
+        user_key(&record.key)?;
+    }
+    if request.version_floor > MAX_VERSION_FLOOR {
+        return Err(Status::invalid_argument("version_floor must be under 2^63"));
+    }
+    let first = request.records.first().filter(|_| request.records.is_sorted_by(|left, right| left.key < right.key));
+    Ok(first
+        .ok_or_else(|| Status::invalid_argument("records must not be empty, and their keys must ascend"))?
+        .key
+        .clone())
+}
+
+/// Loads the leading records that belong to the shard.
+pub(super) async fn propose(
+    cluster: &Cluster,
+    resident: &Resident<Engine>,
+    descriptor: &ShardDescriptor,
+    mut request: v1::LoadRecordsRequest,
+) -> Result<v1::LoadRecordsResponse, Status> {
+    // A new cluster enables the feature within seconds, so the caller is to retry.
+    cluster.book.require(Feature::Restore).map_err(unavailable)?;
+    throttle::wait(cluster.host.store(), Duration::ZERO, None).await?;
+    request.records.retain(|record| descriptor.range.contains(&record.key));
+    let records = request.records.len() as u64;
+    match resident.load(descriptor.epoch, request).await.map_err(unavailable)? {
+        Applied::Writes(answers) if matches!(answers[..], [Answer::Written { .. }]) => {
+            Ok(v1::LoadRecordsResponse { records })
+        }
+        refused => Err(Status::unavailable(format!("{} changed during the load: {refused:?}", descriptor.shard))),
+    }
+}

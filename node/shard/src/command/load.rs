@@ -1,0 +1,55 @@
+//! The log command of a restore. It is separate because [`Command`](super::Command) is exhaustive.
+
+use bytes::Bytes;
+use prost::Message;
+use thermocline_engine::TieredRecord;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1;
+
+use super::DecodeError;
+use crate::Epoch;
+
+/// Inserts records into their tiers, unless their keys exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Load {
+    /// The epoch that it was routed by.
+    pub epoch: Epoch,
+    /// With ascending keys.
+    pub records: Vec<TieredRecord>,
+    /// The shard's versions are above this one from here on.
+    pub version_floor: u64,
+    /// A heat digest, or empty.
+    pub heat: Bytes,
+}
+
+impl Load {
+    /// The command for a request. The caller has checked the order and the sizes of its records.
+    #[must_use]
+    pub fn encode(epoch: Epoch, request: v1::LoadRecordsRequest) -> Bytes {
+        let v1::LoadRecordsRequest { records, version_floor, heat, .. } = request;
+        let load = wire::Load { epoch: epoch.0, records, version_floor, heat };
+        wire::LoadCommand { load: Some(load) }.encode_to_vec().into()
+    }
+
+    /// `None` if the bytes are another command.
+    ///
+    /// # Errors
+    /// When they are a malformed load.
+    pub fn decode(bytes: &Bytes) -> Result<Option<Self>, DecodeError> {
+        /// Field 10, with a length.
+        const TAG: u8 = 10 << 3 | 2;
+        if bytes.first() != Some(&TAG) {
+            return Ok(None);
+        }
+        let record = |v1::TieredRecord { key, value, rank, reads }| {
+            TieredRecord::new(key, value, rank, u8::try_from(reads).unwrap_or(u8::MAX))
+        };
+        Ok(wire::LoadCommand::decode(bytes.clone())?.load.map(|load| Self {
+            epoch: Epoch(load.epoch),
+            records: load.records.into_iter().map(record).collect(),
+            version_floor: load.version_floor,
+            heat: load.heat,
+        }))
+    }
+}
