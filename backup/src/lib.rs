@@ -1,1 +1,38 @@
-//! Backup repositories in S3 or a directory.
+//! Backup and restore between a cluster and a repository in S3 or a directory (docs/operations/backup.md).
+//!
+//! The calling process moves the data, so nodes need neither the repository nor its credentials. [`back_up`] exports one shard after
+//! the other from a [`Cluster`] into a [`Repository`], and [`restore`] loads them into another one. [`Retention`] selects expired
+//! backups, and [`Repository::collect_garbage`] frees their space.
+//!
+//! Reading order: `format` and `manifest` (the stored formats), `chunk` (boundaries and patches), `store` and `repository` (I/O),
+//! `backing_up`, `restoring`, then `lock` and `garbage`.
+
+mod backing_up;
+mod chunk;
+mod cluster;
+mod error;
+mod format;
+mod garbage;
+mod location;
+mod lock;
+mod manifest;
+mod progress;
+mod repository;
+mod restoring;
+mod retention;
+mod schedule;
+mod shard_writer;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use backing_up::{BackupRequest, back_up};
+pub use cluster::Cluster;
+pub use error::{Error, Result};
+pub use location::{Location, S3Access};
+pub use manifest::{BackupName, Summary};
+pub use progress::{Monitor, Progress};
+pub use repository::{Listing, Repository};
+pub use restoring::{restore, verify};
+pub use retention::Retention;
+pub use schedule::Schedule;

@@ -3,8 +3,11 @@
 //! [`args::Command`] is public and exhaustive, so a new variant would break programs that match on it. A new command becomes a
 //! variant of [`AnyCommand`] instead.
 
+mod backup;
+
 use clap::{Args, Parser, Subcommand};
 
+pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments};
 use crate::{args, context::ClientOptions, exit_code::EXIT_CODE_HELP};
 
 /// Read, write and inspect a Thermocline cluster, or run one on this host.
@@ -31,6 +34,10 @@ pub enum AnyCommand {
     Base(Box<args::Command>),
     /// Show each node's engine statistics: operations, traffic, caches, SST files, flushes and compactions
     Stats(StatsArguments),
+    /// Back up the cluster to S3 or a directory, or list, verify or delete backups
+    Backup(BackupArguments),
+    /// Restore a backup into an empty cluster
+    Restore(RestoreArguments),
 }
 
 impl AnyCommand {

@@ -1,6 +1,7 @@
 //! The commands, one file each. Each takes the context and its own options and returns how it ended.
 
 mod auxiliary;
+mod backup;
 mod bench;
 mod columns;
 mod completion;
@@ -69,6 +70,8 @@ async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) 
     match command {
         AnyCommand::Base(command) => Box::pin(dispatch_base(context, *command, added)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,
+        AnyCommand::Backup(arguments) => Box::pin(backup::backup(context, &arguments)).await,
+        AnyCommand::Restore(arguments) => Box::pin(backup::restore(context, &arguments)).await,
     }
 }
 

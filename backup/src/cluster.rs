@@ -1,0 +1,97 @@
+//! Calls to a cluster's Backups service. After a failure, the next attempt goes to another node.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thermocline_proto::v1::backups_client::BackupsClient;
+use thermocline_proto::{MAX_BACKUP_MESSAGE_BYTES, v1};
+use thermocline_security::Authenticated;
+use tonic::{Code, Response, Status};
+
+use crate::error::{Error, Result};
+use crate::progress::{Failure, Monitor};
+
+/// Longer than a node holds back a load during a write stall.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+pub(crate) type Client = BackupsClient<Authenticated>;
+
+/// The source of a backup, or the target of a restore.
+pub struct Cluster {
+    nodes: Box<dyn Fn() -> Vec<Authenticated> + Send + Sync>,
+    /// The number of failed calls, which selects the node, and the connection to it.
+    current: Mutex<(usize, Option<Authenticated>)>,
+    monitor: Monitor,
+}
+
+impl Cluster {
+    /// `nodes` returns channels to the admin API of one or more nodes. It is called again after each failure.
+    pub fn new(nodes: impl Fn() -> Vec<Authenticated> + Send + Sync + 'static, monitor: Monitor) -> Self {
+        Self { nodes: Box::new(nodes), current: Mutex::default(), monitor }
+    }
+
+    /// The name of the backup whose restore has finished in this cluster.
+    ///
+    /// # Errors
+    /// If the cluster is unavailable.
+    pub async fn restored_from(&self) -> Result<Option<String>> {
+        Ok(self.describe().await?.restore.filter(|state| state.done).map(|state| state.backup_name))
+    }
+
+    pub(crate) async fn describe(&self) -> Result<v1::ClusterDescription> {
+        let send = |mut client: Client, request| async move { client.describe_cluster(request).await };
+        self.call("read the cluster's state", v1::DescribeClusterRequest {}, send).await
+    }
+
+    pub(crate) async fn call<R: Clone, T, Sent>(
+        &self,
+        attempt: &'static str,
+        request: R,
+        send: impl Fn(Client, R) -> Sent,
+    ) -> Result<T>
+    where
+        Sent: Future<Output = Result<Response<T>, Status>>,
+    {
+        let once = || async {
+            let response = in_time(async { send(self.client()?, request.clone()).await }).await;
+            response.map(Response::into_inner).map_err(|status| self.failed(attempt, status))
+        };
+        Box::pin(self.monitor.retry(once)).await
+    }
+
+    fn client(&self) -> Result<Client, Status> {
+        let (failures, channel) = &mut *self.current.lock();
+        if channel.is_none() {
+            let nodes = (self.nodes)();
+            *channel = nodes.get(*failures % nodes.len().max(1)).cloned();
+        }
+        let channel = channel.clone().ok_or_else(|| Status::unavailable("no node is reachable"))?;
+        Ok(Client::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
+    }
+
+    pub(crate) fn failed(&self, attempt: &'static str, status: Status) -> Failure {
+        let mut current = self.current.lock();
+        *current = (current.0 + 1, None);
+        let error = |status| Error::Cluster { attempt, status: Box::new(status) };
+        match status.code() {
+            Code::Unimplemented => Failure::Permanent(error(Status::unimplemented(
+                "a node is standalone, or runs a version without backups",
+            ))),
+            Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated
+            | Code::DataLoss => Failure::Permanent(error(status)),
+            _ => Failure::Transient(error(status)),
+        }
+    }
+}
+
+pub(crate) fn header(description: &v1::ClusterDescription) -> Option<v1::BackupHeader> {
+    Some(v1::BackupHeader { cluster_id: description.cluster_id.clone(), forwarded: false })
+}
+
+pub(crate) async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let late = |_| Status::deadline_exceeded(format!("the node did not respond within {TIMEOUT:?}"));
+    tokio::time::timeout(TIMEOUT, call).await.map_err(late)?
+}

@@ -1,0 +1,77 @@
+//! Why a backup or a restore failed. No error contains credentials.
+
+/// The result of this crate's operations.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A URL, name, schedule or setting is not allowed.
+    #[error("{0}")]
+    Invalid(String),
+    /// The state of the cluster or the repository does not allow the operation.
+    #[error("{0}")]
+    Refused(String),
+    /// The repository has no such backup.
+    #[error("{0}")]
+    NoBackup(String),
+    /// A request to the repository failed.
+    #[error("cannot {attempt} {object}")]
+    Store {
+        /// The operation.
+        attempt: &'static str,
+        /// The object's URL.
+        object: String,
+        /// The cause, without the server's response body.
+        source: std::io::Error,
+    },
+    /// The object with this URL does not exist.
+    #[error("the object {0} is missing")]
+    Missing(String),
+    /// An object cannot be used.
+    #[error("the object {object} is damaged: {problem}")]
+    Damaged {
+        /// The object's URL.
+        object: String,
+        /// The failed check.
+        problem: String,
+    },
+    /// A call to the cluster failed.
+    #[error("cannot {attempt}: {}", status.message())]
+    Cluster {
+        /// The operation.
+        attempt: &'static str,
+        /// The last response.
+        status: Box<tonic::Status>,
+    },
+    /// The repository's lock was not renewed in time.
+    #[error("the lock {0} has expired, because this process was stalled or could not reach the repository; try again")]
+    LockExpired(String),
+    /// A manifest cannot be written as JSON.
+    #[error("cannot encode the manifest")]
+    Encode(#[from] serde_json::Error),
+    /// A worker thread ended without a result.
+    #[error("cannot encode or decode an object")]
+    Worker(#[from] tokio::task::JoinError),
+}
+
+impl Error {
+    pub(crate) const fn is_damage(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Damaged { .. })
+    }
+}
+
+/// `None` in place of a missing or damaged object.
+pub(crate) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.is_damage() => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// An error and its causes on one line, without repetitions.
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
+    causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
+}

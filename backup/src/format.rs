@@ -1,0 +1,113 @@
+//! The objects of format version 1. Each is a Protocol Buffers message, compressed with LZ4 and named by the SHA-256 of the result.
+
+use bytes::Bytes;
+use prost::Message;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+/// No object is larger, compressed or not.
+pub(crate) const MAX_OBJECT_BYTES: u64 = 32 << 20;
+pub(crate) const OBJECTS: &str = "objects";
+
+#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
+pub(crate) struct ObjectRef {
+    /// In lowercase hex.
+    #[prost(string, tag = "1")]
+    pub sha256: String,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+}
+
+impl ObjectRef {
+    pub(crate) fn path(&self) -> String {
+        format!("{OBJECTS}/{}/{}", self.sha256.get(..2).unwrap_or_default(), self.sha256)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Record {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: Bytes,
+}
+
+/// Records in key order, or a patch to such a chunk.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Chunk {
+    #[prost(message, repeated, tag = "1")]
+    pub records: Vec<Record>,
+    /// In a patch: the ascending positions of the base's records that are deleted or replaced.
+    #[prost(uint32, repeated, tag = "2")]
+    pub dropped: Vec<u32>,
+}
+
+/// A chunk's objects and its placement. They are separate, so that a tier move changes no chunk.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct ChunkRef {
+    #[prost(message, required, tag = "1")]
+    pub base: ObjectRef,
+    #[prost(message, optional, tag = "2")]
+    pub patch: Option<ObjectRef>,
+    /// The name that the patched chunk would have as one object.
+    #[prost(string, tag = "3")]
+    pub sha256: String,
+    #[prost(bytes = "vec", tag = "4")]
+    pub last_key: Vec<u8>,
+    /// One for each record.
+    #[prost(uint32, repeated, tag = "5")]
+    pub ranks: Vec<u32>,
+    /// One for each record.
+    #[prost(uint32, repeated, tag = "6")]
+    pub reads: Vec<u32>,
+}
+
+impl ChunkRef {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        std::iter::once(&self.base).chain(&self.patch)
+    }
+}
+
+/// A part of a shard's index.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Page {
+    #[prost(message, repeated, tag = "1")]
+    pub chunks: Vec<ChunkRef>,
+}
+
+/// An object as it is stored.
+pub(crate) struct Sealed {
+    pub reference: ObjectRef,
+    pub bytes: Bytes,
+}
+
+pub(crate) fn seal(message: &impl Message) -> Sealed {
+    let bytes = lz4_flex::block::compress_prepend_size(&message.encode_to_vec());
+    Sealed { reference: ObjectRef { sha256: sha256(&bytes), size: bytes.len() as u64 }, bytes: bytes.into() }
+}
+
+/// The message, or the check that the object fails.
+pub(crate) fn unseal<M: Message + Default>(object: &Sealed) -> Result<M, String> {
+    if sha256(&object.bytes) != object.reference.sha256 {
+        return Err("its SHA-256 checksum does not match".to_owned());
+    }
+    let (size, block) = lz4_flex::block::uncompressed_size(&object.bytes).map_err(|error| error.to_string())?;
+    if size as u64 > MAX_OBJECT_BYTES {
+        return Err(format!("it would decompress to {size} bytes"));
+    }
+    let plain = lz4_flex::block::decompress(block, size).map_err(|error| error.to_string())?;
+    M::decode(Bytes::from(plain)).map_err(|error| error.to_string())
+}
+
+pub(crate) fn sha256(bytes: &[u8]) -> String {
+    hex(digest(&SHA256, bytes).as_ref())
+}
+
+/// Keeps the order of keys.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect()
+}

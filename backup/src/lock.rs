@@ -1,0 +1,96 @@
+//! Keeps garbage collection from deleting objects that a running backup uses.
+//!
+//! A process writes its lock object and then lists the others, so of two that conflict, at least one sees the other. All times are
+//! modification times in the repository. A holder gives up long before others ignore its lock.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::error::{Error, Result, chain};
+use crate::format::sha256;
+use crate::store::Store;
+
+const LOCKS: &str = "locks";
+const RENEW_EVERY: Duration = Duration::from_mins(1);
+/// A longer gap between two renewals ends the operation.
+const VALID_FOR: Duration = Duration::from_mins(7);
+const STALE_AFTER: Duration = Duration::from_mins(15);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Shared,
+    Exclusive,
+}
+
+pub(crate) struct Lock<'a> {
+    store: &'a Store,
+    mode: Mode,
+    /// The path without its extension.
+    stem: String,
+    renewed: Mutex<Option<SystemTime>>,
+}
+
+impl<'a> Lock<'a> {
+    /// A holder runs one operation at a time, so it ignores locks that it left behind.
+    pub(crate) fn new(store: &'a Store, mode: Mode, holder: &str) -> Self {
+        Self { store, mode, stem: format!("{LOCKS}/{}", sha256(holder.as_bytes())), renewed: Mutex::default() }
+    }
+
+    fn path(&self) -> String {
+        format!("{}.{}", self.stem, if self.mode == Mode::Shared { "shared" } else { "exclusive" })
+    }
+
+    /// Writes the lock, and proves that it has been valid since its first write.
+    async fn renew(&self) -> Result<SystemTime> {
+        self.store.put(&self.path(), Bytes::new()).await?;
+        let now = self.store.modified(&self.path()).await?;
+        let mut renewed = self.renewed.lock();
+        if renewed.is_some_and(|before| now > before + VALID_FOR) {
+            return Err(Error::LockExpired(self.store.url(&self.path())));
+        }
+        Ok(*renewed.insert(now))
+    }
+
+    /// Runs a change that is safe only under the lock. Its retries end before the lock can become stale.
+    pub(crate) async fn guard<T>(&self, change: impl Future<Output = Result<T>>) -> Result<T> {
+        self.renew().await?;
+        tokio::time::timeout(VALID_FOR, change).await.map_err(|_| Error::LockExpired(self.store.url(&self.path())))?
+    }
+
+    /// Writes the lock, and returns the URL of a conflicting one. Only `None` grants access.
+    pub(crate) async fn conflict(&self) -> Result<Option<String>> {
+        let now = self.renew().await?;
+        for other in self.store.list(LOCKS).await?.objects {
+            let path = other.location.as_ref();
+            let is_live = now < SystemTime::from(other.last_modified) + STALE_AFTER;
+            let excludes = self.mode == Mode::Exclusive || path.ends_with(".exclusive");
+            if is_live && excludes && !path.starts_with(&self.stem) {
+                return Ok(Some(self.store.url(path)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Renews the lock while `work` runs, and removes it afterwards.
+    pub(crate) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let renewals = async {
+            loop {
+                tokio::time::sleep(RENEW_EVERY).await;
+                if let Err(error) = self.renew().await {
+                    return error;
+                }
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = work => outcome,
+            error = renewals => Err(error),
+        };
+        if let Ok(Err(error)) = tokio::time::timeout(RELEASE_TIMEOUT, self.store.delete(&self.path())).await {
+            tracing::debug!(error = chain(&error), "cannot remove a lock; it will expire");
+        }
+        outcome
+    }
+}

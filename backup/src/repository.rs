@@ -1,0 +1,168 @@
+//! A repository: manifests, and the content-addressed objects that they share.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prost::Message;
+use thermocline_proto::v1::TieredRecord;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use crate::chunk;
+use crate::error::{Error, Result};
+use crate::format::{self, Chunk, ChunkRef, MAX_OBJECT_BYTES, ObjectRef, Record, Sealed};
+use crate::location::{Location, S3Access};
+use crate::manifest::{BackupName, MANIFESTS, Manifest, Summary};
+use crate::progress::Monitor;
+use crate::store::Store;
+
+pub(crate) const MAX_MANIFEST_BYTES: u64 = 64 << 20;
+
+/// The backups at one URL.
+pub struct Repository {
+    pub(crate) store: Store,
+    bytes_per_second: Option<u64>,
+    /// When the bandwidth limit has covered all transfers so far.
+    paid_at: Mutex<Instant>,
+}
+
+/// The content of a repository.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The complete backups, oldest first.
+    pub backups: Vec<Summary>,
+    /// One error for each damaged manifest.
+    pub damaged: Vec<Error>,
+}
+
+impl Listing {
+    /// The backups, if no manifest is damaged.
+    ///
+    /// # Errors
+    /// The first damaged manifest.
+    pub fn intact(self) -> Result<Vec<Summary>> {
+        self.damaged.into_iter().next().map_or(Ok(self.backups), Err)
+    }
+}
+
+impl Repository {
+    /// Sends no request yet. `bytes_per_second` limits the uploads and downloads together.
+    ///
+    /// # Errors
+    /// If the settings are unusable.
+    pub fn open(
+        location: Location,
+        access: &S3Access,
+        bytes_per_second: Option<u64>,
+        monitor: Monitor,
+    ) -> Result<Self> {
+        Ok(Self { store: Store::open(location, access, monitor)?, bytes_per_second, paid_at: Instant::now().into() })
+    }
+
+    /// Reads all manifests.
+    ///
+    /// # Errors
+    /// If the repository is unreachable, or has a newer format.
+    pub async fn list(&self) -> Result<Listing> {
+        let mut listing = Listing::default();
+        for object in self.store.list(MANIFESTS).await?.objects {
+            let name = object.location.filename().and_then(|file| file.strip_suffix(".json")?.parse().ok());
+            let Some(name) = name else { continue };
+            match self.manifest(&name).await {
+                Ok(manifest) => listing.backups.push(manifest.summary),
+                // It was deleted meanwhile.
+                Err(Error::NoBackup(_)) => {}
+                Err(error) if error.is_damage() => listing.damaged.push(error),
+                Err(error) => return Err(error),
+            }
+        }
+        listing.backups.sort_by_key(|backup| backup.started_at);
+        Ok(listing)
+    }
+
+    /// Deletes a backup's manifest. [`collect_garbage`](Self::collect_garbage) frees its space.
+    ///
+    /// # Errors
+    /// If there is no such backup, or the repository is unreachable.
+    pub async fn delete(&self, name: &BackupName) -> Result<()> {
+        self.store.head(&name.path()).await?.ok_or_else(|| self.no_backup(name))?;
+        self.store.delete(&name.path()).await
+    }
+
+    fn no_backup(&self, name: &BackupName) -> Error {
+        Error::NoBackup(format!("there is no complete backup {name}: {} is missing", self.store.url(&name.path())))
+    }
+
+    pub(crate) async fn manifest(&self, name: &BackupName) -> Result<Manifest> {
+        let bytes = match self.store.get(&name.path(), MAX_MANIFEST_BYTES).await {
+            Err(Error::Missing(_)) => return Err(self.no_backup(name)),
+            bytes => bytes?,
+        };
+        let mut manifest = Manifest::decode(&bytes, &self.store.url(&name.path()))?;
+        // The file may have been copied or renamed.
+        manifest.summary.name = name.clone();
+        Ok(manifest)
+    }
+
+    /// The named backup, or else the newest. A damaged manifest could be the newest, so it is an error.
+    pub(crate) async fn select(&self, name: Option<BackupName>) -> Result<Manifest> {
+        let none = || Error::NoBackup(format!("{} has no complete backup", self.store.location));
+        let name = match name {
+            Some(name) => name,
+            None => self.list().await?.intact()?.pop().ok_or_else(none)?.name,
+        };
+        self.manifest(&name).await
+    }
+
+    pub(crate) async fn contains(&self, object: &ObjectRef) -> Result<bool> {
+        Ok(self.store.head(&object.path()).await?.is_some_and(|found| found.size == object.size))
+    }
+
+    /// Uploads an object unless it exists.
+    pub(crate) async fn write(&self, object: Sealed) -> Result<ObjectRef> {
+        if self.contains(&object.reference).await? { Ok(object.reference) } else { self.upload(object).await }
+    }
+
+    pub(crate) async fn upload(&self, Sealed { reference, bytes }: Sealed) -> Result<ObjectRef> {
+        self.pace(reference.size).await;
+        self.store.put(&reference.path(), bytes).await?;
+        self.store.monitor.update(|progress| progress.uploaded_bytes += reference.size);
+        Ok(reference)
+    }
+
+    /// Downloads an object and verifies its checksum.
+    pub(crate) async fn read<M: Message + Default + 'static>(&self, object: &ObjectRef) -> Result<M> {
+        let size = object.size.min(MAX_OBJECT_BYTES);
+        self.pace(size).await;
+        let sealed = Sealed { reference: object.clone(), bytes: self.store.get(&object.path(), size).await? };
+        spawn_blocking(move || format::unseal(&sealed)).await?.map_err(|problem| self.damaged(object, problem))
+    }
+
+    pub(crate) async fn read_chunk(&self, chunk: ChunkRef) -> Result<Vec<TieredRecord>> {
+        let base: Chunk = self.read(&chunk.base).await?;
+        let records = match &chunk.patch {
+            Some(patch) => chunk::apply(base, self.read(patch).await?),
+            None => base.records,
+        };
+        if records.len() != chunk.ranks.len() || records.len() != chunk.reads.len() {
+            return Err(self.damaged(&chunk.base, "its number of records differs from the index".to_owned()));
+        }
+        let placed = records.into_iter().zip(chunk.ranks).zip(chunk.reads);
+        Ok(placed.map(|((Record { key, value }, rank), reads)| TieredRecord { key, value, rank, reads }).collect())
+    }
+
+    fn damaged(&self, object: &ObjectRef, problem: String) -> Error {
+        Error::Damaged { object: self.store.url(&object.path()), problem }
+    }
+
+    async fn pace(&self, bytes: u64) {
+        let Some(rate) = self.bytes_per_second.filter(|rate| *rate > 0) else { return };
+        let until = {
+            let mut paid_at = self.paid_at.lock();
+            *paid_at = Instant::now().max(*paid_at) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            *paid_at
+        };
+        tokio::time::sleep_until(until).await;
+    }
+}

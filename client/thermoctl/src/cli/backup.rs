@@ -1,0 +1,58 @@
+//! The arguments of `backup` and `restore`.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Args;
+use thermocline_backup::BackupName;
+
+use crate::output::{parse_bytes, parse_time};
+
+#[derive(Debug, Args)]
+pub struct RepositoryArguments {
+    /// Repository: s3://BUCKET/PREFIX, or file:///DIRECTORY on this host. S3 credentials come from AWS_ACCESS_KEY_ID,
+    /// AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN
+    #[allow(rustdoc::bare_urls)] // This is help text.
+    pub url: String,
+    /// Bandwidth limit in bytes per second, e.g. 20Mi
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    pub rate: Option<u64>,
+    /// How long to retry while the cluster or the S3 server is unavailable
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "2m")]
+    pub retry_for: Duration,
+    /// URL of an S3-compatible server other than AWS
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", hide_env_values = true)]
+    pub s3_endpoint: Option<String>,
+    /// Region of the bucket
+    #[arg(long, value_name = "REGION", env = "AWS_REGION", default_value = "us-east-1")]
+    pub s3_region: String,
+    /// CA certificates of the S3 server, in place of the system's
+    #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
+    pub s3_ca_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct BackupArguments {
+    /// Name of the backup. Without it, a new backup is named after the time, and --verify reads the newest
+    #[arg(long)]
+    pub name: Option<BackupName>,
+    /// List the complete backups instead
+    #[arg(long, group = "action", conflicts_with = "name")]
+    pub list: bool,
+    /// Download a backup and check its checksums instead
+    #[arg(long, group = "action")]
+    pub verify: bool,
+    /// Delete the backup --name instead, and all data that no other backup needs
+    #[arg(long, group = "action", requires = "name")]
+    pub delete: bool,
+    #[command(flatten)]
+    pub repository: RepositoryArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreArguments {
+    /// Name of the backup. Without it, an unfinished restore resumes, or the newest backup is restored
+    #[arg(long)]
+    pub name: Option<BackupName>,
+    #[command(flatten)]
+    pub repository: RepositoryArguments,
+}

@@ -1,0 +1,171 @@
+//! `backup` and `restore`. This process moves the data between the cluster and the repository.
+
+use std::{
+    hash::{BuildHasher, RandomState},
+    time::Duration,
+};
+
+use indicatif::ProgressStyle;
+use jiff::Timestamp;
+use serde_json::json;
+use thermocline_backup::{
+    BackupName, BackupRequest, Cluster, Error, Location, Monitor, Progress, Repository, S3Access, Summary,
+};
+use tokio::time::Instant;
+
+use super::{Ended, progress};
+use crate::{
+    CommandError, ExitCode,
+    cli::{BackupArguments, RepositoryArguments, RestoreArguments},
+    context::Context,
+    output::{bytes, count, printable_lines, record_count},
+};
+
+const REDRAW: Duration = Duration::from_millis(200);
+/// Between two lines of progress where there is no terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) async fn backup(context: &Context, arguments: &BackupArguments) -> Ended {
+    let command = Command::open(context, &arguments.repository)?;
+    match arguments.name.clone() {
+        _ if arguments.list => command.list().await,
+        Some(name) if arguments.delete => command.delete(&name).await,
+        name if arguments.verify => {
+            let work = thermocline_backup::verify(&command.repository, name);
+            command.report(&command.follow("the verification", work).await?, "is intact")
+        }
+        name => command.take(name).await,
+    }
+}
+
+pub(super) async fn restore(context: &Context, arguments: &RestoreArguments) -> Ended {
+    let command = Command::open(context, &arguments.repository)?;
+    let cluster = command.cluster().await?;
+    let work = Box::pin(thermocline_backup::restore(&cluster, &command.repository, arguments.name.clone()));
+    command.report(&command.follow("the restore", work).await?, "is restored")
+}
+
+struct Command<'a> {
+    context: &'a Context,
+    repository: Repository,
+    monitor: Monitor,
+}
+
+impl<'a> Command<'a> {
+    fn open(context: &'a Context, arguments: &RepositoryArguments) -> Result<Self, CommandError> {
+        let (monitor, failed) = (Monitor::new(arguments.retry_for), |error| failure("opening the repository", &error));
+        let location: Location = arguments.url.parse().map_err(failed)?;
+        let access = if location.directory().is_some() { S3Access::default() } else { s3_access(arguments)? };
+        let repository = Repository::open(location, &access, arguments.rate, monitor.clone()).map_err(failed)?;
+        Ok(Self { context, repository, monitor })
+    }
+
+    async fn cluster(&self) -> Result<Cluster, CommandError> {
+        let client = self.context.connect().await?;
+        let nodes = move || (0..client.nodes().len()).filter_map(|node| client.admin_channel(node)).collect();
+        Ok(Cluster::new(nodes, self.monitor.clone()))
+    }
+
+    async fn take(&self, name: Option<BackupName>) -> Ended {
+        let id = random_id();
+        let name = name.map_or_else(|| format!("{}-{id:.4}", Timestamp::now().strftime("%Y%m%d-%H%M%S")).parse(), Ok);
+        let request = BackupRequest::new(name.map_err(|error| failure("the backup", &error))?, id);
+        let cluster = self.cluster().await?;
+        let work = Box::pin(thermocline_backup::back_up(&cluster, &self.repository, &request, Timestamp::now));
+        let summary = self.follow("the backup", work).await?;
+        self.report(&summary, &format!("is complete; {} uploaded", bytes(summary.uploaded_bytes)))
+    }
+
+    async fn list(&self) -> Ended {
+        let (listing, printer) =
+            (self.follow("listing the backups", self.repository.list()).await?, self.context.printer);
+        let row = |backup: &Summary| {
+            let Summary { name, started_at, records, uploaded_bytes, .. } = backup;
+            vec![
+                name.to_string(),
+                format!("{started_at:.0}"),
+                count(*records),
+                bytes(backup.bytes),
+                bytes(*uploaded_bytes),
+            ]
+        };
+        let header = ["NAME", "STARTED", "RECORDS", "SIZE", "UPLOADED"];
+        printer.print(&listing.backups, |backups| printer.table(&header, backups.iter().map(row).collect()))?;
+        listing.damaged.iter().for_each(|error| printer.warn(&error.to_string()));
+        Ok(if listing.damaged.is_empty() { ExitCode::Success } else { ExitCode::Failed })
+    }
+
+    async fn delete(&self, name: &BackupName) -> Ended {
+        self.follow("deleting the backup", self.repository.delete(name)).await?;
+        let freed = self.follow("freeing space", self.repository.collect_garbage(&random_id())).await;
+        let freed = freed.map_err(|error| error.having_done(format!("deleted the backup {name}")))?;
+        self.context.printer.print(&json!({"name": name, "freedBytes": freed}), |_| match freed {
+            Some(freed) => format!("deleted the backup {name}, and freed {}\n", bytes(freed)),
+            None => {
+                format!("deleted the backup {name}; the repository is in use, so a later deletion frees its space\n")
+            }
+        })?;
+        Ok(ExitCode::Success)
+    }
+
+    fn report(&self, summary: &Summary, outcome: &str) -> Ended {
+        let Summary { name, records, .. } = summary;
+        let line = format!("the backup {name} ({}, {}) {outcome}\n", record_count(*records), bytes(summary.bytes));
+        self.context.printer.print(summary, |_| line)?;
+        Ok(ExitCode::Success)
+    }
+
+    /// Shows the progress of `work` until it ends.
+    async fn follow<T>(
+        &self,
+        attempted: &str,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, CommandError> {
+        let (printer, mut work, mut logged) = (self.context.printer, Box::pin(work), Instant::now());
+        let style =
+            ProgressStyle::with_template("{bar:30} {wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = progress::bar(&printer, Some(100), false).with_style(style);
+        loop {
+            if let Ok(outcome) = tokio::time::timeout(REDRAW, &mut work).await {
+                bar.finish_and_clear();
+                return outcome.map_err(|error| failure(attempted, &error));
+            }
+            let Progress { percent, records, obstacle, .. } = self.monitor.progress();
+            let line = printable_lines(&format!("{percent} %  {}", obstacle.unwrap_or_else(|| record_count(records))));
+            if !printer.draws_progress() && logged.elapsed() >= LOG_INTERVAL {
+                printer.remark(&line);
+                logged = Instant::now();
+            }
+            bar.set_position(percent.into());
+            bar.set_message(line);
+        }
+    }
+}
+
+fn s3_access(arguments: &RepositoryArguments) -> Result<S3Access, CommandError> {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let mut access = match variable("AWS_ACCESS_KEY_ID") {
+        Some(_) => S3Access::with_credentials(variable).map_err(|error| CommandError::Usage(error.to_string()))?,
+        None => S3Access::default(),
+    };
+    (access.endpoint, access.region) = (arguments.s3_endpoint.clone(), Some(arguments.s3_region.clone()));
+    if let Some(path) = &arguments.s3_ca_file {
+        let read = std::fs::read(path).map_err(|source| CommandError::Read { path: path.clone(), source });
+        access.ca_certificates = Some(read?);
+    }
+    Ok(access)
+}
+
+/// The standard library seeds this hasher from the operating system.
+fn random_id() -> String {
+    format!("{:016x}", RandomState::new().hash_one(()))
+}
+
+fn failure(attempted: &str, error: &Error) -> CommandError {
+    let code = match error {
+        Error::Invalid(_) => ExitCode::Usage,
+        Error::NoBackup(_) => ExitCode::NotFound,
+        _ => ExitCode::Failed,
+    };
+    CommandError::Fleet { attempted: attempted.to_owned(), detail: thermocline_fleet::chain(error), code }
+}
