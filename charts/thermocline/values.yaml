@@ -113,6 +113,10 @@ resources:
 # which assigns its own.
 fixedUser: auto
 
+# PersistentVolumeClaim to mount at `/backups`, for `file://` backup repositories. It must be in the release's namespace,
+# writable by the operator's user, and ReadWriteMany if the operator's pods can run on different nodes.
+backupClaim: ""
+
 # Additional `env` entries of the operator container.
 extraEnvs: []
 # `metadata.annotations` of the operator pods.

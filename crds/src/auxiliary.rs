@@ -8,7 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::v1alpha1::StorageUser;
+use crate::v1alpha1::{Backup, BackupSchedule, StorageUser};
 
 /// Each kind is a custom resource with `spec.cluster`.
 macro_rules! auxiliary_kinds {
@@ -85,7 +85,7 @@ macro_rules! auxiliary_kinds {
     };
 }
 
-auxiliary_kinds!(StorageUser);
+auxiliary_kinds!(StorageUser, Backup, BackupSchedule);
 
 impl AuxiliaryKind {
     /// The kind of a manifest's `kind`.

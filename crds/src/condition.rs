@@ -24,7 +24,7 @@ documented! {
         MediaDegraded,
         /// The policy governs its pools.
         InForce,
-        /// The migration has finished successfully.
+        /// The migration or backup has finished successfully.
         Complete,
     }
 }
@@ -48,10 +48,42 @@ documented! {
         Enforced,
         /// The cluster's spec does not ask for this protection.
         NotConfigured,
+        /// The nodes enforce the security settings, which still allow clients without TLS.
+        PlaintextAllowed,
         /// The security settings have not reached all nodes yet.
         RollingOut,
         /// A Secret is missing, or its certificate or password is unusable.
         SecretUnusable,
+    }
+}
+
+documented! {
+    /// The conditions that describe a cluster's restore.
+    #[non_exhaustive]
+    pub enum BackupCondition {
+        /// The cluster has all records of `spec.restoreFrom`.
+        Restored,
+    }
+}
+
+documented! {
+    /// The reasons in conditions about backups and restores.
+    #[non_exhaustive]
+    pub enum BackupReason {
+        /// The backup waits for the cluster or for another backup.
+        BackupPending,
+        /// The backup is being taken.
+        BackupRunning,
+        /// The backup can be restored.
+        BackupCompleted,
+        /// The backup has failed, and is not retried.
+        BackupFailed,
+        /// The restore is running, or waits for the nodes.
+        Restoring,
+        /// The restore is done.
+        RestoreCompleted,
+        /// The restore has failed. It is retried after 30 seconds.
+        RestoreFailed,
     }
 }
 

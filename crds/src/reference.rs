@@ -9,7 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 
-use crate::condition::{ConditionType, SecurityCondition, SecurityReason};
+use crate::condition::{BackupCondition, BackupReason, ConditionType, SecurityCondition, SecurityReason};
 use crate::generate::definitions;
 use crate::reasons::Reason;
 
@@ -46,6 +46,9 @@ fn write(page: &mut String) -> fmt::Result {
     for condition in SecurityCondition::ALL {
         writeln!(page, "| `{}` | {} |", condition.as_str(), condition.meaning().trim())?;
     }
+    for condition in BackupCondition::ALL {
+        writeln!(page, "| `{}` | {} |", condition.as_str(), condition.meaning().trim())?;
+    }
     writeln!(
         page,
         "\n## Reasons\n\nA condition's `reason` gives the cause of its status. The meaning of a reason never changes.\n\n| Reason | Meaning |\n|---|---|"
@@ -54,6 +57,9 @@ fn write(page: &mut String) -> fmt::Result {
         writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
     }
     for reason in SecurityReason::ALL {
+        writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
+    }
+    for reason in BackupReason::ALL {
         writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
     }
     Ok(())

@@ -255,3 +255,15 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
             exp_annotations: {summary: 'a/demo: the TLS certificate expires within a week', runbook_url: docs/runbooks.md#thermoclinecertificateexpires}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_backup_due_timestamp_seconds{namespace="a",cluster="demo",schedule="failing"}', values: '3600+0x480'}
+      - {series: 'thermocline_backup_due_timestamp_seconds{namespace="a",cluster="demo",schedule="nightly"}', values: '3600+0x120 90000+0x360'}
+    alert_rule_test:
+      - {eval_time: 7h, alertname: ThermoclineBackupOverdue, exp_alerts: []}
+      - eval_time: 8h
+        alertname: ThermoclineBackupOverdue
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, schedule: failing, severity: warning}
+            exp_annotations: {summary: 'a/demo: a backup of schedule failing is overdue by 7h 0m 0s', runbook_url: docs/runbooks.md#thermoclinebackupoverdue}

@@ -169,6 +169,15 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: the TLS certificate expires within a week'
           runbook_url: docs/runbooks.md#thermoclinecertificateexpires
 
+      - alert: ThermoclineBackupOverdue
+        # The due time follows the last complete backup, so this fits any schedule.
+        expr: time() - max by (namespace, cluster, schedule) (thermocline_backup_due_timestamp_seconds) > 6 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: a backup of schedule {{ $labels.schedule }} is overdue by {{ humanizeDuration $value }}'
+          runbook_url: docs/runbooks.md#thermoclinebackupoverdue
+
       - alert: ThermoclineOperatorAway
         # Clusters keep serving without an operator, but lost nodes are not replaced.
         expr: absent(thermocline_operator_leader == 1)

@@ -12,11 +12,19 @@ stores:
   - {apiGroups: ["thermocline.dev"], resources: [storagenodes/status], verbs: [patch]}
   - {apiGroups: ["thermocline.dev"], resources: [migrations], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["thermocline.dev"], resources: [migrations/status], verbs: [patch]}
+  - {apiGroups: ["thermocline.dev"], resources: [storageusers], verbs: [get, list, watch]}
+  - {apiGroups: ["thermocline.dev"], resources: [storageusers/status], verbs: [patch]}
+  - {apiGroups: ["thermocline.dev"], resources: [backups], verbs: [get, list, watch, create, delete]}
+  - {apiGroups: ["thermocline.dev"], resources: [backups/status], verbs: [patch]}
+  - {apiGroups: ["thermocline.dev"], resources: [backupschedules], verbs: [get, list, watch]}
+  - {apiGroups: ["thermocline.dev"], resources: [backupschedules/status], verbs: [patch]}
   - {apiGroups: ["thermocline.dev"], resources: [storageclusters/finalizers], verbs: [update]}
   - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, create, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch, create, patch, delete]}
-  - {apiGroups: [""], resources: [services], verbs: [get, list, watch, create, patch]}
+  - {apiGroups: [""], resources: [secrets], verbs: [get, create, patch]}
+  - {apiGroups: [""], resources: [services], verbs: [get, list, watch, create, patch, delete]}
+  - {apiGroups: ["networking.k8s.io"], resources: [networkpolicies], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch]}
   - {apiGroups: ["events.k8s.io"], resources: [events], verbs: [create, patch]}
 machines:

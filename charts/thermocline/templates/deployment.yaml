@@ -65,6 +65,13 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+      {{- with .Values.backupClaim }}
+          volumeMounts:
+            - {name: backups, mountPath: /backups}
+      volumes:
+        - name: backups
+          persistentVolumeClaim: {claimName: {{ . | quote }}}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}

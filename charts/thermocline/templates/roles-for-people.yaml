@@ -21,7 +21,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [thermocline.dev]
-    resources: [storageclusters, storagetiers, storagepools, storagepools/scale, migrationpolicies, migrations, storagenodes, storageusers]
+    resources: [storageclusters, storagetiers, storagepools, storagepools/scale, migrationpolicies, migrations, storagenodes, storageusers, backups, backupschedules]
     verbs: [create, update, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -9,7 +9,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{FieldError, field};
+use super::{FieldError, RestoreFrom, field};
 use crate::schema::{secret_name, time_span};
 use crate::time_span::TimeSpan;
 
@@ -31,6 +31,9 @@ pub struct ClusterExtensions {
     /// Service `CLUSTER-external`, which exposes the client port outside Kubernetes. Default: no such Service. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_service: Option<ExternalService>,
+    /// Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<RestoreFrom>,
 }
 
 impl ClusterExtensions {
@@ -74,7 +77,7 @@ pub struct Tls {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(inner(regex(pattern = r"^(\*\.)?[0-9A-Za-z.:-]{1,253}$")))]
     pub extra_names: Vec<String>,
-    /// Lifetime of the generated certificate, from `10s` to `825d`. It is renewed after two thirds. Default: `90d`.
+    /// Lifetime of the generated certificate, from `10s` to `19800h`. It is renewed after two thirds. Default: `2160h` (90 days).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "time_span")]
     pub certificate_lifetime: Option<String>,
@@ -87,12 +90,12 @@ impl Tls {
     /// The parsed `certificateLifetime`.
     pub fn lifetime(&self) -> Result<Duration, FieldError> {
         const FIELD: &str = "spec.tls.certificateLifetime";
-        let text = self.certificate_lifetime.as_deref().unwrap_or("90d");
+        let text = self.certificate_lifetime.as_deref().unwrap_or("2160h");
         let lifetime = field::<TimeSpan>(FIELD, text)?.as_duration();
-        if (Duration::from_secs(10)..=Duration::from_hours(825 * 24)).contains(&lifetime) {
+        if (Duration::from_secs(10)..=Duration::from_hours(19_800)).contains(&lifetime) {
             return Ok(lifetime);
         }
-        Err(FieldError { field: FIELD.to_owned(), message: format!("{text} is not allowed: it must be 10s to 825d") })
+        Err(FieldError { field: FIELD.to_owned(), message: format!("{text} is not allowed: it must be 10s to 19800h") })
     }
 }
 

@@ -5,6 +5,8 @@
 
 use crate::quantity::ByteSize;
 
+mod backup;
+mod backup_schedule;
 mod cluster_extensions;
 mod engine_profile;
 mod migration;
@@ -18,6 +20,8 @@ mod storage_tier;
 mod storage_user;
 mod tuning;
 
+pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
+pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus};
 pub use cluster_extensions::{
     Auth, ClusterExtensions, ExternalService, NetworkRules, NetworkSource, ServiceType, Tls, TlsMode,
 };

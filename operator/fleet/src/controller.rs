@@ -5,6 +5,7 @@
 
 mod addresses;
 mod again;
+mod back_up;
 mod begin;
 mod lost;
 mod migrate;
@@ -25,6 +26,7 @@ use thermocline_proto::v1;
 use tokio::time::Instant;
 
 use self::settings::{set_policy, set_tiers};
+use crate::backups::Backups;
 use crate::chain::chain;
 use crate::desired::{self, Desired, DesiredNode};
 use crate::event::Event;
@@ -86,6 +88,7 @@ pub struct Controller<H> {
     migrations: migrations::Migrations,
     missed: missed::Missed,
     security: Security,
+    backups: Backups,
 }
 
 impl<H: Home> Controller<H> {
@@ -117,6 +120,7 @@ impl<H: Home> Controller<H> {
             migrations: migrations::Migrations::default(),
             missed: missed::Missed::default(),
             security,
+            backups: Backups::default(),
         })
     }
 
@@ -194,6 +198,7 @@ impl<H: Home> Controller<H> {
             shard_moves = self.move_shards(&objects, &desired).await;
             steps = self.migrate(&objects, &desired, &observed).await;
             self.remember_ended(&objects, &steps, &shard_moves);
+            Box::pin(self.back_up(&objects)).await;
         }
         self.memory.moves = self.moves.ids();
         self.remember().await?;
@@ -447,10 +452,13 @@ impl<H: Home> Controller<H> {
         self.figures_written.retain(|_, at| at.elapsed() < FIGURES);
         let mut outcome = Ok(());
         let mut told = status::told(objects, view);
-        // Who waits until the cluster is ready looks at the others then.
-        told.sort_by_key(|object| object.kind() == Kind::StorageCluster);
-        if let Some(Object::StorageCluster(cluster)) = told.last_mut() {
-            self.security.describe(cluster, (self.clock)());
+        if let Some(stored) = secure::cluster(objects) {
+            let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
+            self.security.describe(&mut cluster, view.now);
+            self.backups.restore.describe(&mut cluster, stored, view.now);
+            // Last, because whoever waits until the cluster is ready looks at the others then.
+            told.retain(|object| object.kind() != Kind::StorageCluster);
+            told.push(Object::StorageCluster(cluster));
         }
         let is_due = |new: &Object| {
             let old = objects.iter().find(|old| old.kind() == new.kind() && old.name() == new.name());

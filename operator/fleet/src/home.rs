@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use thermocline_crds::v1alpha1::{ValidatedPool, ValidatedTier};
-use thermocline_crds::{Auxiliary, Kind, Object};
+use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig};
 use thermocline_security::Files;
 
@@ -293,6 +293,25 @@ pub trait Home: Placement + Send + Sync + 'static {
     /// Replaces the status of such an object, unless it has been deleted.
     fn write_auxiliary_status(&self, _object: Auxiliary) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async { Ok(()) }
+    }
+
+    /// Creates such an object. It is no error if it exists.
+    fn create_auxiliary(&self, _object: Auxiliary) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Deletes such an object, if it exists.
+    fn delete_auxiliary(
+        &self,
+        _kind: AuxiliaryKind,
+        _name: &str,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// The directory to which `file://` backup repositories are confined.
+    fn backup_directory(&self) -> PathBuf {
+        PathBuf::from("/")
     }
 
     /// The content of a Secret. Changes by others may take a few seconds to show.

@@ -12,9 +12,11 @@
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
 //! - [`security`]: certificates and users, and their rollout to the nodes.
+//! - `backups`: Backups, their schedules, and the restore of a new cluster.
 //! - [`controller`]: the loop that reads, decides, executes and tells.
 //! - [`local`]: the local home: objects as files, nodes as processes on 127.0.0.N.
 
+mod backups;
 mod begin;
 mod chain;
 pub mod controller;

@@ -9,7 +9,8 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Resource;
 use thermocline_crds::v1alpha1::{
-    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+    Backup, BackupSchedule, Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier,
+    StorageUser,
 };
 
 const FOLLOW: &str = "get, list, watch";
@@ -27,6 +28,8 @@ pub fn rights() -> String {
         ours::<StorageNode>(OWN),
         ours::<Migration>(OWN),
         ours::<StorageUser>(FOLLOW),
+        ours::<Backup>("get, list, watch, create, delete"),
+        ours::<BackupSchedule>(FOLLOW),
         // To name it as an owner.
         rule::<StorageCluster>("/finalizers", "update"),
         rule::<Pod>("", "get, list, watch, create, delete"),

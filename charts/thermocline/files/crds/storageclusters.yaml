@@ -42,6 +42,14 @@ spec:
           spec:
             description: Desired state of the cluster.
             properties:
+              auth:
+                description: 'Authentication of clients as StorageUsers. Default: anonymous clients have access to all keys.'
+                properties:
+                  required:
+                    default: false
+                    description: Refuses anonymous clients. Without `tls`, clients may send their passwords in plaintext, but nodes still use mutual TLS.
+                    type: boolean
+                type: object
               defaults:
                 description: |-
                   Default settings for all pools of the cluster. A pool's own settings take precedence. A change causes a rolling
@@ -97,6 +105,34 @@ spec:
                 - Wal
                 - Buffered
                 type: string
+              externalService:
+                description: 'Service `CLUSTER-external`, which exposes the client port outside Kubernetes. Default: no such Service. Kubernetes only.'
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Service, for the cloud's load balancer controller.
+                    type: object
+                  loadBalancerSourceRanges:
+                    description: 'Address ranges that the load balancer accepts. Default: all.'
+                    items:
+                      type: string
+                    type: array
+                  nodePort:
+                    description: 'Node port of the Service. Default: Kubernetes assigns one.'
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  type:
+                    description: Type of the Service.
+                    enum:
+                    - LoadBalancer
+                    - NodePort
+                    type: string
+                required:
+                - type
+                type: object
               image:
                 description: Container image of the nodes. Defaults to the operator's node image for `version`.
                 maxLength: 512
@@ -142,10 +178,117 @@ spec:
                 x-kubernetes-validations:
                 - message: 'listeners must have different ports: kv, admin, http and peer'
                   rule: self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http
+              networkPolicy:
+                description: |-
+                  NetworkPolicy for the node pods. Only nodes reach the peer port, and only nodes and the operator reach the admin port.
+                  Default: no NetworkPolicy. Kubernetes only.
+                properties:
+                  clients:
+                    description: 'Sources that may reach the client port. Default: all pods in the cluster''s namespace.'
+                    items:
+                      description: Pods, or a range of addresses.
+                      properties:
+                        cidr:
+                          description: Address range, such as `203.0.113.0/24`.
+                          type: string
+                        namespaceName:
+                          description: 'Namespace of the pods. Default: the cluster''s namespace.'
+                          type: string
+                        podLabels:
+                          additionalProperties:
+                            type: string
+                          description: 'Labels of the pods. Default: all pods of the namespace.'
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: cidr cannot be combined with namespaceName or podLabels
+                        rule: '!has(self.cidr) || !(has(self.namespaceName) || has(self.podLabels))'
+                    maxItems: 64
+                    type: array
+                type: object
               pause:
                 default: false
                 description: 'Suspends reconciliation: no node is started, stopped or reconfigured. Running nodes keep serving.'
                 type: boolean
+              restoreFrom:
+                description: Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
+                properties:
+                  backup:
+                    description: 'Name of the backup. Default: the newest complete one.'
+                    type: string
+                  bytesPerSecond:
+                    description: 'Limit of the traffic from the repository. Default: no limit.'
+                    pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be at least 1Ki
+                      rule: '(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity(''0'').add(int(self)) : quantity(self)).compareTo(quantity(''1Ki'')) >= 0'
+                  credentialsSecretRef:
+                    description: |-
+                      Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN` and the endpoint's `ca.crt`.
+                      Default: unsigned requests.
+                    properties:
+                      name:
+                        description: Name of a Secret in the same namespace.
+                        pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  endpoint:
+                    description: 'URL of an S3-compatible server, such as `https://minio.storage.svc:9000`. Default: AWS.'
+                    pattern: ^https?://[^@?# ]+$
+                    type: string
+                  region:
+                    description: 'Region of the bucket. Default: `us-east-1`.'
+                    type: string
+                  url:
+                    description: |-
+                      URL of the repository: `s3://BUCKET/PREFIX` or `file:///DIRECTORY`. On Kubernetes, a directory must be under
+                      `/backups/NAMESPACE` in the operator's pod.
+                    pattern: ^(s3://[0-9A-Za-z._-]+(/.*)?|file:///.+)$
+                    type: string
+                required:
+                - url
+                type: object
+              tls:
+                description: 'TLS on the client port, and mutual TLS on the admin and peer ports. Default: plaintext.'
+                properties:
+                  allowPlaintext:
+                    default: false
+                    description: Also accepts plaintext on the client port, while existing clients change to TLS.
+                    type: boolean
+                  certificateLifetime:
+                    description: 'Lifetime of the generated certificate, from `10s` to `19800h`. It is renewed after two thirds. Default: `2160h` (90 days).'
+                    pattern: ^\+?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)){1,8})$
+                    type: string
+                  extraNames:
+                    description: Further DNS names and IP addresses of the generated certificate, such as that of a load balancer.
+                    items:
+                      pattern: ^(\*\.)?[0-9A-Za-z.:-]{1,253}$
+                      type: string
+                    type: array
+                  mode:
+                    default: Generated
+                    description: |-
+                      Source of the certificate. With `Generated`, the operator runs a CA and renews the certificate. With `Secret`, it comes from
+                      `secretName`.
+                    enum:
+                    - Generated
+                    - Secret
+                    type: string
+                  secretName:
+                    description: |-
+                      Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. The certificate needs the DNS name
+                      `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication.
+                    pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: secretName is required with mode Secret, and not allowed with mode Generated
+                  rule: (self.mode == 'Secret') == has(self.secretName)
+                - message: extraNames and certificateLifetime apply only to mode Generated
+                  rule: self.mode == 'Generated' || !(has(self.extraNames) || has(self.certificateLifetime))
               version:
                 description: Thermocline version that the nodes run, such as `0.1.0`.
                 pattern: ^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$
@@ -163,7 +306,7 @@ spec:
                 description: Unique ID of the cluster, stored with its data. A later cluster of the same name has a different ID.
                 type: string
               conditions:
-                description: 'Conditions of the cluster: Ready, Available, Progressing and Degraded.'
+                description: 'Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted and Authenticated.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

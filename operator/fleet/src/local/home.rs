@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use thermocline_crds::v1alpha1::ValidatedPool;
-use thermocline_crds::{Auxiliary, Kind, Object};
+use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
 use thermocline_node_config::{MISUSED_EXIT, NodeConfig, SECURITY_DIRECTORY_KEY};
 use thermocline_security::Files;
 
@@ -446,6 +446,14 @@ impl Home for LocalHome {
 
     async fn write_auxiliary_status(&self, object: Auxiliary) -> Result<(), LocalHomeError> {
         Ok(self.auxiliary.write_status(&object)?)
+    }
+
+    async fn create_auxiliary(&self, object: Auxiliary) -> Result<(), LocalHomeError> {
+        Ok(self.auxiliary.apply(&object).map(drop)?)
+    }
+
+    async fn delete_auxiliary(&self, kind: AuxiliaryKind, name: &str) -> Result<(), LocalHomeError> {
+        Ok(self.auxiliary.delete(kind, name).map(drop)?)
     }
 
     async fn secret(&self, name: &str) -> Result<Option<Files>, LocalHomeError> {

@@ -20,7 +20,8 @@ use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use thermocline_crds::Extended;
 use thermocline_crds::v1alpha1::{
-    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+    Backup, BackupSchedule, Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier,
+    StorageUser,
 };
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -51,6 +52,8 @@ pub struct Cache {
     pub(crate) policies: Watched<MigrationPolicy>,
     pub(crate) migrations: Watched<Migration>,
     pub(crate) users: Watched<StorageUser>,
+    pub(crate) backups: Watched<Backup>,
+    pub(crate) schedules: Watched<BackupSchedule>,
     /// Of their specs only what [`trim::pod`] leaves.
     pub(crate) pods: Watched<Pod>,
     pub(crate) claims: Watched<PersistentVolumeClaim>,
@@ -109,6 +112,8 @@ impl Cache {
             policies: follow!(MigrationPolicy, all(), |policy| Some(policy.spec.cluster.clone())),
             migrations: follow!(Migration, all(), |migration| Some(migration.spec.cluster.clone())),
             users: follow!(StorageUser, all(), |user| Some(user.spec.cluster.clone())),
+            backups: follow!(Backup, all(), |backup| Some(backup.spec.cluster.clone())),
+            schedules: follow!(BackupSchedule, all(), |schedule| Some(schedule.spec.cluster.clone())),
             pods: Watched::follow(api(client, scope), ours.clone(), &changes, label, trim::pod, &mut watches),
             claims: follow!(PersistentVolumeClaim, ours.clone(), label),
             configurations: follow!(ConfigMap, ours.clone(), label),
@@ -132,6 +137,8 @@ impl Cache {
         self.policies.ready().await?;
         self.migrations.ready().await?;
         self.users.ready().await?;
+        self.backups.ready().await?;
+        self.schedules.ready().await?;
         self.network_policies.ready().await?;
         self.pods.ready().await?;
         self.claims.ready().await?;

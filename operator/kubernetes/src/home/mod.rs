@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thermocline_crds::v1alpha1::{StorageCluster, StorageNode, ValidatedPool, ValidatedTier};
-use thermocline_crds::{Auxiliary, Kind, Object};
+use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
 use thermocline_fleet::desired::run_of;
 use thermocline_fleet::event::{Event, EventType as Told};
 use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Place, Placement, Protection};
@@ -468,6 +468,19 @@ impl Home for KubernetesHome {
 
     async fn write_auxiliary_status(&self, object: Auxiliary) -> Result<(), HomeError> {
         self.update_auxiliary_status(object).await
+    }
+
+    async fn create_auxiliary(&self, object: Auxiliary) -> Result<(), HomeError> {
+        self.make_auxiliary(object).await
+    }
+
+    async fn delete_auxiliary(&self, kind: AuxiliaryKind, name: &str) -> Result<(), HomeError> {
+        self.remove_auxiliary(kind, name).await
+    }
+
+    /// The chart mounts `backupClaim` at `/backups`.
+    fn backup_directory(&self) -> std::path::PathBuf {
+        ["/backups", &self.namespace].iter().collect()
     }
 
     async fn secret(&self, name: &str) -> Result<Option<Files>, HomeError> {

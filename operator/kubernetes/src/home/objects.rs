@@ -8,9 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{
-    Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier, StorageUser,
+    Backup, BackupSchedule, Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier,
+    StorageUser,
 };
-use thermocline_crds::{Extended, Kind, Object};
+use thermocline_crds::{AuxiliaryKind, Extended, Kind, Object};
 use thermocline_fleet::home::Change;
 use thermocline_fleet::status;
 
@@ -33,6 +34,8 @@ pub(super) trait Ours:
 
 impl Ours for Extended<StorageCluster> {}
 impl Ours for StorageUser {}
+impl Ours for Backup {}
+impl Ours for BackupSchedule {}
 impl Ours for StorageTier {}
 impl Ours for StoragePool {}
 impl Ours for StorageNode {}
@@ -120,7 +123,7 @@ impl KubernetesHome {
         Ok(())
     }
 
-    async fn make<K: Ours>(&self, cache: &Watched<K>, object: &K) -> Result<(), HomeError> {
+    pub(super) async fn make<K: Ours>(&self, cache: &Watched<K>, object: &K) -> Result<(), HomeError> {
         match self.api::<K>().create(&PostParams::default(), object).await {
             Ok(made) => cache.catch_up(&made).await,
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
@@ -162,15 +165,20 @@ impl KubernetesHome {
 
     /// The object that an event is about; `None` where it is not there any more.
     pub(super) fn reference(&self, kind: &str, name: &str) -> Option<ObjectReference> {
-        let found =
-            self.objects().into_iter().find(|object| object.kind().as_str() == kind && object.name() == name)?;
-        let metadata = found.metadata();
+        let metadata = match AuxiliaryKind::from_manifest(kind) {
+            Some(kind) => {
+                self.auxiliary_objects().iter().find(|one| (one.kind(), one.name()) == (kind, name))?.metadata().clone()
+            }
+            None => {
+                self.objects().iter().find(|one| (one.kind().as_str(), one.name()) == (kind, name))?.metadata().clone()
+            }
+        };
         Some(ObjectReference {
             api_version: Some(thermocline_crds::v1alpha1::API_VERSION.to_owned()),
             kind: Some(kind.to_owned()),
-            name: metadata.name.clone(),
-            namespace: metadata.namespace.clone(),
-            uid: metadata.uid.clone(),
+            name: metadata.name,
+            namespace: metadata.namespace,
+            uid: metadata.uid,
             ..ObjectReference::default()
         })
     }

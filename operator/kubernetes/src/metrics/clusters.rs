@@ -9,7 +9,9 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use thermocline_crds::condition::{ConditionType, is_true};
 use thermocline_crds::time_span::TimeSpan;
-use thermocline_crds::v1alpha1::{Migration, MigrationPhase, StorageCluster, StorageNode, StoragePool, StorageTier};
+use thermocline_crds::v1alpha1::{
+    BackupSchedule, Migration, MigrationPhase, StorageCluster, StorageNode, StoragePool, StorageTier,
+};
 
 use super::figure::Figure;
 use crate::cache::Cache;
@@ -24,12 +26,13 @@ pub struct Objects {
     pub pools: Vec<Arc<StoragePool>>,
     pub nodes: Vec<Arc<StorageNode>>,
     pub migrations: Vec<Arc<Migration>>,
+    pub schedules: Vec<Arc<BackupSchedule>>,
 }
 
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: [Desc; 7],
+    descriptions: [Desc; 8],
 }
 
 /// One set of them, for one answer.
@@ -41,6 +44,7 @@ struct Gauges {
     imbalance: Figure,
     moves_back: Figure,
     migrations: Figure,
+    backups_due: Figure,
 }
 
 impl ClusterFigures {
@@ -55,6 +59,7 @@ impl ClusterFigures {
             pools: cache.pools.all(),
             nodes: cache.nodes.all(),
             migrations: cache.migrations.all(),
+            schedules: cache.schedules.all(),
         })
     }
 
@@ -99,12 +104,25 @@ impl Gauges {
                 &[],
             )?,
             migrations: gauge("thermocline_cluster_migrations", "Existing Migration objects, by phase.", &["phase"])?,
+            backups_due: gauge(
+                "thermocline_backup_due_timestamp_seconds",
+                "First scheduled time after a BackupSchedule's last complete backup. Absent while it is suspended.",
+                &["schedule"],
+            )?,
         })
     }
 
     #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only
     fn set(&mut self, objects: &Objects) {
-        let Objects { clusters, tiers, pools, nodes, migrations } = objects;
+        let Objects { clusters, tiers, pools, nodes, migrations, schedules } = objects;
+        for schedule in schedules.iter().filter(|schedule| !schedule.spec.suspend) {
+            // A schedule whose cluster does not exist has no status, and is due since its creation.
+            let due = schedule.status.as_ref().map_or(&schedule.metadata.creation_timestamp, |status| &status.due_time);
+            if let Some(due) = due {
+                let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+                self.backups_due.add(&[&namespace, &schedule.spec.cluster, &name], due.0.as_second() as f64);
+            }
+        }
         let tiers = ByCluster::of(tiers, |tier| &tier.spec.cluster);
         let pools = ByCluster::of(pools, |pool| &pool.spec.cluster);
         let nodes = ByCluster::of(nodes, |node| &node.spec.cluster);
@@ -152,9 +170,9 @@ impl Gauges {
         }
     }
 
-    fn all(self) -> [Figure; 7] {
-        let Self { ready, nodes, prices, objectives, imbalance, moves_back, migrations } = self;
-        [ready, nodes, prices, objectives, imbalance, moves_back, migrations]
+    fn all(self) -> [Figure; 8] {
+        let Self { ready, nodes, prices, objectives, imbalance, moves_back, migrations, backups_due } = self;
+        [ready, nodes, prices, objectives, imbalance, moves_back, migrations, backups_due]
     }
 }
 
@@ -256,6 +274,11 @@ mod tests {
                         &format!("spec: {{cluster: other, pool: main}}, status: {{{ready}}}"),
                     )),
                 ],
+                schedules: vec![object(&kind(
+                    "BackupSchedule",
+                    "nightly",
+                    "spec: {cluster: demo, schedule: '@daily', destination: {url: 's3://b'}}, status: {dueTime: '1970-01-02T00:00:00Z'}",
+                ))],
                 migrations: vec![object(&kind(
                     "Migration",
                     "one",
@@ -265,6 +288,7 @@ mod tests {
         });
         let has = |line: &str| assert!(text.lines().any(|told| told == line), "{line} is missing:\n{text}");
         has(r#"thermocline_cluster_ready{cluster="demo",namespace="a"} 1"#);
+        has(r#"thermocline_backup_due_timestamp_seconds{cluster="demo",namespace="a",schedule="nightly"} 86400"#);
         has(r#"thermocline_cluster_moves_back{cluster="demo",namespace="a"} 2"#);
         has(r#"thermocline_cluster_imbalance_ratio{cluster="demo",namespace="a"} 0.25"#);
         has(r#"thermocline_cluster_nodes{cluster="demo",namespace="a",state="wanted"} 3"#);

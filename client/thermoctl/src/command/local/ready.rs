@@ -85,6 +85,11 @@ impl Readiness {
                     let conditions =
                         cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
                     state.ready &= condition::is_true(conditions, Ready, cluster.metadata.generation);
+                    if let Some(told) =
+                        conditions.iter().find(|one| one.reason == condition::BackupReason::RestoreFailed.as_str())
+                    {
+                        state.stuck = Some(Stuck { code: ExitCode::Failed, what: told.message.clone() });
+                    }
                     // What needs attention says more than that something is not ready.
                     let shown = [Degraded, Ready].into_iter().filter_map(|about| condition::get(conditions, about));
                     let mut shown = shown.filter(|one| (one.type_ == "Degraded") == (one.status == "True"));

@@ -1,0 +1,9 @@
+# expect: spec.bytesPerSecond
+apiVersion: thermocline.dev/v1alpha1
+kind: Backup
+metadata:
+  name: demo
+spec:
+  cluster: demo
+  destination: {url: "s3://bucket"}
+  bytesPerSecond: fast

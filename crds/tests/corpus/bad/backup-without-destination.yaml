@@ -1,0 +1,7 @@
+# expect: spec.destination: is required
+apiVersion: thermocline.dev/v1alpha1
+kind: Backup
+metadata:
+  name: demo
+spec:
+  cluster: demo

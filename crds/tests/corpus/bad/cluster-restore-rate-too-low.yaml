@@ -1,0 +1,8 @@
+# expect: spec.restoreFrom.bytesPerSecond: must be at least 1Ki
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: demo
+spec:
+  version: 0.1.0
+  restoreFrom: {url: "s3://bucket", bytesPerSecond: 100}

@@ -1,0 +1,9 @@
+# expect: spec.destination.endpoint
+apiVersion: thermocline.dev/v1alpha1
+kind: BackupSchedule
+metadata:
+  name: demo
+spec:
+  cluster: demo
+  schedule: "@daily"
+  destination: {url: "s3://bucket", endpoint: minio}

@@ -1,0 +1,10 @@
+# expect: spec.retention.keepLast
+apiVersion: thermocline.dev/v1alpha1
+kind: BackupSchedule
+metadata:
+  name: demo
+spec:
+  cluster: demo
+  schedule: "@daily"
+  destination: {url: "s3://bucket"}
+  retention: {keepLast: 0}

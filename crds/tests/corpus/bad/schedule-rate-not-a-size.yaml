@@ -1,0 +1,10 @@
+# expect: spec.bytesPerSecond
+apiVersion: thermocline.dev/v1alpha1
+kind: BackupSchedule
+metadata:
+  name: demo
+spec:
+  cluster: demo
+  schedule: "@daily"
+  destination: {url: "s3://bucket"}
+  bytesPerSecond: fast
