@@ -5,6 +5,7 @@
 
 mod admission;
 mod approval;
+mod backup;
 mod chart;
 mod documentation;
 mod legacy;

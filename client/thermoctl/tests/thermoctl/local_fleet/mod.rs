@@ -3,6 +3,7 @@
 //! Each test has its own state folder and its own addresses under 127/8, so that tests run beside each other and beside a fleet
 //! that somebody uses.
 
+mod backup;
 mod balance;
 mod discovery;
 mod effects;
