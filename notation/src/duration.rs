@@ -25,7 +25,18 @@ pub fn parse_go(text: &str) -> Result<Duration, DurationError> {
 ///
 /// Flags and the node's configuration use this form. The CRDs cannot, because the API server evaluates their rules.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    parse_go(text).or_else(|error| humantime::parse_duration(text).map_err(|_| error))
+    parse_go(text).or_else(|error| parse_extended(text).ok_or(error))
+}
+
+fn parse_extended(text: &str) -> Option<Duration> {
+    // humantime panics if the terms add up to exactly 2⁶⁴ seconds, so their sum is checked first.
+    let (mut rest, mut sum) = (text, Duration::ZERO);
+    while let Some(unit) = rest.find(char::is_alphabetic) {
+        let end = rest[unit..].find(|c: char| !c.is_alphabetic()).map_or(rest.len(), |length| unit + length);
+        sum = sum.checked_add(humantime::parse_duration(&rest[..end]).ok()?)?;
+        rest = &rest[end..];
+    }
+    humantime::parse_duration(text).ok()
 }
 
 fn nanos(mut text: &str) -> Option<u64> {
@@ -87,6 +98,14 @@ mod tests {
     fn days_and_spaces_are_extensions() {
         for (text, seconds) in [("7d", 604_800), ("1h 30m", 5400), ("2min", 120), ("2562048h", 9_223_372_800)] {
             assert_eq!((parse(text), parse_go(text)), (Ok(Duration::from_secs(seconds)), Err(DurationError)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_fraction_that_carries_past_the_longest_duration_is_refused() {
+        assert_eq!(parse("18446744073709551615s 999999999ns"), Ok(Duration::MAX));
+        for text in ["18446744073709551615s 1000ms", "0.5s18446744073709551615.5s"] {
+            assert_eq!(parse(text), Err(DurationError), "{text}");
         }
     }
 

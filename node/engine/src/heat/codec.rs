@@ -10,6 +10,8 @@ use crate::range::KeyRange;
 
 /// No key is longer than 4 KiB; a start made from one may be a byte longer.
 const LONGEST_KEY: usize = 4097;
+/// Rates and sizes are capped far above any real value, so that their sums stay finite.
+const MAX_AMOUNT: f64 = 1e30;
 const NO_AGE: u64 = u64::MAX;
 /// Where a key was found: a tier's index, or one of these.
 const IN_CACHE: u8 = 254;
@@ -119,7 +121,7 @@ impl<'a> Reader<'a> {
     fn amount(&mut self) -> Result<f64, DigestError> {
         let amount = f64::from_bits(self.number()?);
         if amount.is_finite() && amount >= 0.0 {
-            return Ok(amount);
+            return Ok(amount.min(MAX_AMOUNT));
         }
         Err(DigestError::Malformed { what: "a rate or size is not a finite number of at least zero" })
     }

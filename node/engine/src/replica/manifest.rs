@@ -1,13 +1,14 @@
 //! What an export consists of.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::LogicalHash;
-use crate::error::{EngineError, Result};
+use crate::error::{EngineError, IoContext, Result};
 use crate::range::KeyRange;
-use crate::tier::identity;
 
 /// The version of the export's layout.
 pub(crate) const FORMAT: u32 = 1;
@@ -50,18 +51,54 @@ impl ExportManifest {
     /// That of the export in a folder.
     ///
     /// # Errors
-    /// When there is none, or it is of another format.
+    /// When there is none, or it is corrupt or of another format.
     pub fn read(folder: &Path) -> Result<Self> {
-        let manifest: Option<Self> = identity::read(&folder.join(FILE))?;
-        let manifest = manifest.ok_or_else(|| {
-            EngineError::Invalid(format!("{} has no {FILE}, so it is not a finished export", folder.display()))
-        })?;
+        let path = folder.join(FILE);
+        match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                Err(EngineError::Invalid(format!("{} has no {FILE}, so it is not a finished export", folder.display())))
+            }
+            read => Self::parse(&read.on("read the export manifest", &path)?, &path),
+        }
+    }
+
+    /// Parses the content of the file at `path`.
+    pub(crate) fn parse(bytes: &[u8], path: &Path) -> Result<Self> {
+        let corrupt = |why: &str| {
+            EngineError::Invalid(format!("the export manifest {} is corrupt ({why}); export it again", path.display()))
+        };
+        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| corrupt(&error.to_string()))?;
         if manifest.format != FORMAT {
             return Err(EngineError::Invalid(format!(
                 "the export has format {}, this version reads {FORMAT}",
                 manifest.format
             )));
         }
+        // Deserialization bypasses `KeyRange::new`.
+        if manifest.range.end().is_some_and(|end| end < manifest.range.start()) {
+            return Err(corrupt("its range ends before it starts"));
+        }
         Ok(manifest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(text: &str) -> String {
+        ExportManifest::parse(text.as_bytes(), Path::new(FILE)).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_range_that_ends_before_it_starts_is_refused() {
+        let text = r#"{"format": 1, "range": {"start": [2], "end": [1]}, "files": [],
+            "logical_hash": {"hash": 0, "records": 0, "bytes": 0}, "highest_version": 0}"#;
+        assert!(refusal(text).contains("its range ends before it starts"));
+    }
+
+    #[test]
+    fn the_remedy_for_a_corrupt_manifest_is_a_new_export() {
+        assert!(refusal("{").contains("export it again"));
     }
 }

@@ -169,6 +169,25 @@ fn an_export_has_the_heat_of_its_range_alone() {
 }
 
 #[test]
+fn joining_ranges_with_the_largest_rates_leaves_the_heat_readable() {
+    let rate = TravelRate { per_day: f64::MAX, age: Some(seconds(0)) };
+    let range = |start: &str, end: &str| TravelRange {
+        range: KeyRange::new(start, end).unwrap(),
+        reads: rate,
+        writes: rate,
+        written_bytes: 0.0,
+        written_mean: None,
+        since: seconds(0),
+        moved: None,
+    };
+    let bytes = HeatDigest { ranges: vec![range("", "m"), range("m", "")], keys: Vec::new() }.encode();
+    let (mut tracker, now) = (tracker(), seconds(60));
+    tracker.merge_digest(&HeatDigest::decode(&bytes).unwrap(), now);
+    tracker.absorb(&[], now);
+    assert_eq!(HeatDigest::decode(&tracker.encode(now, now)).err(), None);
+}
+
+#[test]
 fn another_version_is_told_from_damage() {
     let mut bytes = heated(&[(1, true)]).encode(seconds(1), seconds(1));
     bytes[5] = 9;
