@@ -15,7 +15,7 @@ CARGO := cargo
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
 .PHONY: help bootstrap run test test-upgrade check verify format lint docs deny semver examples generated shell fix test-long soak random \
-	mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
+	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
@@ -103,6 +103,10 @@ soak: bootstrap ## Every test off Kubernetes, with the soaks and crash cycles at
 random: ## The random tests with many more cases (RANDOM_FACTOR=N, default 20)
 	@scripts/random
 
+fuzz: ## Fuzz the parsers with libFuzzer (SECONDS=60 for each target, TARGETS="record quantity", JOBS=2)
+	@scripts/bootstrap
+	@FUZZ_SECONDS=$(SECONDS) FUZZ_JOBS=$(JOBS) scripts/fuzz $(TARGETS)
+
 balance: ## A local cluster relieves full and overloaded nodes, and moves nothing under a steady load (BALANCE_QUIET_SECONDS=600)
 	@scripts/build
 	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} $(CARGO) test --locked --workspace --test thermoctl -- \
@@ -157,7 +161,8 @@ bench-peers: ## Reads and writes through three nodes against Kvrocks and etcd, i
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches --rounds 3 peers --programs "$$programs" $(ARGS)
 
 bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
-	@$(CARGO) bench --locked --package thermocline-benches --bench micro -- $(ARGS)
+	@$(RELEASE)
+	@CRITERION_HOME=$(TARGET)/criterion $(TARGET)/release/micro --bench $(ARGS)
 
 stress: ## Write, read and mixed loads; fails if memory, descriptors or latency grow (HOURS=1 of each, ARGS="--loads mixed")
 	@$(RELEASE)

@@ -21,6 +21,8 @@ mod completion;
 mod error;
 mod fault;
 mod format;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod group;
 #[cfg(test)]
 mod model_test;

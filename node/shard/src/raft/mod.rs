@@ -12,6 +12,8 @@
 mod apply_queue;
 mod encoding;
 mod freshness;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod group_view;
 mod hedge;
 mod leisure;
