@@ -91,7 +91,7 @@ mod tests {
     const DAY: Duration = Duration::from_hours(24);
 
     fn issue(authority: &Authority, now: Duration) -> Certificates {
-        authority.issue(&["demo.svc".to_owned(), "10.0.0.1".to_owned()], now, DAY).unwrap()
+        authority.issue(&["demo.svc".to_owned(), "*.data.svc".to_owned()], now, DAY).unwrap()
     }
 
     #[test]
@@ -99,8 +99,8 @@ mod tests {
         let [ours, foreign] = [(); 2].map(|()| issue(&Authority::generate(NOW).unwrap(), NOW));
         assert_eq!(ours.expiry().unwrap(), NOW + DAY);
         assert_eq!(
-            ["demo.svc", "10.0.0.1", "other.svc"].map(|name| ours.verify(name, NOW).is_ok()),
-            [true, true, false]
+            ["demo.svc", "demo.data.svc", "other.svc"].map(|name| ours.verify(name, NOW).is_ok()),
+            [true, false, false]
         );
         assert!(ours.verify("demo.svc", NOW + 2 * DAY).is_err());
         assert!(ours.trusting(&foreign.ca).verify("demo.svc", NOW).is_err());

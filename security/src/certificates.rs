@@ -5,16 +5,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{
-    NoServerSessionStorage, ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier,
-};
+use tokio_rustls::rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
+use x509_parser::extensions::GeneralName;
 
 const HTTP2: &[u8] = b"h2";
 const PEM_END: &str = "-----END CERTIFICATE-----";
@@ -32,7 +31,10 @@ pub enum TlsError {
     /// A server name is malformed.
     #[error("{0:?} is neither a DNS name nor an IP address")]
     Name(String),
-    /// The certificate is expired, lacks a name or a usage, or does not belong to its key or CA.
+    /// The certificate does not identify a member.
+    #[error("the certificate lacks the DNS name {0}")]
+    MissingName(String),
+    /// The certificate is expired, lacks a usage, or does not belong to its key or CA.
     #[error("cannot use the certificate")]
     Invalid(#[from] rustls::Error),
     /// The CA certificates are unusable.
@@ -99,6 +101,9 @@ impl Certificates {
     pub fn verify(&self, name: &str, now: Duration) -> Result<(), TlsError> {
         let (chain, now) = (parse(&self.chain, "certificate")?, UnixTime::since_unix_epoch(now));
         let (leaf, intermediates) = chain.split_first().ok_or(TlsError::Pem("certificate"))?;
+        if !has_name(leaf, name) {
+            return Err(TlsError::MissingName(name.to_owned()));
+        }
         let servers = WebPkiServerVerifier::builder_with_provider(roots(&self.ca)?, provider()).build()?;
         servers.verify_server_cert(leaf, intermediates, &server_name(name)?, &[], now)?;
         self.client_verifier(true)?.verify_client_cert(leaf, intermediates, now)?;
@@ -133,11 +138,17 @@ impl fmt::Debug for Certificates {
     }
 }
 
-/// Whether a certificate is for `name`. The handshake must have verified its chain.
+/// Whether a certificate has exactly this DNS name. A wildcard does not count, because other services of a namespace may have one.
+/// The handshake must have verified the chain.
 #[must_use]
 pub fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(certificate), server_name(name)) else { return false };
-    verify_server_name(&parsed, &name).is_ok()
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return false };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+    names
+        .value
+        .general_names
+        .iter()
+        .any(|one| matches!(one, GeneralName::DNSName(one) if one.eq_ignore_ascii_case(name)))
 }
 
 pub(crate) fn expiry(pem: &str) -> Result<Duration, TlsError> {

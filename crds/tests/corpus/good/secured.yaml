@@ -4,7 +4,7 @@ metadata:
   name: demo
 spec:
   version: 0.1.0
-  tls: {mode: Generated, extraNames: [kv.example.com, "2001:db8::1"], certificateLifetime: 30d}
+  tls: {mode: Generated, extraNames: [kv.example.com, "2001:db8::1"], certificateLifetime: 720h}
   auth: {required: true}
   networkPolicy: {clients: [{namespaceName: apps, podLabels: {app: shop}}, {cidr: 203.0.113.0/24}]}
   externalService: {type: LoadBalancer, loadBalancerSourceRanges: [203.0.113.0/24]}

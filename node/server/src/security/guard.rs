@@ -98,10 +98,10 @@ impl Guarded {
 
     fn authorize(&self, caller: Arc<Caller>, role: Role) -> Result<Arc<Caller>, Status> {
         match role {
-            Role::CertifiedMember if !self.peer.is_member => Err(self.refuse("certificate", NEEDS_CERTIFICATE)),
             Role::CertifiedMember | Role::Member if !caller.is_member => {
                 Err(caller.denied("call this method, which is for nodes and the operator"))
             }
+            Role::CertifiedMember if !self.peer.is_member => Err(self.refuse("certificate", NEEDS_CERTIFICATE)),
             Role::Admin if !caller.rights.admin => Err(caller.denied("call this method, which needs admin rights")),
             _ => Ok(caller),
         }

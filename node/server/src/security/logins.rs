@@ -25,7 +25,7 @@ pub(super) enum Verdict {
 
 /// The recent logins of one connection, each with the hash that it was checked against.
 ///
-/// A connection that has logged in is never throttled, and one that repeats an outdated password fails only once.
+/// A repeated login bypasses the throttle, and a repeated outdated password is not counted again.
 #[derive(Default)]
 pub(super) struct ConnectionLogins(Mutex<VecDeque<(Login, PasswordHash, Verdict)>>);
 
@@ -50,12 +50,16 @@ impl ConnectionLogins {
 #[derive(Default)]
 struct State {
     throttle: Throttle,
-    verified: HashMap<String, PasswordMemo>,
+    verified: HashMap<String, (PasswordHash, PasswordMemo)>,
 }
 
-/// The logins of a node. They take turns, so that no guess is answered before the failure of the one before it is counted.
+/// The logins of a node.
 #[derive(Default)]
-pub(super) struct Logins(Arc<tokio::sync::Mutex<State>>);
+pub(super) struct Logins {
+    state: Arc<Mutex<State>>,
+    /// Held during a slow hash.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl Logins {
     pub(super) async fn check(
@@ -70,36 +74,65 @@ impl Logins {
             return verdict;
         }
         connection.forget_accepted(&login.user);
-        let mut state = Arc::clone(&self.0).lock_owned().await;
-        if let Some(verdict) = connection.verdict(login, hash) {
-            return verdict;
+        let recalled = self.state.lock().recall(login, hash, source);
+        let (verdict, _turn) = match recalled {
+            Some(verdict @ (Verdict::Accepted | Verdict::Throttled)) => (verdict, None),
+            // A password that is known to be wrong takes the slow path too, so that its timing does not reveal the user.
+            Some(Verdict::Wrong) | None => {
+                let turn = Arc::clone(&self.turn).lock_owned().await;
+                if let Some(verdict) = connection.verdict(login, hash) {
+                    return verdict;
+                }
+                self.state.lock().verified.retain(|user, _| policy.users.contains_key(user));
+                // The thread keeps the turn and counts a failure, even if the caller cancels its request.
+                let (state, login, hash) = (Arc::clone(&self.state), login.clone(), hash.clone());
+                let slow = move || (verify(&state, &login, &hash, source, recalled), Some(turn));
+                tokio::task::spawn_blocking(slow).await.unwrap_or((Verdict::Throttled, None))
+            }
+        };
+        if verdict != Verdict::Throttled {
+            connection.record(login, hash, verdict);
         }
-        if !state.throttle.allows(source, &login.user, Instant::now()) {
-            return Verdict::Throttled;
-        }
-        state.verified.retain(|user, _| policy.users.contains_key(user));
-        // The thread keeps the lock and counts a failure, even if the caller cancels its request.
-        let (owned_login, owned_hash) = (login.clone(), hash.clone());
-        let verify = move || (state.verify(&owned_login, &owned_hash, source), state);
-        let Ok((verdict, _state)) = tokio::task::spawn_blocking(verify).await else { return Verdict::Throttled };
-        connection.record(login, hash, verdict);
         verdict
     }
 }
 
+/// `recalled` is the verdict from before the wait for the turn, whose failure has been counted.
+fn verify(
+    state: &Mutex<State>,
+    login: &Login,
+    hash: &PasswordHash,
+    source: Option<IpAddr>,
+    recalled: Option<Verdict>,
+) -> Verdict {
+    let recalled = recalled.or_else(|| state.lock().recall(login, hash, source));
+    if let Some(verdict @ (Verdict::Accepted | Verdict::Throttled)) = recalled {
+        return verdict;
+    }
+    if let Some(memo) = hash.verify(&login.password) {
+        state.lock().verified.insert(login.user.clone(), (hash.clone(), memo));
+        return Verdict::Accepted;
+    }
+    if recalled.is_none() {
+        state.lock().throttle.record_failure(source, &login.user, Instant::now());
+    }
+    // An unknown name may be a password in the wrong field.
+    let user = if *hash == PasswordHash::DECOY { "(unknown)" } else { &login.user };
+    tracing::warn!(user, source = source.map(tracing::field::display), "a login failed");
+    Verdict::Wrong
+}
+
 impl State {
-    fn verify(&mut self, login: &Login, hash: &PasswordHash, source: Option<IpAddr>) -> Verdict {
-        if self.verified.get(&login.user).is_some_and(|memo| hash.recalls(memo, &login.password)) {
-            return Verdict::Accepted;
+    /// The verdict, if it needs no slow hash. A failure is counted at once, so that parallel guesses cannot outrun the throttle.
+    fn recall(&mut self, login: &Login, hash: &PasswordHash, source: Option<IpAddr>) -> Option<Verdict> {
+        if !self.throttle.allows(source, &login.user, Instant::now()) {
+            return Some(Verdict::Throttled);
         }
-        if let Some(memo) = hash.verify(&login.password) {
-            self.verified.insert(login.user.clone(), memo);
-            return Verdict::Accepted;
+        let (_, memo) = self.verified.get(&login.user).filter(|(verified, _)| verified == hash)?;
+        if hash.recalls(memo, &login.password) {
+            return Some(Verdict::Accepted);
         }
         self.throttle.record_failure(source, &login.user, Instant::now());
-        // An unknown name may be a password in the wrong field.
-        let user = if *hash == PasswordHash::DECOY { "(unknown)" } else { &login.user };
-        tracing::warn!(user, source = source.map(tracing::field::display), "a login failed");
-        Verdict::Wrong
+        Some(Verdict::Wrong)
     }
 }

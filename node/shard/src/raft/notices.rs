@@ -78,7 +78,9 @@ impl Announced {
         // The commit of these entries causes another request, so the follower never stays behind.
         let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
         match self.last {
-            Some((at, commit)) if is_followed && !is_urgent && now < at + APPLY_INTERVAL => request.leader_commit = commit,
+            Some((at, commit)) if is_followed && !is_urgent && now < at + APPLY_INTERVAL => {
+                request.leader_commit = commit
+            }
             _ => self.last = Some((now, request.leader_commit)),
         }
     }
@@ -154,7 +156,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn under_load_the_commit_index_advances_in_steps_unless_no_request_may_follow() {
-        let mut requests: Vec<_> = (0..5).map(|index| (24 * index, request(index, Some((index + 1, WRITES))))).collect();
+        let mut requests: Vec<_> =
+            (0..5).map(|index| (24 * index, request(index, Some((index + 1, WRITES))))).collect();
         requests.push((97, request(6, Some((6, WRITES)))));
         assert_eq!(sent(requests).await, [(0, 1, 0), (24, 1, 0), (48, 1, 0), (72, 1, 3), (96, 1, 3), (97, 1, 6)]);
     }

@@ -35,7 +35,12 @@ impl<H: Home> Controller<H> {
         }
         let addresses = if cluster.extensions().is_secured() { self.fixed_addresses(objects) } else { Vec::new() };
         let has_running_nodes = observed.keys().any(|node| runs(observed, node));
-        self.security.reconcile(&*self.home, cluster, &addresses, has_running_nodes, (self.clock)()).await
+        let outcome =
+            self.security.reconcile(&*self.home, cluster, &addresses, has_running_nodes, (self.clock)()).await;
+        if let Err(error) = outcome {
+            self.security.note_failure(&error);
+        }
+        Ok(())
     }
 
     fn fixed_addresses(&self, objects: &[Object]) -> Vec<IpAddr> {

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use thermocline_crds::Extensible;
 use thermocline_crds::condition::SecurityCondition::{Authenticated, Encrypted};
-use thermocline_crds::condition::SecurityReason::{Enforced, NotConfigured, RollingOut, SecretUnusable};
+use thermocline_crds::condition::SecurityReason::{
+    Enforced, NotConfigured, PlaintextAllowed, RollingOut, SecretUnusable,
+};
 use thermocline_crds::condition::{self, ConditionType, SecurityCondition, SecurityReason};
 use thermocline_crds::v1alpha1::StorageCluster;
 use thermocline_security::Stage;
@@ -19,12 +21,14 @@ type Finding = (SecurityReason, String);
 
 /// Whether the status says that the nodes enforce a policy.
 pub(super) fn is_enforced(cluster: &StorageCluster) -> bool {
-    is_true(cluster, Encrypted) || is_true(cluster, Authenticated)
+    [(Encrypted, Enforced), (Encrypted, PlaintextAllowed), (Authenticated, Enforced)]
+        .into_iter()
+        .any(|(about, reason)| has_reason(cluster, about, reason))
 }
 
-fn is_true(cluster: &StorageCluster, about: SecurityCondition) -> bool {
+fn has_reason(cluster: &StorageCluster, about: SecurityCondition, reason: SecurityReason) -> bool {
     let mut all = cluster.status.iter().flat_map(|status| &status.conditions);
-    all.any(|one| one.type_ == about.as_str() && one.reason == Enforced.as_str())
+    all.any(|one| one.type_ == about.as_str() && one.reason == reason.as_str())
 }
 
 fn set(all: &mut Vec<Condition>, about: &str, finding: Finding, generation: Option<i64>, now: Timestamp) -> bool {
@@ -37,11 +41,11 @@ impl Security {
         let spec = cluster.extensions();
         let encrypted = match &spec.tls {
             None => (NotConfigured, "client traffic is not encrypted; set spec.tls".to_owned()),
-            Some(tls) if tls.allow_plaintext => (NotConfigured, "spec.tls.allowPlaintext is set".to_owned()),
-            Some(_) => self.progress(cluster, Encrypted),
+            Some(tls) if tls.allow_plaintext => self.progress(cluster, Encrypted, PlaintextAllowed),
+            Some(_) => self.progress(cluster, Encrypted, Enforced),
         };
         let authenticated = match spec.requires_login() {
-            true => self.progress(cluster, Authenticated),
+            true => self.progress(cluster, Authenticated, Enforced),
             false => {
                 (NotConfigured, "anyone who reaches a node can access all keys; set spec.auth.required".to_owned())
             }
@@ -51,13 +55,19 @@ impl Security {
         set(conditions, Authenticated.as_str(), authenticated, cluster.metadata.generation, now);
     }
 
-    /// Once it is true, a condition stays true while later bundles are on their way.
-    fn progress(&self, cluster: &StorageCluster, about: SecurityCondition) -> Finding {
+    /// Once a condition has reached its `goal`, it keeps it while later bundles are on their way.
+    fn progress(&self, cluster: &StorageCluster, about: SecurityCondition, goal: SecurityReason) -> Finding {
         let stage = self.active().map(|bundle| bundle.policy.stage);
         let pending = self.delivery.pending(self.generation());
-        let was_enforced = is_true(cluster, about) && stage.is_none_or(|stage| stage == Stage::Enforce);
-        if was_enforced || (stage == Some(Stage::Enforce) && pending.is_empty()) {
-            return (Enforced, "all nodes enforce it".to_owned());
+        // The bundle lags behind the spec if it could not be stored.
+        let is_outdated = self.active().is_some_and(|bundle| match about {
+            Encrypted => bundle.policy.allow_plaintext && goal == Enforced,
+            _ => bundle.policy.allow_anonymous,
+        });
+        let was_enforced = has_reason(cluster, about, goal) && stage.is_none_or(|stage| stage == Stage::Enforce);
+        if was_enforced || (stage == Some(Stage::Enforce) && pending.is_empty() && !is_outdated) {
+            let state = if goal == Enforced { "all nodes enforce it" } else { "spec.tls.allowPlaintext is set" };
+            return (goal, format!("{state}{}", if self.is_replacing_ca { "; the CA is being replaced" } else { "" }));
         }
         match (stage, &self.problem) {
             (None, Some(problem)) => (SecretUnusable, problem.clone()),

@@ -48,6 +48,8 @@ pub(crate) struct Security {
     awaits_bundle: bool,
     /// Why the wanted certificate cannot be used.
     problem: Option<String>,
+    /// Whether the nodes do not have exactly the wanted certificates yet.
+    is_replacing_ca: bool,
     users: Users,
     delivery: Delivery,
 }
@@ -78,6 +80,7 @@ impl Security {
         let progress = Progress {
             now,
             is_delivered: self.delivery.pending(self.generation()).is_empty() && self.delivery.has_targets(),
+            is_delivered_where_possible: self.delivery.has_reached_all_reachable(self.generation()),
             // If the bundle of a secured cluster is lost, a new rollout would open the cluster to everyone.
             skips_stages: !has_running_nodes || (self.bundle.is_none() && conditions::is_enforced(cluster)),
             secret_delay: home.secret_delay(),
@@ -85,17 +88,26 @@ impl Security {
         self.awaits_bundle = spec.is_secured() && progress.skips_stages;
         self.problem = None;
         let wanted = if spec.is_secured() { self.wanted(home, cluster, addresses, now).await? } else { None };
+        let wanted_ca = wanted.as_ref().map(|wanted| wanted.certificates.ca.clone());
         let Some(next) = rollout::next(self.bundle.as_ref(), wanted, progress) else { return Ok(()) };
-        if next.policy.stage != Stage::Off || self.bundle.as_ref() != Some(&next) {
-            let Ok(files) = next.to_files() else { return Ok(()) };
-            let ca = [(CA_FILE.to_owned(), next.certificates.ca.clone().into_bytes())].into();
-            store(home, &ca_secret(name(cluster)), &ca).await?;
-            store(home, &bundle_secret(name(cluster)), &files).await?;
+        self.is_replacing_ca = wanted_ca.is_some_and(|ca| ca != next.certificates.ca);
+        let is_new = self.bundle.as_ref() != Some(&next);
+        if next.policy.stage == Stage::Off && !is_new {
+            return Ok(());
         }
-        if self.bundle.as_ref() != Some(&next) {
+        let Ok(files) = next.to_files() else { return Ok(()) };
+        let ca = [(CA_FILE.to_owned(), next.certificates.ca.clone().into_bytes())].into();
+        store(home, &bundle_secret(name(cluster)), &files).await?;
+        if is_new {
             self.adopt(next);
         }
-        Ok(())
+        store(home, &ca_secret(name(cluster)), &ca).await
+    }
+
+    /// Records that [`reconcile`](Self::reconcile) has failed. The current bundle stays in effect, and the round goes on.
+    pub(crate) fn note_failure(&mut self, error: &(dyn std::error::Error + 'static)) {
+        self.problem = Some(format!("cannot update certificates and users: {}", chain(error)));
+        self.users.resolved.clear();
     }
 
     /// An unusable certificate keeps the current one in effect, and does not delay changes to users.

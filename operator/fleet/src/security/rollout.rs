@@ -24,9 +24,18 @@ pub(super) struct Progress {
     pub(super) now: Duration,
     /// Whether every node has confirmed the current bundle.
     pub(super) is_delivered: bool,
+    /// Whether every reachable node has. The others get it from their volume.
+    pub(super) is_delivered_where_possible: bool,
     /// Whether there is no node with which the next stage has to be compatible.
     pub(super) skips_stages: bool,
     pub(super) secret_delay: Duration,
+}
+
+impl Progress {
+    /// Whether a bundle of this age has reached everyone who has mounted it.
+    fn is_known(self, age: Duration) -> bool {
+        self.is_delivered_where_possible && age >= self.secret_delay
+    }
 }
 
 /// `wanted` is `None` if security is to be off. Returns `None` if the cluster has never had a bundle, and needs none.
@@ -38,7 +47,7 @@ pub(super) fn next(current: Option<&Bundle>, wanted: Option<Wanted>, progress: P
         (None, _) => current?.clone(),
         (Some(wanted), None) => Bundle::new(wanted.certificates, wanted.policy),
         (Some(wanted), Some(current)) => {
-            let is_known = progress.is_delivered && age >= progress.secret_delay;
+            let is_known = progress.is_known(age);
             Bundle::new(next_certificates(current, &wanted.certificates, is_known, progress.now), wanted.policy)
         }
     };
@@ -56,7 +65,7 @@ fn next_stage(stage: Stage, is_wanted: bool, age: Duration, progress: Progress) 
         (_, false) if progress.skips_stages => Stage::Off,
         (Stage::Off, true) => Stage::Accept,
         (Stage::Accept, true) if is_complete => Stage::Dial,
-        (Stage::Dial, true) if is_complete => Stage::Enforce,
+        (Stage::Dial, true) if is_complete || progress.is_known(age) => Stage::Enforce,
         (Stage::Enforce, false) => Stage::Dial,
         (Stage::Dial, false) if is_complete => Stage::Accept,
         // A node that has never been restarted with the bundle cannot confirm it.
@@ -103,7 +112,13 @@ mod tests {
     }
 
     fn enforced(wanted: Wanted) -> Bundle {
-        let progress = Progress { now: START, is_delivered: false, skips_stages: true, secret_delay: MINUTE };
+        let progress = Progress {
+            now: START,
+            is_delivered: false,
+            is_delivered_where_possible: false,
+            skips_stages: true,
+            secret_delay: MINUTE,
+        };
         next(None, Some(wanted), progress).unwrap()
     }
 
@@ -112,7 +127,13 @@ mod tests {
         let mut all = Vec::from_iter(from.cloned());
         for round in 1..=10 {
             let now = START + 2 * round * MINUTE;
-            let progress = Progress { now, is_delivered, skips_stages: false, secret_delay: MINUTE };
+            let progress = Progress {
+                now,
+                is_delivered,
+                is_delivered_where_possible: is_delivered,
+                skips_stages: false,
+                secret_delay: MINUTE,
+            };
             all.extend(next(all.last(), wanted.cloned(), progress));
         }
         all.dedup();
@@ -137,6 +158,21 @@ mod tests {
         let stuck = steps(None, Some(&of_new_ca()), false);
         assert_eq!(stages(&stuck), [Stage::Accept]);
         assert_eq!(stages(&steps(stuck.last(), None, false)), [Stage::Accept, Stage::Off]);
+    }
+
+    #[test]
+    fn a_node_that_is_down_does_not_keep_the_policy_from_being_enforced_again() {
+        let progress = Progress {
+            now: START,
+            is_delivered: false,
+            is_delivered_where_possible: true,
+            skips_stages: false,
+            secret_delay: MINUTE,
+        };
+        assert_eq!(
+            [MINUTE / 2, MINUTE].map(|age| next_stage(Stage::Dial, true, age, progress)),
+            [Stage::Dial, Stage::Enforce]
+        );
     }
 
     #[test]

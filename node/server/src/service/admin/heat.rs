@@ -7,6 +7,7 @@ use thermocline_engine::heat::{KeyHeat, RangeHeat};
 use thermocline_engine::{CopyReport, Engine, EngineError, RecordKind, TierReport};
 use thermocline_proto::{MAX_KEY_BYTES, v1};
 
+use crate::security::Caller;
 use crate::service::convert::millis;
 use crate::service::{Rejection, limits};
 
@@ -33,6 +34,19 @@ impl Question {
             keys: bounded("top_keys", request.top_keys, DEFAULT_KEYS, MOST_KEYS)?,
             ranges: bounded("ranges", request.ranges, DEFAULT_RANGES, MOST_RANGES)?,
         })
+    }
+
+    /// As [`ask`](Self::ask), with the hottest of the keys that a caller may read.
+    pub(super) fn ask_as(
+        self,
+        caller: &Caller,
+        engine: &Engine,
+        policy: &Policy,
+    ) -> Result<v1::HeatResponse, EngineError> {
+        let mut heat = Self { keys: MOST_KEYS, ..self }.ask(engine, policy)?;
+        caller.redact_heat(&mut heat);
+        heat.keys.truncate(self.keys as usize);
+        Ok(heat)
     }
 
     /// Asks the engine; the policy gives the ranges their class.

@@ -91,10 +91,12 @@ impl Admin for AdminService {
         let deadline = deadline::of(request.metadata());
         let question = heat::Question::parse(request.get_ref())?;
         let policy = self.facade.policy.lock().clone();
-        let mut answer = self.call(deadline, move |engine| question.ask(engine, &policy)).await?;
-        if let Some(caller) = Caller::restricted(&request) {
-            caller.redact_heat(&mut answer);
-        }
+        let caller = Caller::restricted(&request);
+        let ask = move |engine: &Engine| match &caller {
+            Some(caller) => question.ask_as(caller, engine, &policy),
+            None => question.ask(engine, &policy),
+        };
+        let answer = self.call(deadline, ask).await?;
         Ok(Response::new(answer))
     }
 
