@@ -20,7 +20,7 @@ impl Store {
     /// An empty store with two tiers. `row_cache_bytes` of `None` is the default, which holds all records.
     pub fn empty(row_cache_bytes: Option<u64>) -> Self {
         // The system's temporary directory may be in memory.
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let directory = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         let tiers = vec![
             TierSpec::new("hot", 0, Medium::Nvme, directory.path().join("hot"), 16 << 30),
             TierSpec::new("cold", 20, Medium::Hdd, directory.path().join("cold"), 16 << 30),
