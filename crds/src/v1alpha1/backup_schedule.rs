@@ -66,7 +66,7 @@ pub struct BackupRetention {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub keep_last: Option<i64>,
-    /// Age up to which all backups are kept, such as `30d`.
+    /// Age up to which all backups are kept, such as `720h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "time_span")]
     pub keep_for: Option<String>,

@@ -88,7 +88,7 @@ spec:
                 description: 'Backups of this schedule to keep. One that either field keeps is not deleted. Default: all are kept.'
                 properties:
                   keepFor:
-                    description: Age up to which all backups are kept, such as `30d`.
+                    description: Age up to which all backups are kept, such as `720h`.
                     pattern: ^\+?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)){1,8})$
                     type: string
                   keepLast:
