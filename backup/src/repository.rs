@@ -110,7 +110,7 @@ impl Repository {
         let none = || Error::NoBackup(format!("{} has no complete backup", self.store.location));
         let name = match name {
             Some(name) => name,
-            None => self.list().await?.intact()?.pop().ok_or_else(none)?.name,
+            None => unambiguous_newest(self.list().await?.intact()?)?.ok_or_else(none)?,
         };
         self.manifest(&name).await
     }
@@ -164,5 +164,17 @@ impl Repository {
             *paid_at
         };
         tokio::time::sleep_until(until).await;
+    }
+}
+
+/// A lost cluster that is re-created without its data goes on taking backups. Those must not hide the ones that have the data.
+pub(crate) fn unambiguous_newest(mut backups: Vec<Summary>) -> Result<Option<BackupName>> {
+    let Some(newest) = backups.pop() else { return Ok(None) };
+    match backups.iter().rfind(|other| other.cluster_id != newest.cluster_id) {
+        None => Ok(Some(newest.name)),
+        Some(other) => Err(Error::Refused(format!(
+            "the repository has backups of several clusters; name one, such as {} ({} records) or {} ({} records)",
+            newest.name, newest.records, other.name, other.records
+        ))),
     }
 }

@@ -40,7 +40,10 @@ pub async fn restore(cluster: &Cluster, repository: &Repository, name: Option<Ba
                 count(repository, run.summary, page.records);
             } else {
                 Box::pin(run.load_page(repository.read(&page.object).await?, &heat)).await?;
-                run.advance(pages, false).await?;
+                // Another process has finished this restore, and clients may have deleted records since.
+                if run.advance(pages, false).await?.done {
+                    return Ok(run.summary.clone());
+                }
             }
         }
     }
@@ -92,9 +95,9 @@ impl Run<'_> {
         v1::RestoreRequest { header: self.header.clone(), state }
     }
 
-    async fn advance(&self, pages: u64, done: bool) -> Result<()> {
+    async fn advance(&self, pages: u64, done: bool) -> Result<v1::RestoreState> {
         let send = |mut client: Client, request| async move { client.advance_restore(request).await };
-        self.cluster.call("store the restore's progress", self.request(pages, done), send).await.map(drop)
+        self.cluster.call("store the restore's progress", self.request(pages, done), send).await
     }
 
     /// The heat goes with the first load of each page. Later splits and moves take it along.

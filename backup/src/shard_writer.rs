@@ -71,7 +71,11 @@ impl<'a> ShardWriter<'a> {
         let page = std::mem::take(&mut self.page);
         let Some(last_key) = page.chunks.last().map(|chunk| hex(&chunk.last_key)) else { return Ok(()) };
         let records = page.chunks.iter().map(|chunk| chunk.ranks.len() as u64).sum();
-        let object = self.repository.write(spawn_blocking(move || seal(&page)).await?).await?;
+        let sealed = spawn_blocking(move || seal(&page)).await?;
+        // Pages are small, and a damaged one would also stop the deletion of unused objects.
+        let is_intact = self.repository.contains(&sealed.reference).await?
+            && unless_damaged(self.repository.read::<Page>(&sealed.reference).await)?.is_some();
+        let object = if is_intact { sealed.reference } else { self.repository.upload(sealed).await? };
         self.pages.push(PageRef { object, last_key, records });
         Ok(())
     }

@@ -160,3 +160,20 @@ fn retention_keeps_the_newest_the_young_and_all_foreign_backups() {
         assert_eq!(expired.iter().map(BackupName::as_str).collect::<String>(), expected);
     }
 }
+
+#[test]
+fn a_repository_of_several_clusters_has_no_default_backup() {
+    let recreated = Summary { cluster_id: "new".to_owned(), ..summary("empty", 2) };
+    let error = repository::unambiguous_newest(vec![summary("full", 1), recreated]).unwrap_err().to_string();
+    assert!(error.contains("empty") && error.contains("full"), "{error}");
+}
+
+#[tokio::test]
+async fn the_next_backup_replaces_a_damaged_index_page() {
+    let ((directory, repository), data) = (open(None), records(20, 0));
+    store(&repository, 1, &data).await;
+    let page = repository.select(None).await.unwrap().into_pages().remove(0).object;
+    fs::write(directory.path().join(page.path().to_string()), vec![0; page.size as usize]).unwrap();
+    store(&repository, 2, &data).await;
+    assert_newest_is(&repository, &data).await;
+}

@@ -39,6 +39,10 @@ runAsNonRoot: true
 {{- if $fixed }}
 runAsUser: 65532
 runAsGroup: 65532
+{{- if .Values.backupClaim }}
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch
+{{- end }}
 {{- end }}
 seccompProfile: {type: RuntimeDefault}
 {{- end }}

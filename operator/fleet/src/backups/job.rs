@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::chain;
 
 /// Bounds the jobs of all clusters, whose buffers share the operator's memory limit.
-static SLOTS: Semaphore = Semaphore::const_new(3);
+static SLOTS: Semaphore = Semaphore::const_new(2);
 
 /// Dropping it cancels the task.
 pub(super) struct Job<T> {

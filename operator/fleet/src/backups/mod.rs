@@ -46,8 +46,10 @@ impl Backups {
         let context = Context { home, cluster, nodes: self.nodes.subscribe(), dialer, clock };
         self.restore.reconcile(&context).await?;
         let (schedules, backups) = objects(home.auxiliary().await?, name(&cluster.metadata));
+        // A Backup that cannot be created, for example under a quota, must not stop retention or other backups.
+        let mut scheduled = Ok(());
         for schedule in &schedules {
-            reconcile_schedule(&context, schedule, &backups).await?;
+            scheduled = scheduled.and(reconcile_schedule(&context, schedule, &backups).await);
         }
         self.pruner.reconcile(&context, &schedules, &backups, !self.runner.is_running()).await?;
         let blockers = [
@@ -56,7 +58,7 @@ impl Backups {
             (self.pruner.is_running(), "waiting for the deletion of expired backups"),
         ];
         let blocker = blockers.into_iter().find_map(|(applies, message)| applies.then_some(message));
-        self.runner.reconcile(&context, &backups, blocker).await
+        self.runner.reconcile(&context, &backups, blocker).await.and(scheduled)
     }
 }
 

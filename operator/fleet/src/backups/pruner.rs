@@ -49,7 +49,8 @@ impl Pruner {
             self.running = None;
         }
         self.handled.retain(|known, _| schedules.iter().any(|schedule| name(&schedule.metadata) == known));
-        let due = schedules.iter().find_map(|schedule| {
+        // A user suspends a schedule to keep a backup that is about to expire.
+        let due = schedules.iter().filter(|schedule| !schedule.spec.suspend).find_map(|schedule| {
             let trigger = (schedule.metadata.generation, schedule.status.as_ref()?.last_successful_time.clone()?);
             let is_new = self.handled.get(name(&schedule.metadata)) != Some(&trigger);
             is_new.then_some((schedule, schedule.spec.retention.as_ref()?, trigger))

@@ -100,7 +100,11 @@ impl Restore {
         let (generation, all) = (cluster.metadata.generation, &mut cluster.status.get_or_insert_default().conditions);
         self.may_start = condition::is_true(all, ConditionType::Ready, generation);
         if !is_pending(stored) {
-            all.retain(|one| !is_restored(one) || one.reason == RestoreCompleted.as_str());
+            if all.iter().any(|one| is_restored(one) && one.reason != RestoreCompleted.as_str()) {
+                let (about, reason) = (BackupCondition::Restored.as_str(), RestoreFailed.as_str());
+                let message = "spec.restoreFrom was removed before its restore was done; records may be missing";
+                condition::set_named(all, about, false.into(), reason, message, generation, now);
+            }
             all.iter_mut().filter(|one| is_restored(one)).for_each(|one| one.observed_generation = generation);
             return;
         }

@@ -37,6 +37,10 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     let place = Place::with_store("monitoring");
     // The operator exports an objective only for a tier that has one. No healthy host misses this one.
     place.declare("storagetier/hot", r#"{"objective":{"readP99":"10s"}}"#);
+    // Likewise, a backup is due only where there is a schedule.
+    let schedule = "---\n{apiVersion: thermocline.dev/v1alpha1, kind: BackupSchedule, metadata: {name: yearly},
+        spec: {cluster: demo, schedule: '0 0 1 1 *', destination: {url: 'file:///backups/monitoring'}}}";
+    place.feed(&["apply", "-f", "-"], schedule);
     let faster = std::fs::read_to_string(file("examples/monitoring/prometheus.yaml"))
         .expect("there is a configuration")
         .replace("scrape_interval: 30s", "scrape_interval: 5s");

@@ -37,15 +37,22 @@ async fn retention_frees_expired_backups_and_keeps_all_data_of_the_others() {
     fill(&client, 0..RECORDS, 3).await;
     let rewritten = jiff::Timestamp::now().strftime("often-%Y%m%d-%H%M%S").to_string();
     until("the older backups expire", || s3.listed(&fleet)[1..].iter().all(|name| *name > rewritten).then_some(()));
-    schedule["spec"]["suspend"] = json!(true);
-    apply(&fleet, &[schedule]);
-    until("it is suspended", || {
-        (condition(&fleet.get(&["tcbs", "often"]), "Ready")["reason"] == "Paused").then_some(())
+    schedule["spec"]["schedule"] = json!("0 0 29 2 *");
+    apply(&fleet, std::slice::from_ref(&schedule));
+    until("no more backups start", || {
+        (condition(&fleet.get(&["tcbs", "often"]), "Ready")["observedGeneration"] == 2).then_some(())
     });
     until("two Backup objects are left", || {
         let backups = fleet.get(&["tcb"]);
         let phases: Vec<_> = backups.as_array()?.iter().map(|backup| &backup["status"]["phase"]).collect();
         (phases == ["Completed", "Completed"]).then_some(())
+    });
+    // A suspended schedule deletes nothing.
+    schedule["spec"]["retention"]["keepLast"] = json!(1);
+    schedule["spec"]["suspend"] = json!(true);
+    apply(&fleet, &[schedule]);
+    until("it is suspended", || {
+        (condition(&fleet.get(&["tcbs", "often"]), "Ready")["reason"] == "Paused").then_some(())
     });
 
     let (kept, stored) = (s3.listed(&fleet), s3.objects().await.iter().map(|object| object.size).sum::<u64>());
