@@ -31,14 +31,14 @@ use crate::schema::{byte_rate, cluster_name, immutable, secret_name};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BackupSpec {
-    /// Name of the StorageCluster.
+    /// Name of the StorageCluster. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
-    /// Repository that receives the backup.
+    /// Repository that receives the backup. Immutable.
     #[x_kube(validation = immutable("destination"))]
     pub destination: BackupRepository,
-    /// Limit of the traffic to and from the repository. Default: no limit.
+    /// Limit of the traffic to and from the repository, at least `1Ki`. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_rate")]
     pub bytes_per_second: Option<String>,
@@ -86,7 +86,7 @@ pub struct RestoreFrom {
     /// Name of the backup. Default: the newest complete one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// Limit of the traffic from the repository. Default: no limit.
+    /// Limit of the traffic from the repository, at least `1Ki`. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_rate")]
     pub bytes_per_second: Option<String>,

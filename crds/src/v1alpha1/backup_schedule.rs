@@ -35,7 +35,7 @@ const SCHEDULE_LABEL: &str = "thermocline.dev/backup-schedule";
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BackupScheduleSpec {
-    /// Name of the StorageCluster.
+    /// Name of the StorageCluster. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
@@ -47,7 +47,7 @@ pub struct BackupScheduleSpec {
     /// Backups of this schedule to keep. One that either field keeps is not deleted. Default: all are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<BackupRetention>,
-    /// Limit of the traffic to and from the repository. Default: no limit.
+    /// Limit of the traffic to and from the repository, at least `1Ki`. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_rate")]
     pub bytes_per_second: Option<String>,

@@ -30,7 +30,7 @@ use crate::schema::{cluster_name, immutable, secret_name};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct StorageUserSpec {
-    /// Name of the StorageCluster.
+    /// Name of the StorageCluster. Immutable.
     #[schemars(schema_with = "cluster_name")]
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,

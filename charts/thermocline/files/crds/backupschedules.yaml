@@ -40,14 +40,14 @@ spec:
             description: Desired state of the schedule.
             properties:
               bytesPerSecond:
-                description: 'Limit of the traffic to and from the repository. Default: no limit.'
+                description: 'Limit of the traffic to and from the repository, at least `1Ki`. Default: no limit.'
                 pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: must be at least 1Ki
                   rule: '(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity(''0'').add(int(self)) : quantity(self)).compareTo(quantity(''1Ki'')) >= 0'
               cluster:
-                description: Name of the StorageCluster.
+                description: Name of the StorageCluster. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:

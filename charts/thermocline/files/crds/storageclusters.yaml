@@ -217,7 +217,7 @@ spec:
                     description: 'Name of the backup. Default: the newest complete one.'
                     type: string
                   bytesPerSecond:
-                    description: 'Limit of the traffic from the repository. Default: no limit.'
+                    description: 'Limit of the traffic from the repository, at least `1Ki`. Default: no limit.'
                     pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -41,7 +41,7 @@ spec:
                 description: Grants the admin API, and read-write access to all keys.
                 type: boolean
               cluster:
-                description: Name of the StorageCluster.
+                description: Name of the StorageCluster. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
                 x-kubernetes-validations:
