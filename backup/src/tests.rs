@@ -173,7 +173,7 @@ async fn the_next_backup_replaces_a_damaged_index_page() {
     let ((directory, repository), data) = (open(None), records(20, 0));
     store(&repository, 1, &data).await;
     let page = repository.select(None).await.unwrap().into_pages().remove(0).object;
-    fs::write(directory.path().join(page.path().to_string()), vec![0; page.size as usize]).unwrap();
+    fs::write(directory.path().join(page.path()), vec![0; page.size as usize]).unwrap();
     store(&repository, 2, &data).await;
     assert_newest_is(&repository, &data).await;
 }

@@ -45,7 +45,9 @@ fn the_commands_are_those_that_scripts_rely_on() {
             "drain",
             "validate",
             "completion",
-            "stats"
+            "stats",
+            "backup",
+            "restore",
         ]
     );
 }

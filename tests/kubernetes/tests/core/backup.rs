@@ -61,8 +61,10 @@ fn a_scheduled_backup_is_restored_in_another_namespace() {
     source.wait_for("a backup to expire", || {
         source.events("often", "RetentionApplied", "{.message}").contains("deleted 1")
     });
-    source.declare("tcbs/often", r#"{"suspend": true}"#);
-    source.wait_until_told("tcbs/often", "Ready", "spec.suspend");
+    source.declare("tcbs/often", r#"{"schedule": "0 0 29 2 *"}"#);
+    source.wait_for("no more backups to start", || {
+        source.field("tcbs/often", "{.status.conditions[0].observedGeneration}") == "2"
+    });
     let phases = ["get", "tcb", "-l", "thermocline.dev/backup-schedule", "-o", "jsonpath={.items[*].status.phase}"];
     source.wait_for("one Backup to be left", || source.kubectl(&phases) == "Completed");
     drop(source);
