@@ -1,6 +1,6 @@
 //! TLS, password hashes and access policies, shared by nodes, clients and the operator.
 //!
-//! The operator gives every node a [`Bundle`]: the cluster's [`Certificates`] and an [`AccessPolicy`]. Whoever presents a certificate
+//! The operator gives every node a [`Bundle`]: the cluster's [`Certificates`] and an [`AccessPolicy`]. A caller with a certificate
 //! for the policy's member name is a *member*, as nodes and the operator are. Everyone else is a [`User`] with a password, or anonymous.
 //! A client's [`Credentials`] become a [`Dialer`], which opens gRPC channels.
 

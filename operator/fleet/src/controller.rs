@@ -456,7 +456,7 @@ impl<H: Home> Controller<H> {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);
             self.backups.restore.describe(&mut cluster, stored, view.now);
-            // Last, because whoever waits until the cluster is ready looks at the others then.
+            // Last, so that the other statuses are current once the cluster is Ready.
             told.retain(|object| object.kind() != Kind::StorageCluster);
             told.push(Object::StorageCluster(cluster));
         }
