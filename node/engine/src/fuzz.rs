@@ -14,7 +14,7 @@ use crate::replica::ExportManifest;
 pub fn record(input: &[u8]) {
     if let Ok(decoded) = record::decode(input) {
         let mut encoded = Vec::new();
-        record::encode_into(decoded.kind, decoded.version, decoded.payload, &mut encoded);
+        record::encode_with(decoded.kind, decoded.version, decoded.attributes, decoded.payload, &mut encoded);
         assert_eq!(encoded, input);
     }
     if let Some(key) = keys::decode(input) {

@@ -68,6 +68,7 @@ pub use descriptors::{TableFileLimits, is_out_of_descriptors};
 pub use engine::{AuditReport, CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, is_in_use};
 pub use environment::{Clock, CrashHook, CrashPoint, DeviceProbe, DeviceSpace, Environment, SystemClock, SystemProbe};
 pub use error::{EngineError, Result, chain, printable_key};
+pub use format::attributes::{Attributes, RecordType};
 pub use format::record::RecordKind;
 pub use guard::Guard;
 pub use lease::RangeLease;
@@ -84,7 +85,7 @@ pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;
 pub use replica::{
     ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash,
-    StagedExport, TieredPage, TieredRecord, checksum,
+    RecordChange, StagedExport, TieredPage, TieredRecord, WriteObserver, checksum,
 };
 pub use stats::{
     CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveTotal, TierReport,

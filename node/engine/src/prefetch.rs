@@ -123,7 +123,7 @@ impl Inner {
         };
         let bytes = found.value.len();
         // Counted only where it can be used.
-        if self.row_cache.insert_unchanged(&self.stripes, before, key, found.version, &found.value) {
+        if self.row_cache.insert_unchanged(&self.stripes, before, key, &found.into_record()) {
             let now = self.environment.clock.monotonic();
             self.prefetch.prefetcher.lock().prefetched(key, bytes, now);
         }

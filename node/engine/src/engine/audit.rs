@@ -85,7 +85,7 @@ impl Inner {
             }
             if let Some(value) = iterator.value() {
                 let user_key = keys::decode(data_key).unwrap_or(data_key);
-                let RecordRef { kind, version, payload: _ } =
+                let RecordRef { kind, version, .. } =
                     record::decode(value).map_err(|error| self.corrupt(tier, user_key, error.to_string()))?;
                 copies.push(Copy { tier, kind, version });
             }

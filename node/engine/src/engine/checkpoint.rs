@@ -41,9 +41,8 @@ impl Inner {
             identity::create_folder(&TierLayout(tier.path.clone()).data())?;
         }
         let exported = |index: usize| tiers[index].path.join("export");
-        let slower: Vec<_> = (1..tiers.len())
-            .map(|i| self.database.keep_tier(i)?.export(exported(i), &self.environment))
-            .collect::<Result<_>>()?;
+        let no_range_delete = self.tier_capture.lock();
+        let slower: Vec<_> = (1..tiers.len()).map(|i| self.database.keep_tier(i)).collect::<Result<_>>()?;
         // Most of the fastest tier is flushed before writers are held up.
         self.buffered.flush(&self.database)?;
         self.database.raw().flush_cf(self.database.tier(0)).attempting("flush the fastest tier")?;
@@ -53,8 +52,11 @@ impl Inner {
             self.buffered.flush(&self.database)?;
             (self.database.keep_tier(0)?, self.database.meta_records()?)
         };
+        drop(no_range_delete);
         // With writers at work again: to another file system the whole tier is copied.
         let fastest = fastest.export(exported(0), &self.environment)?;
+        let slower = slower.into_iter().zip(1..).map(|(kept, i)| kept.export(exported(i), &self.environment));
+        let slower: Vec<_> = slower.collect::<Result<_>>()?;
         let handles = tiers.iter().map(|identity| TierHandle {
             size_bytes: u64::MAX,
             column_family: identity.column_family(),

@@ -40,6 +40,7 @@ use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
+use crate::replica::ObserverSlot;
 use crate::rocks::Database;
 use crate::space::Space;
 use crate::stats::Stats;
@@ -89,6 +90,10 @@ pub(crate) struct Inner {
     /// The most bytes of records that one move holds in memory.
     pub(crate) chunk_bytes: u64,
     pub(crate) environment: Environment,
+    pub(crate) observer: ObserverSlot,
+    /// Held while a checkpoint captures the tiers one by one, and by a range delete, which changes them all.
+    pub(crate) tier_capture: Mutex<()>,
+    allows_attributes: AtomicBool,
     profiles: Mutex<profiles::Profiles>,
     file_number: AtomicU64,
     synced_version: AtomicU64,

@@ -26,11 +26,12 @@ use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
+use crate::replica::ObserverSlot;
 use crate::rocks::{Database, Opened, Opening, TierHandle};
 use crate::space::{Space, Watched};
 use crate::stats::Stats;
 use crate::temperature::Temperature;
-use crate::tier::identity::{self, SNAPPY_FORMAT};
+use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::lock::FolderLock;
 use crate::tier::{Codecs, Profile, RootLayout, StoreIdentity, TierIdentity, TierLayout, TierSpec, TierState};
 use crate::tuning::{JobLimits, Tuning};
@@ -135,7 +136,7 @@ fn open_inner(
         .collect();
     // Recorded before the database opens, because recovery flushes.
     if tuning.codecs.values().any(Codecs::uses_snappy) {
-        store.format = SNAPPY_FORMAT;
+        store.format = EXTENDED_FORMAT;
     }
 
     // The store's id before the first tier that names it: ended in between, a new store would not know its own tier.
@@ -230,6 +231,9 @@ fn open_inner(
         mover: MoverControl::new(sizes.len()),
         chunk_bytes: chunk_bytes(options.memory_bytes),
         profiles: Mutex::new(Profiles::new(configured, jobs, root.identity(), now_known)),
+        observer: ObserverSlot::default(),
+        tier_capture: Mutex::new(()),
+        allows_attributes: AtomicBool::new(false),
         file_number: AtomicU64::new(0),
         synced_version: AtomicU64::new(0),
         classified_at: Mutex::new(None),

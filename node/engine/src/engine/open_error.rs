@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::classify::PolicyError;
 use crate::error::EngineError;
 use crate::tier::TierId;
-use crate::tier::identity::{FORMAT, SNAPPY_FORMAT};
+use crate::tier::identity::{EXTENDED_FORMAT, FORMAT};
 
 /// Why a store could not be opened. Its records are where they were, and so are its tiers. What is refused before the
 /// database is opened has changed nothing; new folders may have been made. [`TierHoldsData`](Self::TierHoldsData) and
@@ -143,7 +143,7 @@ pub enum OpenError {
         found: u64,
     },
     /// The layout on disk is of another version.
-    #[error("the store has format {found}, this version reads {FORMAT} and {SNAPPY_FORMAT}")]
+    #[error("the store has format {found}, this version reads {FORMAT} and {EXTENDED_FORMAT}")]
     Format {
         /// What is on disk.
         found: u32,

@@ -68,6 +68,15 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read or written.
     pub fn reclaim(&self) -> Result<()> {
+        self.inner.reclaim_dead_ranges()?;
         Reclaimer::new(&self.inner).run()
+    }
+
+    /// As [`reclaim`](Self::reclaim) for one range, which it reads in every tier. It skips parts that a tier move holds.
+    ///
+    /// # Errors
+    /// When a tier cannot be read or written.
+    pub fn reclaim_range(&self, range: &KeyRange) -> Result<()> {
+        Reclaimer::new(&self.inner).run_within(std::slice::from_ref(range)).map(drop)
     }
 }

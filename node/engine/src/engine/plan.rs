@@ -10,7 +10,7 @@ use super::open_error::{OpenError, Same};
 use crate::environment::Environment;
 use crate::limits::MAX_TIERS;
 use crate::options::EngineOptions;
-use crate::tier::identity::{self, FORMAT, SNAPPY_FORMAT};
+use crate::tier::identity::{self, EXTENDED_FORMAT, FORMAT};
 use crate::tier::lock::FolderLock;
 use crate::tier::{RootLayout, StoreIdentity, TierId, TierIdentity, TierLayout, TierSpec, same_folder};
 
@@ -139,7 +139,7 @@ fn identities(root: &RootLayout, fresh: bool, specs: &[TierSpec]) -> Result<Vec<
 /// Compares what is configured with what is on disk. Behind the root's lock.
 pub(super) fn plan(root: RootLayout, specs: Vec<TierSpec>, environment: &Environment) -> Result<Plan, OpenError> {
     let known: Option<StoreIdentity> = identity::read(&root.identity())?;
-    if let Some(found) = known.as_ref().map(|s| s.format).filter(|f| ![FORMAT, SNAPPY_FORMAT].contains(f)) {
+    if let Some(found) = known.as_ref().map(|s| s.format).filter(|f| ![FORMAT, EXTENDED_FORMAT].contains(f)) {
         return Err(OpenError::Format { found });
     }
     let found = identities(&root, known.is_none(), &specs)?;

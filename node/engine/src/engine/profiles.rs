@@ -1,12 +1,13 @@
 //! The profiles of an open store's tiers. They share its memory, so a change of one may change the others.
 
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
-use super::Engine;
 use super::open::copy_identity;
+use super::{Engine, Inner};
 use crate::error::Result;
 use crate::rocks::Database;
-use crate::tier::identity::{self, SNAPPY_FORMAT};
+use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::{Codecs, Profile, StoreIdentity, TierSpec};
 use crate::tuning::{BackgroundJobs, JobLimits, Tuning};
 
@@ -52,10 +53,10 @@ impl Profiles {
         self.identity.format
     }
 
-    /// Records durably that the store may hold Snappy blocks. It must precede the first of them.
-    fn allow_snappy(&mut self, database: &Database) -> Result<()> {
-        if self.identity.format < SNAPPY_FORMAT {
-            let raised = StoreIdentity { format: SNAPPY_FORMAT, ..self.identity.clone() };
+    /// Records durably that the store may hold Snappy blocks or record attributes. It must precede the first of them.
+    fn extend_format(&mut self, database: &Database) -> Result<()> {
+        if self.identity.format < EXTENDED_FORMAT {
+            let raised = StoreIdentity { format: EXTENDED_FORMAT, ..self.identity.clone() };
             identity::write(&self.identity_path, &raised)?;
             copy_identity(database, &raised)?;
             self.identity = raised;
@@ -75,6 +76,17 @@ fn scaled(wanted: &[(Profile, u64)], memory_bytes: u64) -> Vec<Profile> {
         fastest.write_buffer_bytes = fastest.write_buffer_bytes.min((memory_bytes / 20).max(1 << 20));
     }
     fitted
+}
+
+impl Inner {
+    /// Raises the format version. It must precede each write of a record with attributes.
+    pub(crate) fn allow_attributes(&self) -> Result<()> {
+        if !self.allows_attributes.load(Ordering::Acquire) {
+            self.profiles.lock().extend_format(&self.database)?;
+            self.allows_attributes.store(true, Ordering::Release);
+        }
+        Ok(())
+    }
 }
 
 impl Engine {
@@ -97,7 +109,7 @@ impl Engine {
         let changed = inner.tier_named(tier)?;
         let mut profiles = inner.profiles.lock();
         if codecs.uses_snappy() {
-            profiles.allow_snappy(&inner.database)?;
+            profiles.extend_format(&inner.database)?;
         }
         let tiers = &mut profiles.tiers;
         let mut wanted = tiers.wanted.clone();

@@ -12,10 +12,12 @@ use crate::lease::{Holder, RangeLease};
 use crate::options::Durability;
 use crate::range::KeyRange;
 use crate::read::held::HeldSnapshot;
+use crate::read::point::Record;
 use crate::replica::{
-    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, StagedExport, TieredRecord,
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, RecordChange, StagedExport,
+    TieredRecord, WriteObserver,
 };
-use crate::write::batch::WriteOutcome;
+use crate::write::batch::{WriteOutcome, check_key};
 
 impl Engine {
     /// Applies replicated entries and the caller's own records, atomically.
@@ -38,6 +40,52 @@ impl Engine {
         durability: Durability,
     ) -> Result<Vec<WriteOutcome>> {
         self.inner.apply(entries, records, durability)
+    }
+
+    /// Applies changes in order, with the caller's own records, as one atomic WAL batch. Deletes and stubs add no heat.
+    ///
+    /// The first record with attributes raises the store to on-disk format version 2.
+    ///
+    /// # Errors
+    /// When a key, value or version is not allowed, the range is fenced, or storage fails. Nothing is written then.
+    pub fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {
+        self.inner.apply_changes(changes, records)
+    }
+
+    /// As [`get`](Self::get), but adds no heat and bypasses the row cache.
+    ///
+    /// # Errors
+    /// When the key is not allowed or its tier cannot be read.
+    pub fn peek(&self, key: &[u8]) -> Result<Option<Record>> {
+        check_key(key)?;
+        self.inner.read_tiers(key)
+    }
+
+    /// Deletes a range from all tiers in one WAL batch of bounded size. Open snapshots keep their view, and a background thread
+    /// frees the space. A tier move in the range may end with [`LeaseLost`](crate::EngineError::LeaseLost).
+    ///
+    /// As with [`apply`](Self::apply), the caller orders all writes to the range.
+    ///
+    /// # Errors
+    /// When the range is fenced or storage fails.
+    pub fn delete_range(&self, range: &KeyRange) -> Result<()> {
+        self.delete_range_with(range, &[])
+    }
+
+    /// As [`delete_range`](Self::delete_range), with the caller's own records in the same batch.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn delete_range_with(&self, range: &KeyRange, records: &[CallerRecord]) -> Result<()> {
+        self.inner.delete_range(range, records)
+    }
+
+    /// Reports all later writes to `observer`. It must not own the engine, or the store never closes.
+    ///
+    /// # Errors
+    /// When the store already has an observer.
+    pub fn observe_writes(&self, observer: Arc<dyn WriteObserver>) -> Result<()> {
+        self.inner.observer.set(observer)
     }
 
     /// Inserts records directly into the tiers of their ranks, or the nearest ones with room. A key that exists keeps its value.

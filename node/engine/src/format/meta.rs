@@ -8,6 +8,7 @@
 //! 0x05                       heat, in stores from before it was a file of its own
 //! 0x06                       the last tier that has no tombstones, its id, 8 bytes big-endian
 //! 0x07                       empty: the record that a sync of the log puts above the mark of what was synced
+//! 0x08 sequence (8, BE) hash a range whose space is to be reclaimed, JSON (mover::dead_ranges)
 //! 0x10 ...                   records of the caller (replicas), given as they are
 //! ```
 
@@ -25,6 +26,8 @@ pub(crate) const HEAT: &[u8] = &[0x05];
 pub(crate) const SWEPT_TIER: &[u8] = &[0x06];
 /// Logged with each sync, above the sequence number that is noted as synced.
 pub(crate) const SYNCED: &[u8] = &[0x07];
+/// The first byte of the key of a range whose space is to be reclaimed.
+pub(crate) const DEAD_RANGE: u8 = 0x08;
 /// What a caller's record's key begins with.
 pub(crate) const CALLER: u8 = 0x10;
 

@@ -104,6 +104,19 @@ impl Leases {
 }
 
 impl Leases {
+    /// Runs `change` while no mover can write in a range. It revokes the movers' leases and waits for their current effect, but
+    /// not for the leases to be released.
+    pub(crate) fn without_movers<T>(&self, range: &KeyRange, change: impl FnOnce() -> T) -> T {
+        let mut table = self.table.lock();
+        let wait = table.enter(range);
+        table.revoke_movers(range);
+        drop(table);
+        let changed = change();
+        self.table.lock().waiting.retain(|(other, _)| *other != wait);
+        self.released.notify_all();
+        changed
+    }
+
     /// The first part of a range that is not leased now.
     pub(crate) fn free_part(&self, range: &KeyRange) -> Option<KeyRange> {
         let mut held: Vec<KeyRange> = self.table.lock().held.iter().map(|state| state.range.clone()).collect();

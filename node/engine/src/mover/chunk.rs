@@ -4,6 +4,7 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use crate::engine::Inner;
 use crate::error::Result;
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
@@ -27,6 +28,7 @@ pub(crate) struct Candidate {
     pub(crate) data_key: Vec<u8>,
     pub(crate) kind: RecordKind,
     pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
     pub(crate) payload: Vec<u8>,
 }
 
@@ -44,6 +46,16 @@ pub(crate) struct Chunk {
 }
 
 impl Candidate {
+    /// Identifies a record that is to be dropped. It lacks the content for a copy.
+    pub(super) fn header(data_key: &[u8], kind: RecordKind, version: u64) -> Self {
+        Self { data_key: data_key.to_vec(), kind, version, attributes: Attributes::NONE, payload: Vec::new() }
+    }
+
+    /// Encodes a copy of the given kind into `buffer`.
+    pub(super) fn encode_as(&self, kind: RecordKind, buffer: &mut Vec<u8>) {
+        record::encode_with(kind, self.version, self.attributes, &self.payload, buffer);
+    }
+
     pub(crate) fn user_key(&self) -> &[u8] {
         keys::decode(&self.data_key).unwrap_or(&self.data_key)
     }
@@ -94,6 +106,7 @@ impl Inner {
                     data_key: data_key.to_vec(),
                     kind: decoded.kind,
                     version: decoded.version,
+                    attributes: decoded.attributes,
                     payload: decoded.payload.to_vec(),
                 };
                 chunk.bytes += candidate.bytes();

@@ -142,6 +142,6 @@ fn encode<'a>(candidate: &Candidate, payload: &[u8], copy_as: CopyAs, buffer: &'
         CopyAs::Tombstone => RecordKind::Tombstone,
         CopyAs::Delete => return None,
     };
-    record::encode_into(kind, candidate.version, payload, buffer);
+    record::encode_with(kind, candidate.version, candidate.attributes, payload, buffer);
     Some(buffer)
 }

@@ -55,7 +55,7 @@ impl Deletes {
 }
 
 /// The same keys in ranges that neither overlap nor touch.
-fn joined(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+pub(super) fn joined(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges.sort_by(|a, b| a.start().cmp(b.start()));
     let mut joined: Vec<KeyRange> = Vec::new();
     for range in ranges {

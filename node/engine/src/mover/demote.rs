@@ -10,7 +10,7 @@ use super::{Cancel, Interrupts, MoveReason, Moved, Pace, Part};
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
-use crate::format::record::{self, RecordKind};
+use crate::format::record::RecordKind;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
@@ -227,7 +227,7 @@ impl Inner {
             for candidate in records.iter().filter(|c| c.kind != RecordKind::CleanCopy) {
                 let present = self.header_in_tier(tier, &candidate.data_key)?;
                 if present.is_some_and(|(_, version)| version < candidate.version) {
-                    record::encode_into(candidate.kind, candidate.version, &candidate.payload, &mut buffer);
+                    candidate.encode_as(candidate.kind, &mut buffer);
                     batch.put_cf(self.database.tier(tier), &candidate.data_key, &buffer);
                 }
             }

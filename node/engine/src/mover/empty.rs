@@ -11,7 +11,7 @@ use super::{Cancel, Interrupts, MoveReason, Moved};
 use crate::engine::Inner;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
-use crate::format::record::{self, RecordKind};
+use crate::format::record::RecordKind;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::stats::MoveKey;
@@ -94,7 +94,7 @@ impl Inner {
                 Ok::<_, EngineError>(found || header.is_some_and(|(kind, _)| kind != RecordKind::CleanCopy))
             })?;
             if !shadowed {
-                record::encode_into(RecordKind::Value, candidate.version, &candidate.payload, &mut buffer);
+                candidate.encode_as(RecordKind::Value, &mut buffer);
                 batch.put_cf(self.database.tier(to), &candidate.data_key, &buffer);
                 moved += Moved { records: 1, bytes: candidate.bytes() };
             }

@@ -12,11 +12,10 @@ use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
-use crate::options::Durability;
 use crate::placement::MAX_COUNT;
 use crate::range::KeyRange;
-use crate::replica::{ApplyEntry, TieredRecord};
-use crate::write::batch::{Mutation, check_key, check_value};
+use crate::replica::{RecordChange, TieredRecord};
+use crate::write::batch::{check_key, check_value};
 
 /// A replica cannot refuse a committed load. Without a lease after this long, the records go to the fastest tier.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,6 +24,9 @@ impl Inner {
     pub(crate) fn load(&self, records: &[TieredRecord], version: u64) -> Result<()> {
         let Some(range) = checked_range(records)? else { return Ok(()) };
         self.database.check()?;
+        if records.iter().any(|record| !record.attributes.is_none()) {
+            self.allow_attributes()?;
+        }
         self.versions.observe(&self.database, version)?;
         let lease = match self.leases.acquire(&self.database, &range, Holder::RangeOperation, LEASE_TIMEOUT) {
             Err(EngineError::RangeHeld { .. }) => None,
@@ -40,9 +42,14 @@ impl Inner {
             self.row_cache.renew(&range);
             loaded?;
         }
-        let put = |record: &&TieredRecord| Mutation::Put { key: record.key.clone(), value: record.value.clone() };
-        let entry = ApplyEntry { version, conditions: Vec::new(), mutations: by_tier[0].iter().map(put).collect() };
-        self.apply(&[entry], |_| Vec::new(), Durability::Wal)?;
+        let put = |record: &&TieredRecord| RecordChange {
+            key: record.key.clone(),
+            value: Some(record.value.clone()),
+            version,
+            attributes: record.attributes,
+        };
+        self.apply_changes(&by_tier[0].iter().map(put).collect::<Vec<_>>(), &[])?;
+        by_tier[1..].iter().flatten().for_each(|record| self.observer.written(&record.key, record.attributes));
         // The slowest tier has no sketch.
         for (tier, records) in by_tier.iter().enumerate().take(by_tier.len() - 1) {
             for record in records.iter().filter(|record| record.reads > 0) {
@@ -81,6 +88,7 @@ impl Inner {
             data_key: keys::encode(&record.key).to_vec(),
             kind: RecordKind::Value,
             version,
+            attributes: record.attributes,
             payload: record.value.to_vec(),
         };
         let candidates: Vec<_> = records.iter().map(candidate).collect();

@@ -14,6 +14,7 @@ mod backlog_test;
 mod chunk;
 mod cold;
 mod copy;
+mod dead_ranges;
 mod deletes;
 mod demote;
 mod empty;

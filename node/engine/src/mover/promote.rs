@@ -41,8 +41,8 @@ pub(super) struct Rising {
 impl Rising {
     /// A value that a user's read fetched.
     pub(super) fn of_read(key: &[u8], read: TierRead<Bytes>) -> Self {
-        let TierRead { tier, version, value, before } = read;
-        let found = Found { tier, kind: RecordKind::Value, version, value };
+        let TierRead { tier, version, attributes, value, before } = read;
+        let found = Found { tier, kind: RecordKind::Value, version, attributes, value };
         Self { data_key: keys::encode(key), stripe: Stripes::of(key), before, found }
     }
 
@@ -142,7 +142,8 @@ impl Inner {
             if !self.may_rise(to, rise)? {
                 continue;
             }
-            record::encode_into(RecordKind::CleanCopy, rise.found.version, &rise.found.value, &mut buffer);
+            let Found { version, attributes, value, .. } = &rise.found;
+            record::encode_with(RecordKind::CleanCopy, *version, *attributes, value, &mut buffer);
             batch.put_cf(self.database.tier(to), &rise.data_key, &buffer);
             if !Guard::PromoteCopies.on() {
                 batch.delete_cf(self.database.tier(rise.found.tier), &rise.data_key);
@@ -216,7 +217,7 @@ impl Inner {
                 above |= self.header_in_tier(tier, &candidate.data_key)?.is_some();
             }
             if !above {
-                record::encode_into(RecordKind::CleanCopy, candidate.version, &candidate.payload, &mut buffer);
+                candidate.encode_as(RecordKind::CleanCopy, &mut buffer);
                 batch.put_cf(self.database.tier(to), &candidate.data_key, &buffer);
                 moved += Moved { records: 1, bytes: candidate.bytes() };
             }

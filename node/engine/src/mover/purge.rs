@@ -109,7 +109,7 @@ impl Inner {
         for start in (0..records.len()).step_by(DELETED_AT_ONCE) {
             let group: Vec<Candidate> = (start..start + DELETED_AT_ONCE)
                 .map_while(|index| records.get(index))
-                .map(|(key, kind, version)| Candidate { data_key: key.to_vec(), kind, version, payload: Vec::new() })
+                .map(|(key, kind, version)| Candidate::header(key, kind, version))
                 .collect();
             if tier == 0 {
                 self.drop_by_version(lease, &group, &mut deleted)?;

@@ -59,8 +59,13 @@ pub(crate) fn run_reclaimer(store: &Inner) {
     let (mut seen, mut reclaimed) = (changes(), None);
     let (mut changed_at, mut passed_at) = (clock.monotonic(), clock.monotonic());
     let mut rest = AFTER_PAUSE;
+    let mut queue_due_at = clock.monotonic() + AFTER_PAUSE;
     while !store.is_closing() {
         clock.sleep(LOOK_EVERY);
+        if clock.monotonic() >= queue_due_at {
+            let pause = drain_queue(store);
+            queue_due_at = clock.monotonic() + pause;
+        }
         let now = clock.monotonic();
         if changes() != seen {
             (seen, changed_at) = (changes(), now);
@@ -88,6 +93,17 @@ pub(crate) fn run_reclaimer(store: &Inner) {
     }
 }
 
+/// Reclaims the queued dead ranges, and returns the pause before the next attempt.
+fn drain_queue(store: &Inner) -> Duration {
+    match store.reclaim_dead_ranges() {
+        Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => AFTER_PAUSE,
+        Err(error) => {
+            tracing::warn!(error = %chain(&error), "cannot reclaim the space of a deleted or archived range");
+            AFTER_WRITES
+        }
+    }
+}
+
 /// One pass over all tiers.
 pub(crate) struct Reclaimer<'a> {
     store: &'a Inner,
@@ -97,11 +113,19 @@ pub(crate) struct Reclaimer<'a> {
     read_for: Duration,
     /// Whether a range was left out because another operation held it.
     skipped: bool,
+    /// Whether a compaction was left out because its device is full.
+    lacked_space: bool,
 }
 
 impl<'a> Reclaimer<'a> {
     pub(crate) fn new(store: &'a Inner) -> Self {
-        Self { store, due: vec![None; store.tiers.len()], read_for: Duration::ZERO, skipped: false }
+        Self {
+            store,
+            due: vec![None; store.tiers.len()],
+            read_for: Duration::ZERO,
+            skipped: false,
+            lacked_space: false,
+        }
     }
 
     pub(crate) fn run(&mut self) -> Result<()> {
@@ -109,19 +133,26 @@ impl<'a> Reclaimer<'a> {
         for tier in 0..tiers {
             // The slowest tier is the largest, and RocksDB's own deletes are all that supersedes its records.
             if tier + 1 < tiers || tiers == 1 {
-                self.walk(tier)?;
+                self.walk(tier, &[KeyRange::all()])?;
             }
             self.compact_deletes(tier)?;
         }
         Ok(())
     }
 
-    fn walk(&mut self, tier: usize) -> Result<()> {
+    /// A pass over ascending ranges that reads the slowest tier too. Returns whether it was complete.
+    pub(crate) fn run_within(&mut self, ranges: &[KeyRange]) -> Result<bool> {
+        (0..self.store.tiers.len()).try_for_each(|tier| self.walk(tier, ranges))?;
+        Ok(!self.skipped && !self.lacked_space)
+    }
+
+    fn walk(&mut self, tier: usize, ranges: &[KeyRange]) -> Result<()> {
         let store = self.store;
         let clock = &*store.environment.clock;
         let ratio = store.database.compression_ratio(tier);
         let densities = store.densities();
-        let mut rest = Some(KeyRange::all());
+        let mut ranges = ranges.iter().cloned();
+        let mut rest = ranges.next();
         while let Some(range) = rest {
             store.check_open()?;
             let started = clock.monotonic();
@@ -143,7 +174,7 @@ impl<'a> Reclaimer<'a> {
                 due[tier] = Some(&group.covered);
             }
             due.into_iter().enumerate().try_for_each(|(tier, range)| self.compact_in_time(tier, range))?;
-            rest = group.rest;
+            rest = group.rest.or_else(|| ranges.next());
         }
         (0..self.due.len()).try_for_each(|tier| self.compact_in_time(tier, None))
     }
@@ -166,7 +197,7 @@ impl<'a> Reclaimer<'a> {
             let found = record::decode(value).map_err(|error| self.store.corrupt(tier, key, error.to_string()))?;
             if found.kind != RecordKind::CleanCopy {
                 let (kind, version) = (found.kind, found.version);
-                group.records.push(Candidate { data_key: data_key.to_vec(), kind, version, payload: Vec::new() });
+                group.records.push(Candidate::header(data_key, kind, version));
             }
             iterator.next();
         }
@@ -251,7 +282,7 @@ impl<'a> Reclaimer<'a> {
     }
 
     /// Compacts the files whose deletes hide a tenth of their range: tombstones that an eviction carried down.
-    fn compact_deletes(&self, tier: usize) -> Result<()> {
+    fn compact_deletes(&mut self, tier: usize) -> Result<()> {
         let database = &self.store.database;
         if database.property(tier, "rocksdb.num-deletes-active-mem-table") > 0 && tier > 0 {
             database.judge(database.raw().flush_cf(database.tier(tier)), "flush the deletes of a tier")?;
@@ -272,11 +303,17 @@ impl<'a> Reclaimer<'a> {
         Ok(())
     }
 
-    fn compact(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
+    fn compact(&mut self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
         self.store.check_open()?;
-        // A compaction needs space before it frees any.
+        // A compaction needs space before it frees any. For a range without records, it rewrites only the files at the ends.
+        let (start, end) = keys::bounds(range);
+        let is_all_dead = || !self.store.database.may_have_records(tier, Some((&start, &end)));
         let space = &self.store.space;
-        if space.under_reserve(tier) && space.free(tier) < self.stored_bytes(tier, range)?.min(COMPACTION_STEP_BYTES) {
+        if space.under_reserve(tier)
+            && space.free(tier) < self.stored_bytes(tier, range)?.min(COMPACTION_STEP_BYTES)
+            && !is_all_dead()
+        {
+            self.lacked_space = true;
             return Ok(());
         }
         self.store.database.compact_range(tier, range, bottom)

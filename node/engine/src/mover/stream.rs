@@ -138,9 +138,9 @@ impl Inner {
             if (demotion.keep)(key, found.kind) {
                 kept += bytes;
             } else {
-                let (kind, version) = (found.kind, found.version);
+                let (kind, version, attributes) = (found.kind, found.version, found.attributes);
                 data_key.clone_into(&mut key_buffer);
-                let candidate = Candidate { data_key: key_buffer, kind, version, payload: Vec::new() };
+                let candidate = Candidate { data_key: key_buffer, kind, version, attributes, payload: Vec::new() };
                 if let Some(copy_as) = self.plan_copy(demotion, &candidate, bytes)? {
                     add_to_file(&mut writer, &candidate, found.payload, copy_as, &mut buffer)?;
                     pass.written += bytes;

@@ -101,7 +101,7 @@ impl Inner {
             let found = record::decode(value).map_err(|e| self.corrupt(tier, user_key, e.to_string()))?;
             if found.kind == RecordKind::Tombstone {
                 let (kind, version) = (found.kind, found.version);
-                part.tombstones.push(Candidate { data_key: data_key.to_vec(), kind, version, payload: Vec::new() });
+                part.tombstones.push(Candidate::header(data_key, kind, version));
             }
             iterator.next();
         }

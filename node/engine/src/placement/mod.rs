@@ -96,8 +96,8 @@ impl Placement {
             }
         }
         if let Some(to) = to {
-            let TierRead { tier, version, value, before } = read;
-            let read = Some(TierRead { tier, version, value: value.clone(), before });
+            let TierRead { tier, version, attributes, value, before } = read;
+            let read = Some(TierRead { tier, version, attributes, value: value.clone(), before });
             self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to, read });
         }
     }

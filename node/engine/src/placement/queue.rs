@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
+use crate::format::attributes::Attributes;
 use crate::write::stripes::Sequence;
 
 /// The memory of an entry beside its key and value.
@@ -26,6 +27,7 @@ pub(crate) struct Admitted {
 pub(crate) struct TierRead<V> {
     pub(crate) tier: usize,
     pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
     pub(crate) value: V,
     /// The sequence of the key's stripe before the read.
     pub(crate) before: Sequence,

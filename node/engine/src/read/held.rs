@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use self_cell::self_cell;
 
 use super::merge::TierMerge;
-use super::scan::{Reach, Snapshot};
+use super::scan::{Reach, Scan, ScanOptions, Snapshot};
 use crate::engine::Inner;
 use crate::error::Result;
 use crate::range::KeyRange;
@@ -66,6 +66,16 @@ impl RangeSnapshot {
     /// When a tier cannot be read.
     pub fn logical_hash(&self, effort: Effort) -> Result<LogicalHash> {
         self.inner().logical_hash_at(self.held.borrow_dependent(), &self.range, effort)
+    }
+
+    /// As [`Snapshot::peek_scan`], for the part of `range` that lies in this snapshot.
+    #[must_use]
+    pub fn peek_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
+        let snapshot = self.held.borrow_dependent();
+        match self.range.intersection(range) {
+            Some(part) => snapshot.peek_scan(&part, options),
+            None => snapshot.peek_scan(&self.range, ScanOptions { limit: Some(0), ..options }),
+        }
     }
 
     pub(crate) const fn range(&self) -> &KeyRange {

@@ -2,6 +2,7 @@
 
 use rocksdb::DBRawIteratorWithThreadMode;
 
+use crate::format::attributes::Attributes;
 use crate::format::record::{self, RecordError, RecordKind, RecordRef};
 use crate::guard::Guard;
 
@@ -21,6 +22,7 @@ pub(crate) struct Merged {
     pub(crate) data_key: Vec<u8>,
     pub(crate) kind: RecordKind,
     pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
     pub(crate) payload: Vec<u8>,
     pub(crate) tier: usize,
 }
@@ -56,9 +58,9 @@ impl<'a> TierMerge<'a> {
 
     /// The next record in order, tombstones included.
     pub(crate) fn next(&mut self, with_payload: bool) -> Result<Option<Merged>, MergeError> {
-        self.next_with(|data_key, RecordRef { kind, version, payload }, tier| {
+        self.next_with(|data_key, RecordRef { kind, version, attributes, payload }, tier| {
             let payload = if with_payload { payload.to_vec() } else { Vec::new() };
-            Merged { data_key: data_key.to_vec(), kind, version, payload, tier }
+            Merged { data_key: data_key.to_vec(), kind, version, attributes, payload, tier }
         })
     }
 

@@ -142,6 +142,7 @@ impl Inner {
                 tier,
                 kind: decoded.kind,
                 version: decoded.version,
+                attributes: decoded.attributes,
                 value: Bytes::copy_from_slice(decoded.payload),
             }));
         }

@@ -9,6 +9,7 @@ use super::row_cache::BeforeRead;
 use super::value::Value;
 use crate::engine::Inner;
 use crate::error::{EngineError, Result, printable_key};
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
 use crate::placement::TierRead;
@@ -24,6 +25,10 @@ pub struct Record {
 }
 
 impl Record {
+    pub(crate) const fn of_stored(value: Bytes, version: u64, attributes: Attributes) -> Self {
+        Self { version: attributes.version_or(version), value: Value::with_attributes(value, attributes) }
+    }
+
     pub(crate) fn of_row(row: Row) -> Self {
         Self { version: row.version(), value: Value::of_row(row) }
     }
@@ -35,7 +40,14 @@ pub(crate) struct Found {
     pub(crate) tier: usize,
     pub(crate) kind: RecordKind,
     pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
     pub(crate) value: Bytes,
+}
+
+impl Found {
+    pub(crate) fn into_record(self) -> Record {
+        Record::of_stored(self.value, self.version, self.attributes)
+    }
 }
 
 impl Inner {
@@ -69,19 +81,18 @@ impl Inner {
 
     /// Reports a value that a tier served to heat, placement and the row cache.
     pub(super) fn served(&self, key: &[u8], before: BeforeRead, found: Found) -> Record {
-        let Found { version, value, tier, kind: _ } = found;
+        let Found { version, attributes, value, tier, kind: _ } = found;
         self.heat.record_tier_read(key, value.len(), tier);
-        self.placement.read(key, TierRead { tier, version, value: &value, before: before.sequence() });
-        self.row_cache.insert(&self.stripes, before, key, version, &value);
-        Record { value: value.into(), version }
+        self.placement.read(key, TierRead { tier, version, attributes, value: &value, before: before.sequence() });
+        let record = Record::of_stored(value, version, attributes);
+        self.row_cache.insert(&self.stripes, before, key, &record);
+        record
     }
 
     /// Reads one key past the row cache; what a writer under its stripes sees.
     pub(crate) fn read_tiers(&self, key: &[u8]) -> Result<Option<Record>> {
         let found = self.find(key, false)?;
-        Ok(found
-            .filter(|f| f.kind != RecordKind::Tombstone)
-            .map(|Found { version, value, tier: _, kind: _ }| Record { value: value.into(), version }))
+        Ok(found.filter(|f| f.kind != RecordKind::Tombstone).map(Found::into_record))
     }
 
     /// The newest record of a key, tombstones included.
@@ -89,7 +100,8 @@ impl Inner {
         let _reading = self.readers.enter();
         if let Some(queued) = self.buffered.get(key) {
             let kind = if queued.value.is_some() { RecordKind::Value } else { RecordKind::Tombstone };
-            return Ok(Some(Found { tier: 0, kind, version: queued.version, value: queued.value.unwrap_or_default() }));
+            let (version, value) = (queued.version, queued.value.unwrap_or_default());
+            return Ok(Some(Found { tier: 0, kind, version, attributes: Attributes::NONE, value }));
         }
         let data_key = keys::encode(key);
         for tier in 0..self.database.tier_count() {
@@ -110,9 +122,9 @@ impl Inner {
         let Some(bytes) = pinned else {
             return Ok(None);
         };
-        let RecordRef { kind, version, payload } =
+        let RecordRef { kind, version, attributes, payload } =
             record::decode(&bytes).map_err(|error| self.corrupt(tier, key, error.to_string()))?;
-        let found = Found { tier, kind, version, value: Bytes::copy_from_slice(payload) };
+        let found = Found { tier, kind, version, attributes, value: Bytes::copy_from_slice(payload) };
         if let Some(timer) = timer {
             self.tiers[tier].stats.answered(1, timer, &self.environment);
         }

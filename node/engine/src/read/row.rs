@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use triomphe::ThinArc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::format::attributes::Attributes;
+
 /// What a row takes beside header, key and value: owners and length (16), the allocator's own (16), its slot of a table
 /// that is between 7/16 and 7/8 full (9 to 21).
 const OVERHEAD: u64 = 52;
@@ -17,11 +19,13 @@ const OVERHEAD: u64 = 52;
 struct Header {
     generation: u64,
     version: u64,
-    key_length: u32,
+    key_length: u16,
+    value_start: u16,
+    attribute_tag: u8,
     used: AtomicBool,
 }
 
-/// A cached record; a clone shares it. Its slice is the key, then the value.
+/// A cached record; a clone shares it. Its slice is the key, the fields of the attributes, and the value.
 #[derive(Clone)]
 pub(crate) struct Row(ThinArc<Header, u8>);
 
@@ -39,15 +43,21 @@ impl RowKey<'_> {
 }
 
 impl Row {
-    pub(super) fn new(at: RowKey<'_>, version: u64, value: &[u8]) -> Self {
+    pub(super) fn new(at: RowKey<'_>, version: u64, attributes: Attributes, value: &[u8]) -> Self {
+        let mut slice = Vec::with_capacity(at.key.len() + size_of::<Attributes>() + value.len());
+        slice.extend_from_slice(at.key);
+        attributes.fields().for_each(|field| slice.extend_from_slice(&field));
         // Keys are at most 4 KiB.
         let header = Header {
             generation: at.generation,
             version,
-            key_length: at.key.len() as u32,
+            key_length: at.key.len() as u16,
+            value_start: slice.len() as u16,
+            attribute_tag: attributes.tag(),
             used: AtomicBool::new(false),
         };
-        Self(ThinArc::from_header_and_slice(header, &[at.key, value].concat()))
+        slice.extend_from_slice(value);
+        Self(ThinArc::from_header_and_slice(header, &slice))
     }
 
     fn header(&self) -> &Header {
@@ -59,11 +69,16 @@ impl Row {
     }
 
     pub(crate) fn value(&self) -> &[u8] {
-        &self.0.slice[self.header().key_length as usize..]
+        &self.0.slice[self.header().value_start as usize..]
+    }
+
+    pub(super) fn attributes(&self) -> Attributes {
+        let fields = &self.0.slice[self.header().key_length as usize..];
+        Attributes::decode(self.header().attribute_tag, fields).map_or(Attributes::NONE, |(attributes, _)| attributes)
     }
 
     pub(super) fn at(&self) -> RowKey<'_> {
-        let Header { generation, key_length, version: _, used: _ } = *self.header();
+        let Header { generation, key_length, .. } = *self.header();
         RowKey { generation, key: &self.0.slice[..key_length as usize] }
     }
 

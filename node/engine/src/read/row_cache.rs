@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering}
 use arc_swap::ArcSwap;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::point::Record;
 use super::row::{Row, RowKey};
 use super::row_table::RowTable;
 use crate::guard::Guard;
@@ -125,31 +126,29 @@ impl RowCache {
 
     /// Inserts what a reader read after `before` was noted, if nothing was written since. A full cache takes it at its
     /// second miss.
-    pub(crate) fn insert(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], version: u64, value: &[u8]) {
-        let full = || self.rows.is_full_for(RowKey { generation: before.generation, key }, value.len());
+    pub(crate) fn insert(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], record: &Record) {
+        let full = || self.rows.is_full_for(RowKey { generation: before.generation, key }, record.value.len());
         if Guard::CacheInsertCheck.on() && (!before.sequence.quiet() || (full() && !self.doorkeeper.seen(key))) {
             return;
         }
-        self.insert_unchanged(stripes, before, key, version, value);
+        self.insert_unchanged(stripes, before, key, record);
     }
 
     /// Inserts what was read after `before` was noted, if nothing was written since, whether or not it was missed before:
     /// what is fetched ahead has no miss of its own. Whether it did.
-    pub(crate) fn insert_unchanged(
-        &self,
-        stripes: &Stripes,
-        before: BeforeRead,
-        key: &[u8],
-        version: u64,
-        value: &[u8],
-    ) -> bool {
+    pub(crate) fn insert_unchanged(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], record: &Record) -> bool {
         let BeforeRead { stripe, sequence, generation } = before;
         let insert = || {
             // Looked at first: a store to it by every reader would pass its cache line around.
             if !self.inserted.load(Ordering::Relaxed) {
                 self.inserted.store(true, Ordering::SeqCst);
             }
-            self.rows.insert(Row::new(RowKey { generation, key }, version, value));
+            self.rows.insert(Row::new(
+                RowKey { generation, key },
+                record.version,
+                record.value.attributes(),
+                &record.value,
+            ));
             true
         };
         if !Guard::CacheInsertCheck.on() {
@@ -206,15 +205,19 @@ impl RowCache {
 mod tests {
     use super::*;
 
+    fn record(version: u64) -> Record {
+        Record { value: bytes::Bytes::from_static(b"v").into(), version }
+    }
+
     #[test]
     fn a_reader_that_saw_a_write_begin_does_not_cache() {
         let (cache, stripes) = (RowCache::new(1 << 20), Stripes::new());
         let stripe = Stripes::of(b"k");
         let before = cache.before_read(&stripes, b"k");
         drop(stripes.write_one(stripe));
-        cache.insert(&stripes, before, b"k", 1, b"v");
+        cache.insert(&stripes, before, b"k", &record(1));
         assert!(cache.get(b"k").is_none());
-        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", 2, b"v");
+        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(2));
         let row = cache.get(b"k").unwrap();
         assert_eq!((row.version(), row.value()), (2, b"v".as_slice()));
     }
@@ -226,14 +229,14 @@ mod tests {
         let writer = stripes.write_one(stripe);
         let before = cache.before_read(&stripes, b"k");
         drop(writer);
-        cache.insert(&stripes, before, b"k", 1, b"v");
+        cache.insert(&stripes, before, b"k", &record(1));
         assert!(cache.get(b"k").is_none());
     }
 
     #[test]
     fn a_range_that_came_back_serves_no_old_rows() {
         let (cache, stripes) = (RowCache::new(1 << 20), Stripes::new());
-        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", 1, b"v");
+        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(1));
         cache.renew(&KeyRange::prefix(b"k"));
         assert!(cache.get(b"k").is_none());
         cache.renew(&KeyRange::all());
@@ -246,7 +249,7 @@ mod tests {
         let (cache, stripes) = (RowCache::new(1 << 20), Stripes::new());
         let before = cache.before_read(&stripes, b"k");
         cache.renew(&KeyRange::prefix(b"k"));
-        cache.insert(&stripes, before, b"k", 1, b"v");
+        cache.insert(&stripes, before, b"k", &record(1));
         assert!(cache.get(b"k").is_none());
     }
 }

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     fn row(key: &[u8], value: &[u8]) -> Row {
-        Row::new(RowKey { generation: 0, key }, 1, value)
+        Row::new(RowKey { generation: 0, key }, 1, crate::Attributes::NONE, value)
     }
 
     const fn at(key: &[u8]) -> RowKey<'_> {

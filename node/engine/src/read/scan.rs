@@ -76,6 +76,7 @@ pub struct Scan<'a> {
     deadline: Duration,
     cancel: Option<Arc<Cancel>>,
     slab: Slab,
+    adds_heat: bool,
     ended: bool,
 }
 
@@ -116,10 +117,10 @@ impl<'a> Snapshot<'a> {
                 .get_pinned_cf(self.inner.database.tier(tier), &data_key)
                 .map_err(|error| self.inner.read_error(tier, key, error))?;
             if let Some(bytes) = found {
-                let RecordRef { kind, version, payload } =
+                let RecordRef { kind, version, attributes, payload } =
                     decode(&bytes).map_err(|error| self.inner.corrupt(tier, key, error.to_string()))?;
                 return Ok((kind != RecordKind::Tombstone)
-                    .then(|| Record { value: Bytes::copy_from_slice(payload).into(), version }));
+                    .then(|| Record::of_stored(Bytes::copy_from_slice(payload), version, attributes)));
             }
         }
         Ok(None)
@@ -136,6 +137,16 @@ impl<'a> Snapshot<'a> {
     #[must_use]
     pub fn resume_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
         let reach = if options.limit.is_some_and(|limit| limit <= SHORT) { Reach::Short } else { Reach::Scan };
+        self.begin_scan(range, options, reach)
+    }
+
+    /// As [`scan`](Self::scan), for background work: it adds no heat, fills no cache and is not counted.
+    #[must_use]
+    pub fn peek_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
+        Scan { adds_heat: false, ..self.begin_scan(range, options, Reach::Few) }
+    }
+
+    fn begin_scan(&self, range: &KeyRange, options: ScanOptions, reach: Reach) -> Scan<'_> {
         Scan {
             inner: self.inner,
             merge: self.merge(range, options.reverse, reach),
@@ -144,6 +155,7 @@ impl<'a> Snapshot<'a> {
             options,
             cancel: None,
             slab: Slab::default(),
+            adds_heat: true,
             ended: false,
         }
     }
@@ -235,10 +247,11 @@ impl Iterator for Scan<'_> {
                 self.ended = true;
                 return Some(Err(error));
             }
-            let next = self.merge.next_with(|data_key, RecordRef { kind, version, payload }, tier| {
+            let next = self.merge.next_with(|data_key, RecordRef { kind, version, attributes, payload }, tier| {
                 (kind != RecordKind::Tombstone).then(|| {
                     let key = self.slab.copy(keys::decode(data_key).unwrap_or(data_key));
-                    (key, self.slab.copy(if self.options.keys_only { &[] } else { payload }), version, tier)
+                    let value = self.slab.copy(if self.options.keys_only { &[] } else { payload });
+                    (key, Record::of_stored(value, version, attributes), tier)
                 })
             });
             match next {
@@ -247,11 +260,13 @@ impl Iterator for Scan<'_> {
                     return None;
                 }
                 Ok(Some(None)) => {}
-                Ok(Some(Some((key, value, version, tier)))) => {
+                Ok(Some(Some((key, record, tier)))) => {
                     self.left -= 1;
-                    self.inner.heat.record_scanned(&key, value.len(), tier);
-                    self.inner.placement.scanned(&key, tier);
-                    return Some(Ok((key, Record { value: value.into(), version })));
+                    if self.adds_heat {
+                        self.inner.heat.record_scanned(&key, record.value.len(), tier);
+                        self.inner.placement.scanned(&key, tier);
+                    }
+                    return Some(Ok((key, record)));
                 }
                 Err(error) => {
                     self.ended = true;

@@ -6,6 +6,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 
 use super::row::Row;
+use crate::format::attributes::Attributes;
 
 /// The bytes of a value. It reads like a slice; a clone shares the bytes, and so does [`Bytes`] made from it.
 ///
@@ -23,10 +24,25 @@ pub struct Value(Owner);
 enum Owner {
     /// Shared with the row cache.
     Row(Row),
-    Bytes(Bytes),
+    Bytes(Bytes, Attributes),
 }
 
 impl Value {
+    /// A value with attributes. Comparisons of values ignore the attributes.
+    #[must_use]
+    pub const fn with_attributes(bytes: Bytes, attributes: Attributes) -> Self {
+        Self(Owner::Bytes(bytes, attributes))
+    }
+
+    /// The attributes of its record. The empty values of a keys-only scan have them too.
+    #[must_use]
+    pub fn attributes(&self) -> Attributes {
+        match &self.0 {
+            Owner::Row(row) => row.attributes(),
+            Owner::Bytes(_, attributes) => *attributes,
+        }
+    }
+
     pub(super) const fn of_row(row: Row) -> Self {
         Self(Owner::Row(row))
     }
@@ -38,7 +54,7 @@ impl Deref for Value {
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Owner::Row(row) => row.value(),
-            Owner::Bytes(bytes) => bytes,
+            Owner::Bytes(bytes, _) => bytes,
         }
     }
 }
@@ -51,7 +67,7 @@ impl AsRef<[u8]> for Value {
 
 impl From<Bytes> for Value {
     fn from(bytes: Bytes) -> Self {
-        Self(Owner::Bytes(bytes))
+        Self::with_attributes(bytes, Attributes::NONE)
     }
 }
 
@@ -59,7 +75,7 @@ impl From<Value> for Bytes {
     /// Copies nothing.
     fn from(value: Value) -> Self {
         match value.0 {
-            Owner::Bytes(bytes) => bytes,
+            Owner::Bytes(bytes, _) => bytes,
             Owner::Row(_) => Self::from_owner(value),
         }
     }

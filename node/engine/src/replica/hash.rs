@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::effort::{Breaks, Effort};
 use crate::engine::Inner;
 use crate::error::Result;
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::range::KeyRange;
@@ -25,7 +26,7 @@ impl LogicalHash {
     /// The hash of records given in key order: key, version, value.
     pub fn of<'a>(records: impl Iterator<Item = (&'a [u8], u64, &'a [u8])>) -> Self {
         let mut hasher = RangeHasher::default();
-        records.for_each(|(key, version, value)| hasher.add(key, version, value));
+        records.for_each(|(key, version, value)| hasher.add(key, version, Attributes::NONE, value));
         hasher.finish()
     }
 }
@@ -40,11 +41,13 @@ pub(super) struct RangeHasher {
 
 impl RangeHasher {
     /// Takes in the next record.
-    pub(super) fn add(&mut self, key: &[u8], version: u64, value: &[u8]) {
+    pub(super) fn add(&mut self, key: &[u8], version: u64, attributes: Attributes, value: &[u8]) {
         self.hasher.update(&(key.len() as u64).to_be_bytes());
         self.hasher.update(key);
         self.hasher.update(&version.to_be_bytes());
-        self.hasher.update(&(value.len() as u64).to_be_bytes());
+        // The tag takes the length's highest byte, so a record without attributes hashes as in format version 1.
+        self.hasher.update(&((u64::from(attributes.tag()) << 56) | value.len() as u64).to_be_bytes());
+        attributes.fields().for_each(|field| self.hasher.update(&field));
         self.hasher.update(value);
         self.records += 1;
         self.bytes += (key.len() + value.len()) as u64;
@@ -73,7 +76,7 @@ impl Inner {
         while let Some(merged) = merge.next(true).map_err(|error| self.merge_error(error))? {
             if merged.kind != RecordKind::Tombstone {
                 let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
-                hasher.add(key, merged.version, &merged.payload);
+                hasher.add(key, merged.version, merged.attributes, &merged.payload);
             }
             breaks.after(merged.data_key.len() + merged.payload.len())?;
         }

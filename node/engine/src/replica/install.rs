@@ -57,6 +57,9 @@ impl Inner {
             let why = "the export was staged by another store, or is installed already; stage it again";
             return Err(EngineError::Invalid(why.to_owned()));
         }
+        if staged.files.iter().any(|file| file.has_attributes) {
+            self.allow_attributes()?;
+        }
         let _operation = lease.begin_operation();
         self.fences.admit(lease.range(), true)?;
         let fence = self.fences.raise(&self.stripes, lease.range(), "installed");
@@ -64,6 +67,7 @@ impl Inner {
             Ok(()) => {
                 drop(fence);
                 self.fences.lift(lease.range());
+                self.observer.replaced(lease.range());
                 Ok(())
             }
             Err(error) => {

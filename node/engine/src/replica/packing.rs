@@ -112,10 +112,10 @@ impl Packing {
     }
 
     fn add(&mut self, inner: &Inner, merged: &Merged) -> Result<()> {
-        let Merged { data_key, kind: _, version, payload, tier } = merged;
-        self.hasher.add(keys::decode(data_key).unwrap_or(data_key), *version, payload);
+        let Merged { data_key, kind: _, version, attributes, payload, tier } = merged;
+        self.hasher.add(keys::decode(data_key).unwrap_or(data_key), *version, *attributes, payload);
         self.highest_version = self.highest_version.max(*version);
-        record::encode_into(RecordKind::Value, *version, payload, &mut self.buffer);
+        record::encode_with(RecordKind::Value, *version, *attributes, payload, &mut self.buffer);
         let table = match &mut self.open[*tier] {
             Some(table) => table,
             slot => {

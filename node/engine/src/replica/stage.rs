@@ -14,6 +14,7 @@ use super::effort::{Breaks, Effort};
 use super::manifest::{ExportFile, ExportManifest, HEAT_FILE};
 use crate::engine::Inner;
 use crate::error::{EngineError, IoContext, Result, printable_key};
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::lease::Leases;
@@ -41,6 +42,7 @@ pub(super) struct Staged {
     pub(super) rank: u32,
     pub(super) tier: usize,
     pub(super) path: PathBuf,
+    pub(super) has_attributes: bool,
 }
 
 impl Drop for Staged {
@@ -100,7 +102,7 @@ impl Inner {
         let source = source(folder, file)?;
         let tier = self.tier_for_rank(file.rank);
         // Under no lease yet.
-        let staged = Staged { rank: file.rank, tier, path: self.incoming_file(tier, 0) };
+        let mut staged = Staged { rank: file.rank, tier, path: self.incoming_file(tier, 0), has_attributes: false };
         // On the same device it is there: written again it would take twice the room, and the device from those who wait for it.
         if fs::hard_link(&source, &staged.path).is_err() {
             fs::copy(&source, &staged.path).on("copy an export file to its tier", &staged.path)?;
@@ -114,7 +116,7 @@ impl Inner {
                 source.display()
             )));
         }
-        look_through(&staged.path, manifest, file, breaks).map_err(|error| match error {
+        staged.has_attributes = look_through(&staged.path, manifest, file, breaks).map_err(|error| match error {
             Unfit::Is(what) => EngineError::Invalid(format!(
                 "the export file {} {what}; nothing was installed, export it again",
                 source.display()
@@ -152,12 +154,13 @@ impl From<EngineError> for Unfit {
     }
 }
 
+/// Returns whether a record has attributes.
 fn look_through(
     path: &Path,
     manifest: &ExportManifest,
     file: &ExportFile,
     breaks: &mut Breaks<'_>,
-) -> std::result::Result<(), Unfit> {
+) -> std::result::Result<bool, Unfit> {
     let table = TableFile::open(path, path.with_extension("look"))?;
     let (start, end) = keys::bounds(&manifest.range);
     let outside = |data_key: &[u8]| {
@@ -174,11 +177,12 @@ fn look_through(
             }
         }
     }
+    let mut has_attributes = false;
     let records = table.records(|data_key, bytes| {
         if data_key < start.as_slice() || data_key >= end.as_slice() {
             return Err(outside(data_key));
         }
-        check_record(data_key, bytes, manifest.highest_version)?;
+        has_attributes |= !check_record(data_key, bytes, manifest.highest_version)?.is_none();
         Ok(breaks.after(data_key.len() + bytes.len())?)
     })?;
     if records != file.records || records != entries {
@@ -187,10 +191,10 @@ fn look_through(
             file.records
         )));
     }
-    Ok(())
+    Ok(has_attributes)
 }
 
-fn check_record(data_key: &[u8], bytes: &[u8], highest_version: u64) -> std::result::Result<(), Unfit> {
+fn check_record(data_key: &[u8], bytes: &[u8], highest_version: u64) -> std::result::Result<Attributes, Unfit> {
     let key = || printable_key(keys::decode(data_key).unwrap_or(data_key));
     let record =
         record::decode(bytes).map_err(|error| Unfit::Is(format!("has a bad record of key {}: {error}", key())))?;
@@ -204,5 +208,5 @@ fn check_record(data_key: &[u8], bytes: &[u8], highest_version: u64) -> std::res
             key()
         )));
     }
-    Ok(())
+    Ok(record.attributes)
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::error::Result;
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::read::held::RangeSnapshot;
@@ -19,13 +20,24 @@ pub struct TieredRecord {
     pub rank: u32,
     /// Its recent reads in that tier's frequency sketch.
     pub reads: u8,
+    /// Its attributes.
+    pub attributes: Attributes,
+    /// The version that readers of the snapshot see. A load ignores it.
+    pub version: u64,
 }
 
 impl TieredRecord {
     /// A record for the tier of a rank.
     #[must_use]
     pub const fn new(key: Bytes, value: Bytes, rank: u32, reads: u8) -> Self {
-        Self { key, value, rank, reads }
+        Self { key, value, rank, reads, attributes: Attributes::NONE, version: 0 }
+    }
+
+    /// Sets the attributes.
+    #[must_use]
+    pub const fn with_attributes(mut self, attributes: Attributes) -> Self {
+        self.attributes = attributes;
+        self
     }
 }
 
@@ -52,10 +64,12 @@ impl RangeSnapshot {
         while let Some(merged) = merge.next(true).map_err(|error| inner.merge_error(error))? {
             let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
             passed += size_of::<TieredRecord>() + key.len() + merged.payload.len();
-            page.highest_version = page.highest_version.max(merged.version);
+            page.highest_version = page.highest_version.max(merged.version).max(merged.attributes.visible_version);
             if merged.kind != RecordKind::Tombstone {
                 let (rank, reads) = (inner.tiers[merged.tier].identity.rank, inner.placement.count(merged.tier, key));
-                page.records.push(TieredRecord::new(Bytes::copy_from_slice(key), merged.payload.into(), rank, reads));
+                let (key, value, attributes) = (Bytes::copy_from_slice(key), merged.payload.into(), merged.attributes);
+                let version = attributes.version_or(merged.version);
+                page.records.push(TieredRecord { key, value, rank, reads, attributes, version });
             }
             if passed >= bytes {
                 page.next = Some([key, &[0]].concat());

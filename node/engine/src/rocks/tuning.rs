@@ -117,6 +117,8 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
     // Not for their bytes: the log's bound and the mover's flushes close buffers that are nearly empty, and writes are slowed
     // down when all but one wait to be flushed. With four, puts beside a move stalled for tenths of a second.
     rocks.set_max_write_buffer_number(6);
+    // Each range tombstone makes the next read sort all those of its memtable again.
+    rocks.set_memtable_max_range_deletions(256);
     if shape.fastest {
         rocks.set_memtable_whole_key_filtering(true);
         rocks.set_memtable_prefix_bloom_ratio(0.05);

@@ -110,6 +110,10 @@ impl Stats {
     ) {
         let (mut puts, mut deletes) = (0, 0);
         mutations.for_each(|mutation| *if mutation.value().is_some() { &mut puts } else { &mut deletes } += 1);
+        self.wrote_counted(timer, puts, deletes, environment);
+    }
+
+    pub(crate) fn wrote_counted(&self, timer: Timer, puts: u64, deletes: u64, environment: &Environment) {
         self.writes.add(puts);
         self.deletes.add(deletes);
         timer.record(&self.write_latency, environment);

@@ -14,8 +14,8 @@ use crate::error::{EngineError, IoContext, Result};
 
 /// The version of the layout on disk.
 pub(crate) const FORMAT: u32 = 1;
-/// The version of a store that may hold Snappy blocks. A build without Snappy would take them for corruption.
-pub(crate) const SNAPPY_FORMAT: u32 = 2;
+/// The version of a store that may hold Snappy blocks or record attributes. An older build would take them for corruption.
+pub(crate) const EXTENDED_FORMAT: u32 = 2;
 
 /// `ROOT/store.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use super::buffered::Queued;
 use super::stripes::{StripeIndex, Stripes};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result};
+use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::guard::Guard;
 use crate::options::Durability;
@@ -135,8 +136,13 @@ impl Inner {
         Ok(WriteOutcome::Written(version))
     }
 
-    /// Reports a write to heat and placement.
+    /// Reports a write without attributes to heat, placement and the observer.
     pub(crate) fn note_write(&self, key: &[u8], bytes: usize) {
+        self.add_write_heat(key, bytes);
+        self.observer.written(key, Attributes::NONE);
+    }
+
+    pub(crate) fn add_write_heat(&self, key: &[u8], bytes: usize) {
         self.heat.record_write(key, bytes);
         self.placement.written(key);
     }

@@ -1,0 +1,111 @@
+//! Unconditional changes with given versions and attributes, in one atomic batch.
+
+use bytes::Bytes;
+use rocksdb::WriteBatch;
+
+use super::apply::CallerRecord;
+use crate::engine::Inner;
+use crate::error::Result;
+use crate::format::attributes::{Attributes, RecordType};
+use crate::format::keys;
+use crate::format::record::{self, RecordKind};
+use crate::range::KeyRange;
+use crate::stats::Timer;
+use crate::write::batch::{check_key, check_value};
+use crate::write::stripes::Stripes;
+use crate::write::versions::check_version;
+
+/// A put or a delete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordChange {
+    /// The key.
+    pub key: Bytes,
+    /// `None` deletes the key.
+    pub value: Option<Bytes>,
+    /// The stored version. It must be above those that earlier batches gave the key.
+    pub version: u64,
+    /// A delete ignores them.
+    pub attributes: Attributes,
+}
+
+impl RecordChange {
+    fn check(&self) -> Result<()> {
+        check_key(&self.key)?;
+        check_value(self.value.as_deref().unwrap_or_default())?;
+        check_version(self.version)
+    }
+
+    const fn stored_attributes(&self) -> Attributes {
+        if self.value.is_some() { self.attributes } else { Attributes::NONE }
+    }
+
+    fn is_stub(&self) -> bool {
+        self.stored_attributes().record_type == RecordType::Archived
+    }
+
+    /// The length of the value that it adds. Deletes and stubs free space, so they neither stall nor add heat.
+    fn added_bytes(&self) -> Option<usize> {
+        self.value.as_ref().filter(|_| !self.is_stub()).map(Bytes::len)
+    }
+}
+
+impl Inner {
+    pub(crate) fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {
+        changes.iter().try_for_each(RecordChange::check)?;
+        self.database.check()?;
+        self.admit_undamaged()?;
+        if changes.iter().any(|change| !change.stored_attributes().is_none()) {
+            self.allow_attributes()?;
+        }
+        let timer = self.stats.write_timer(&self.environment);
+        let added = changes.iter().filter_map(|change| Some((change.key.len() + change.added_bytes()?) as u64));
+        self.wait_to_apply(added.sum())?;
+        let mut batch = self.stage_changes(changes)?;
+        self.stage_records(&mut batch, records);
+
+        let mut stripes = changes.iter().map(|change| Stripes::of(&change.key)).collect();
+        let writer = self.stripes.write_many(&mut stripes);
+        self.buffered.flush_before(&self.database, changes.iter().map(|change| &change.key[..]))?;
+        for RecordChange { key, version, .. } in changes {
+            self.fences.check(key)?;
+            self.row_cache.remove(key);
+            self.loads.note(key, *version);
+        }
+        self.versions.observe(&self.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
+        self.database.write(&batch, &self.database.wal, "apply replicated changes")?;
+        drop(writer);
+        self.report_changes(changes, timer);
+        Ok(())
+    }
+
+    fn stage_changes(&self, changes: &[RecordChange]) -> Result<WriteBatch> {
+        let (mut batch, mut data_key, mut buffer) = (WriteBatch::default(), Vec::new(), Vec::new());
+        for RecordChange { key, value, version, attributes } in changes {
+            keys::encode_into(key, &mut data_key);
+            if let Some(value) = value {
+                record::encode_with(RecordKind::Value, *version, *attributes, value, &mut buffer);
+                batch.put_cf(self.database.tier(0), &data_key, &buffer);
+            } else {
+                self.database.stage(&mut batch, &data_key, *version, None, &mut buffer);
+            }
+        }
+        let stubs = changes.iter().filter(|change| change.is_stub()).map(|change| &change.key);
+        if let Some((first, last)) = stubs.clone().min().zip(stubs.max()) {
+            self.stage_dead_range(&mut batch, &KeyRange::single(first).hull(&KeyRange::single(last)))?;
+        }
+        Ok(batch)
+    }
+
+    fn report_changes(&self, changes: &[RecordChange], timer: Timer) {
+        for change in changes {
+            if let Some(bytes) = change.added_bytes() {
+                self.add_write_heat(&change.key, bytes);
+            }
+            self.observer.written(&change.key, change.stored_attributes());
+        }
+        if !changes.is_empty() {
+            let puts = changes.iter().filter(|change| change.value.is_some()).count() as u64;
+            self.stats.wrote_counted(timer, puts, changes.len() as u64 - puts, &self.environment);
+        }
+    }
+}
