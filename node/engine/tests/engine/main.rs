@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 mod accounts;
+mod attributes;
 mod backpressure;
 mod buffered;
 mod checkpoints;
@@ -20,6 +21,7 @@ mod opening;
 mod placement;
 mod profiles;
 mod races;
+mod range_deletes;
 mod range_sizes;
 mod ranges;
 mod reclaim;
