@@ -12,6 +12,14 @@ mod generated {
     pub mod v1 {
         tonic::include_proto!("thermocline.v1");
     }
+    pub mod authority {
+        pub mod v1 {
+            tonic::include_proto!("thermocline.authority.v1");
+        }
+    }
+    pub mod watch {
+        include!(concat!(env!("OUT_DIR"), "/watch/thermocline.v1.rs"));
+    }
     pub mod replica {
         pub mod v1 {
             tonic::include_proto!("thermocline.replica.v1");
@@ -21,6 +29,21 @@ mod generated {
 
 /// Version 1 of the contracts: `thermocline.v1.Kv` and `thermocline.v1.Admin`.
 pub use generated::v1;
+
+/// The client and server of `thermocline.v1.Kv/Watch`. Its messages are in [`v1`].
+pub mod watch {
+    pub use crate::generated::watch::kv_client::KvClient as WatchClient;
+    pub use crate::generated::watch::kv_server::{Kv as Watch, KvServer as WatchServer};
+
+    /// The path at which to route [`WatchServer`]. It shares its service name with [`crate::v1::kv_server::KvServer`].
+    pub const PATH: &str = "/thermocline.v1.Kv/Watch";
+}
+
+/// The APIs of the Authority layer.
+pub mod authority {
+    /// Version 1: `thermocline.authority.v1`.
+    pub use crate::generated::authority::v1;
+}
 
 /// What replicas of a shard write to their logs and tell each other.
 pub mod replica {

@@ -257,7 +257,7 @@ impl TryFrom<wire::Write> for Write {
     }
 }
 
-fn condition(condition: &Condition) -> v1::Condition {
+pub(crate) fn condition(condition: &Condition) -> v1::Condition {
     use v1::condition::Expected;
     let expected = match condition {
         Condition::Absent(_) => Expected::Absent(true),

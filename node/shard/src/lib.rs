@@ -4,16 +4,23 @@
 //! `job` (changes of members under way), `machine` (what an entry does), `replica` (what a node needs of a member of a group),
 //! `raft` (who agrees on entries), `host` (the replicas of one node, and what leaders do beside answering). Below `raft` nothing
 //! knows of consensus, `host` knows it by the traits of `replica`, and nothing here knows of the network: messages go through traits.
+//!
+//! `operation`, `ledger`, `program` and `transaction` add expiry, Redis commands and batches across shards. `feed` records the changes.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod command;
+pub mod feed;
 pub mod host;
 pub mod job;
+pub mod ledger;
 pub mod machine;
 pub mod offload;
+pub mod operation;
+pub mod program;
 pub mod raft;
 pub mod session;
+pub mod transaction;
 
 mod descriptor;
 mod id;

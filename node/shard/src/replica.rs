@@ -22,6 +22,7 @@ use thermocline_engine::LogicalHash;
 use tokio::sync::watch;
 
 use crate::command::Command;
+use crate::ledger::Ledger;
 use crate::machine::{Applied, Snapshot};
 use crate::raft::{
     GroupView, HashError, Member, ProposeError, ReadIndexError, Replaced, ReplicaPlace, ShardView, StartError,
@@ -91,6 +92,20 @@ pub trait Replica: Send + Sync + 'static {
     /// # Errors
     /// As there.
     fn propose_at(&self, command: &Command) -> impl Future<Output = Result<u64, ProposeError>> + Send;
+
+    /// As [`propose_at`](Self::propose_at), for an encoded list of operations. The default refuses them.
+    ///
+    /// # Errors
+    /// As there.
+    fn propose_operations(&self, _command: bytes::Bytes) -> impl Future<Output = Result<u64, ProposeError>> + Send {
+        let reason = "its consensus does not support operations".to_owned();
+        std::future::ready(Err(ProposeError::Membership { replica: self.id(), reason }))
+    }
+
+    /// The ledger of its state machine. The default stays empty.
+    fn ledger(&self) -> Arc<Ledger> {
+        Arc::default()
+    }
 
     /// Waits until a read here sees everything that was acknowledged before this call, where this replica leads.
     ///

@@ -171,7 +171,15 @@ impl Sessions {
         Admitted { admission, forgotten }
     }
 
-    fn judge(&self, request: RequestId) -> Admission {
+    /// Remembers a write that [`judge`](Self::judge) found new and whose outcome is already known.
+    pub(crate) fn record(&mut self, request: RequestId, outcome: WriteOutcome) -> StoredWrite {
+        let RequestId { client, sequence, .. } = request;
+        let write = StoredWrite { client, sequence, at_millis: self.time.millis, outcome };
+        self.restore(write);
+        write
+    }
+
+    pub(crate) fn judge(&self, request: RequestId) -> Admission {
         let session = self.clients.get(&request.client);
         match session.and_then(|session| session.in_slot(request.sequence)) {
             Some(there) if there.sequence == request.sequence => {
@@ -260,7 +268,7 @@ impl Sessions {
     }
 
     /// Forgets clients that were silent for long, where there are many or there is no room.
-    fn forget_silent(&mut self) -> Vec<Forgotten> {
+    pub(crate) fn forget_silent(&mut self) -> Vec<Forgotten> {
         let mut forgotten = Vec::new();
         while forgotten.len() < FORGOTTEN_AT_ONCE
             && (self.clients.len() > KEPT_CLIENTS || self.writes >= MAX_WRITES)

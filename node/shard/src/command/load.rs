@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message;
-use thermocline_engine::TieredRecord;
+use thermocline_engine::{Attributes, TieredRecord};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1;
 
 use super::DecodeError;
 use crate::Epoch;
+use crate::operation::stored_type;
 
 /// Inserts records into their tiers, unless their keys exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,9 +43,13 @@ impl Load {
         if bytes.first() != Some(&TAG) {
             return Ok(None);
         }
-        let record = |v1::TieredRecord { key, value, rank, reads }| {
-            TieredRecord::new(key, value, rank, u8::try_from(reads).unwrap_or(u8::MAX))
-        };
+        let record =
+            |record: v1::TieredRecord| {
+                let record_type = stored_type(record.r#type());
+                let v1::TieredRecord { key, value, rank, reads, expires_at_ms, .. } = record;
+                TieredRecord::new(key, value, rank, u8::try_from(reads).unwrap_or(u8::MAX))
+                    .with_attributes(Attributes { expires_at_ms, record_type, visible_version: 0 })
+            };
         Ok(wire::LoadCommand::decode(bytes.clone())?.load.map(|load| Self {
             epoch: Epoch(load.epoch),
             records: load.records.into_iter().map(record).collect(),

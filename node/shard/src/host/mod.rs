@@ -8,6 +8,7 @@
 
 mod ask;
 mod driver;
+mod entry;
 mod log_bounds;
 mod log_keeping;
 mod merge_steps;
@@ -374,7 +375,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let mut residents = self.residents.write();
         match started {
             Ok(started) => {
-                let resident = Resident::new(residence.shard, started);
+                let resident = Resident::new(residence.shard, started, Arc::clone(&self.place.clock));
                 residents.failed.remove(&replica);
                 residents.by_id.insert(replica, Arc::new(resident));
             }

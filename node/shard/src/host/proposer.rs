@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use prost::Message;
 use thermocline_proto::LONGEST_WRITE;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::command::{Command, Write, Writes};
-use crate::machine::{Answer, Applied};
-use crate::raft::ProposeError;
+use super::WallClock;
+use super::entry::{Entries, Proposal};
+use crate::command::Write;
+use crate::machine::Answer;
+use crate::operation::{Operation, Outcome};
 use crate::{MAX_WRITES_PER_ENTRY, Replica, ReplicaId};
 
 /// Writes that wait to be proposed, at most: over it a write is refused.
@@ -72,15 +75,14 @@ impl Waiter {
         drop(self.told.try_send((self.number, outcome)));
     }
 
-    fn is_gone(&self) -> bool {
+    pub(super) fn is_gone(&self) -> bool {
         self.told.is_closed() || self.until.is_some_and(|until| until <= Instant::now())
     }
 }
 
 struct Ask {
-    write: Write,
+    proposal: Proposal,
     bytes: usize,
-    waiter: Waiter,
 }
 
 /// Gathers the writes of one shard.
@@ -92,10 +94,15 @@ pub struct Proposer {
 impl Proposer {
     /// Proposes to a replica, as long as it is not dropped; no more than so many bytes a second while `rate` says a number.
     pub fn start<R: Replica>(replica: Arc<R>, rate: watch::Receiver<Option<u64>>) -> Self {
+        Self::with_clock(replica, rate, Arc::new(|| 0))
+    }
+
+    /// As [`start`](Self::start), with the wall clock by which records expire.
+    pub(super) fn with_clock<R: Replica>(replica: Arc<R>, rate: watch::Receiver<Option<u64>>, wall: WallClock) -> Self {
         // The other half is between the queue and the entries.
         let (asks, queue) = mpsc::channel(QUEUE / 2);
         let id = replica.id();
-        tokio::spawn(propose(replica, queue, rate));
+        tokio::spawn(propose(Entries::new(replica, wall), queue, rate));
         Self { replica: id, asks }
     }
 
@@ -116,8 +123,19 @@ impl Proposer {
         for (place, (write, mut waiter)) in places.zip(writes) {
             waiter.until = Some(waiter.until.map_or(latest, |until| until.min(latest)));
             let bytes = write.bytes();
-            place.send(Ask { write, bytes, waiter });
+            place.send(Ask { proposal: Proposal::Write(write, waiter), bytes });
         }
+    }
+
+    /// Has an operation applied. It shares an entry with the writes that come at the same time.
+    pub(super) async fn execute(&self, operation: Operation) -> Result<Outcome, WriteError> {
+        let (replica, (reply, outcome)) = (self.replica, oneshot::channel());
+        let ask = Ask { bytes: operation.encoded_len(), proposal: Proposal::Operation(Box::new(operation), reply) };
+        self.asks.try_send(ask).map_err(|refused| match refused {
+            mpsc::error::TrySendError::Full(_) => WriteError::Busy { replica },
+            mpsc::error::TrySendError::Closed(_) => WriteError::Stopped { replica },
+        })?;
+        outcome.await.unwrap_or(Err(WriteError::Stopped { replica }))
     }
 }
 
@@ -132,20 +150,21 @@ impl Waiting {
 
     /// What one entry takes of them.
     fn next_entry(&mut self) -> Vec<Ask> {
-        let (mut bytes, mut taken) = (0, Vec::new());
+        let (mut bytes, mut taken) = (0, Vec::<Ask>::new());
         while let Some(next) = self.0.front() {
             bytes += next.bytes;
-            if taken.len() == PER_ENTRY || (!taken.is_empty() && bytes > ENTRY_BYTES) {
+            let is_apart = |first: &Ask| first.proposal.needs_own_entry() || next.proposal.needs_own_entry();
+            if taken.len() == PER_ENTRY || taken.first().is_some_and(|first| bytes > ENTRY_BYTES || is_apart(first)) {
                 break;
             }
-            taken.extend(self.0.pop_front().filter(|ask| !ask.waiter.is_gone()));
+            taken.extend(self.0.pop_front().filter(|ask| !ask.proposal.is_abandoned()));
         }
         taken
     }
 
     /// Lets go of those whose callers no longer wait: their memory is counted nowhere any more, and their places are others'.
     fn forget_abandoned(&mut self) {
-        self.0.retain(|ask| !ask.waiter.is_gone());
+        self.0.retain(|ask| !ask.proposal.is_abandoned());
     }
 }
 
@@ -191,8 +210,11 @@ impl Last {
     }
 }
 
-async fn propose<R: Replica>(replica: Arc<R>, mut queue: mpsc::Receiver<Ask>, mut rates: watch::Receiver<Option<u64>>) {
-    let began = Instant::now();
+async fn propose<R: Replica>(
+    entries: Entries<R>,
+    mut queue: mpsc::Receiver<Ask>,
+    mut rates: watch::Receiver<Option<u64>>,
+) {
     let (mut proposed, mut under_way) = (FuturesUnordered::new(), UnderWay::default());
     let mut last = Last { at: Instant::now(), bytes: 0 };
     let (mut waiting, mut received) = (Waiting::default(), Vec::new());
@@ -208,7 +230,7 @@ async fn propose<R: Replica>(replica: Arc<R>, mut queue: mpsc::Receiver<Ask>, mu
             if !entry.is_empty() {
                 last = Last { at: Instant::now(), bytes: entry.iter().map(|ask| ask.bytes).sum() };
                 under_way.begin(entry.len());
-                proposed.push(propose_entry(Arc::clone(&replica), entry, began));
+                proposed.push(entries.propose(entry.into_iter().map(|ask| ask.proposal).collect(), last.bytes));
             }
         }
         let room = waiting.room();
@@ -229,34 +251,6 @@ async fn propose<R: Replica>(replica: Arc<R>, mut queue: mpsc::Receiver<Ask>, mu
         }
     }
     while proposed.next().await.is_some() {}
-}
-
-/// Proposes an entry and answers its writes; how many they are. Its clock is at 0 at `began`.
-async fn propose_entry<R: Replica>(replica: Arc<R>, asks: Vec<Ask>, began: Instant) -> usize {
-    let (writes, waiters): (Vec<_>, Vec<_>) = asks.into_iter().map(|ask| (ask.write, ask.waiter)).unzip();
-    let count = waiters.len();
-    let at_millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let command = Command::Writes(Writes { at_millis, writes });
-    let id = replica.id();
-    let refused = |error: ProposeError| match error {
-        ProposeError::NotLeader { leader, .. } => WriteError::NotLeader { replica: id, leader },
-        error => {
-            tracing::debug!(replica = id.0, %error, "an entry has no answer");
-            WriteError::Stopped { replica: id }
-        }
-    };
-    match replica.propose(&command).await {
-        Ok(Applied::Writes(applied)) => {
-            waiters.into_iter().zip(applied).for_each(|(waiter, applied)| waiter.tell(Ok(applied)));
-        }
-        // A witness applied it: it led for a moment, and has no data to answer from.
-        Ok(_) => waiters.into_iter().for_each(|waiter| waiter.tell(Err(WriteError::Stopped { replica: id }))),
-        Err(error) => {
-            let error = refused(error);
-            waiters.into_iter().for_each(|waiter| waiter.tell(Err(error.clone())));
-        }
-    }
-    count
 }
 
 #[cfg(test)]
@@ -291,7 +285,8 @@ mod tests {
         let waiter = |until| Waiter { number: 0, told: told.clone(), until };
         proposer.write(vec![(write.clone(), waiter(None)), (write, waiter(Some(ever)))]);
         for _ in 0..2 {
-            assert!(queue.try_recv().unwrap().waiter.until.unwrap() <= Instant::now() + LONGEST_WRITE);
+            let Proposal::Write(_, waiter) = queue.try_recv().unwrap().proposal else { panic!("not a write") };
+            assert!(waiter.until.unwrap() <= Instant::now() + LONGEST_WRITE);
         }
     }
 
@@ -321,7 +316,9 @@ mod tests {
         let mut ask = |until| {
             let (told, caller) = mpsc::channel(1);
             let write = Write { request: None, epoch: Epoch(1), conditions: Vec::new(), mutations: Vec::new() };
-            waiting.0.push_back(Ask { write, bytes: 1 << 20, waiter: Waiter { number: 0, told, until } });
+            waiting
+                .0
+                .push_back(Ask { proposal: Proposal::Write(write, Waiter { number: 0, told, until }), bytes: 1 << 20 });
             callers.push(caller);
         };
         ask(Some(Instant::now()));

@@ -8,16 +8,23 @@ use thermocline_engine::KeyRange;
 use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
 
+use super::WallClock;
 use super::proposer::{Proposer, Waiter, WriteError};
 use crate::command::{Load, Write};
+use crate::ledger::Ledger;
 use crate::machine::{Answer, Applied, ShardStore};
+use crate::operation::{Obstacle, Operation, Outcome, blocked};
 use crate::raft::{ProposeError, RaftReplica, ReadIndexError, ShardView};
 use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
+
+/// A read or an operation waits this long for a transaction's locks. Its caller then retries.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A replica on this node; by Raft, where nothing else is said.
 pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
     shard: ShardId,
     replica: Arc<R>,
+    ledger: Arc<Ledger>,
     /// Of one that stores data: a witness takes no writes.
     proposer: Option<Proposer>,
     /// Bytes of writes that may be proposed in a second, for the sake of replicas that lag; `None`: as many as come.
@@ -55,8 +62,8 @@ pub enum ReadError {
         /// Which.
         shard: ShardId,
     },
-    /// The shard is about to become a part of its neighbour: it is to be asked again in a moment.
-    #[error("{shard} is being merged into its neighbour")]
+    /// The shard is about to become a part of its neighbour, or a transaction holds the keys: it is to be asked again in a moment.
+    #[error("{shard} is being merged into its neighbour, or a transaction has locked the keys")]
     Frozen {
         /// Which.
         shard: ShardId,
@@ -90,15 +97,16 @@ pub struct Reading<S: ShardStore, R: Replica = RaftReplica<S>> {
     state: u64,
     /// Of a read that may be stale: nothing is missing that was acknowledged before.
     whole_at: Option<Duration>,
+    clock_ms: u64,
 }
 
 impl<S: ShardStore, R: Replica> Resident<S, R> {
-    pub(super) fn new(shard: ShardId, replica: R) -> Self {
+    pub(super) fn new(shard: ShardId, replica: R, wall: WallClock) -> Self {
         let replica = Arc::new(replica);
         let rate = watch::Sender::new(None);
         let stores = replica.role() == Role::Data;
-        let proposer = stores.then(|| Proposer::start(Arc::clone(&replica), rate.subscribe()));
-        Self { shard, replica, proposer, rate, store: PhantomData }
+        let proposer = stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall));
+        Self { shard, ledger: replica.ledger(), replica, proposer, rate, store: PhantomData }
     }
 
     /// The shard.
@@ -144,6 +152,29 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         writes.into_iter().for_each(|(_, waiter)| waiter.tell(known.clone()));
     }
 
+    /// The shard's clock and locks.
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    /// Has an operation applied. Every member must support that command, and a caller with a request id must give up within
+    /// [`LONGEST_WRITE`](thermocline_proto::LONGEST_WRITE).
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn execute(&self, operation: Operation) -> Result<Outcome, WriteError> {
+        let Some(proposer) = self.proposer.as_ref().filter(|_| self.replica.leads()) else {
+            return Err(WriteError::NotLeader { replica: self.replica.id(), leader: self.other_leader() });
+        };
+        // Apply checks the locks again. Waiting here only saves entries.
+        if let Some(kind) = &operation.kind
+            && !self.ledger.writable(kind, LOCK_WAIT).await
+        {
+            return Ok(blocked(Obstacle::Locked));
+        }
+        proposer.execute(operation).await
+    }
+
     /// Waits until a read of this node's store shows what `consistency` asks for.
     ///
     /// # Errors
@@ -174,6 +205,7 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
             }
             Consistency::Stale(most) => Some(self.replica.fresh_within(most).await.map_err(unproven)?),
         };
+        let clock_ms = self.ledger.readable(range, LOCK_WAIT).await;
         // After the barrier: a split that came before it is in the view, and one that came after leaves what was read as new
         // as it has to be.
         let view = self.view();
@@ -181,10 +213,10 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
             return Err(ReadError::OutOfRange { shard: self.shard });
         }
         // Its neighbour may have absorbed it, and taken writes since, of which this replica's node has not heard.
-        if view.jobs.frozen().is_some() {
+        let Some(clock_ms) = clock_ms.filter(|_| view.jobs.frozen().is_none()) else {
             return Err(ReadError::Frozen { shard: self.shard });
-        }
-        Ok(Reading { resident: Arc::clone(self), state, whole_at })
+        };
+        Ok(Reading { resident: Arc::clone(self), state, whole_at, clock_ms })
     }
 
     /// Has no more written than so many bytes a second; `None`: as many as come.
@@ -227,6 +259,11 @@ impl<S: ShardStore, R: Replica> Reading<S, R> {
             return Ok(());
         }
         Err(ReadError::Replaced { replica: replica.id() })
+    }
+
+    /// The shard's clock before the read. A record that had expired by then is gone for every later reader too.
+    pub const fn clock_ms(&self) -> u64 {
+        self.clock_ms
     }
 
     /// How old what was read is by now, at most; `None` where it has everything that was acknowledged before the request.

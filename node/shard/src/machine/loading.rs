@@ -1,6 +1,8 @@
 //! Applies a [`Load`]. Its records are stored before the applied index. A replay skips those that exist and inserts the rest with
 //! the same version, so all replicas reach the same state.
 
+use thermocline_engine::Attributes;
+
 use super::records::{self, key};
 use super::writing::Batch;
 use super::{Answer, Applied, Machine, MachineError, ShardStore};
@@ -22,12 +24,17 @@ impl<S: ShardStore> Machine<S> {
             return answer(Answer::OutOfRange);
         }
         descriptor.version_base = descriptor.version_base.max(load.version_floor);
-        let Some(version) = descriptor.version(index, 0) else { return answer(Answer::VersionsExhausted) };
-        if self.role == Role::Data {
-            self.store.load(load, version).map_err(|source| MachineError::Store { replica, source })?;
-        }
         batch.records.push((key(records::DESCRIPTOR, replica), Some(records::encode_descriptor(&descriptor))));
         self.descriptor = Some(descriptor);
+        let Some(version) = self.version(index, 0) else { return answer(Answer::VersionsExhausted) };
+        if self.role == Role::Data {
+            for record in load.records.iter().filter(|record| record.attributes != Attributes::default()) {
+                self.ledger.advance(0);
+                self.ledger.note_expiry(record.attributes.expires_at_ms);
+            }
+            self.store.load(load, version).map_err(|source| MachineError::Store { replica, source })?;
+        }
+        self.record_gap(index);
         answer(Answer::Written { version })
     }
 }

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::recording::frozen_head;
 use super::records::{self, REMOVED};
 use super::{
     Applied, Batch, INSTALLING, JOBS, Machine, MachineError, RESIDENT, Residence, SESSION, ShardStore,
@@ -108,7 +109,7 @@ impl<S: ShardStore> Machine<S> {
         if self.role == Role::Data {
             let beside = beside.ok_or_else(|| self.not_frozen(absorb))?;
             self.must_be_frozen(beside, absorb)?;
-            self.take_sessions(beside, batch)?;
+            self.take_sessions(beside, absorb, batch)?;
         }
         let Some(beside) = beside else { return Ok(()) };
         let residence = self.record_of(RESIDENT, beside)?;
@@ -134,8 +135,11 @@ impl<S: ShardStore> Machine<S> {
         if jobs.is_frozen_for(into, absorb.job) && !half_installed { Ok(()) } else { Err(self.not_frozen(absorb)) }
     }
 
-    fn take_sessions(&mut self, beside: ReplicaId, batch: &mut Batch) -> Result<(), MachineError> {
+    fn take_sessions(&mut self, beside: ReplicaId, absorb: &Absorb, batch: &mut Batch) -> Result<(), MachineError> {
         let found = self.store.records(&key(SESSION, beside)).map_err(|source| self.unread(source))?;
+        let ledger = records::decode_ledger(beside, &found).map_err(|source| self.wrong(source))?;
+        self.recording.absorbed = frozen_head(&absorb.right, absorb.frozen_at, ledger.header.version_offset);
+        self.ledger.absorb(ledger);
         let theirs = records::decode_sessions(beside, found).map_err(|source| self.wrong(source))?;
         batch.records.extend(self.sessions.absorb(&theirs).iter().map(|write| {
             let (key, value) = records::encode_session(self.replica, write);

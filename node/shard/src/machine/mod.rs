@@ -9,6 +9,8 @@ mod hashes;
 mod loading;
 mod memory_store;
 mod merging;
+mod operating;
+mod recording;
 mod records;
 mod snapshot;
 mod splitting;
@@ -19,6 +21,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thermocline_engine::EngineError;
+use thermocline_proto::replica::v1 as wire;
 
 pub use answer::{Answer, Applied};
 pub use hashes::{HashDone, Hashes};
@@ -34,9 +37,12 @@ pub use snapshot::{Installed, Snapshot, SnapshotError};
 pub use splitting::Beginning;
 pub use store::{Exported, ExportedData, RangeOf, ShardStore, StoredRecord};
 
+use self::recording::Recording;
 use self::writing::Batch;
 use crate::command::{Command, DecodeError, Load, Split};
 use crate::job::{JobChange, JobKind, Jobs};
+use crate::ledger::{Ledger, LedgerState};
+use crate::operation;
 use crate::session::{Election, Sessions};
 use crate::{NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 
@@ -142,6 +148,23 @@ pub trait Group {
     fn places(&self) -> Result<Option<Vec<(NodeId, Role)>>, MachineError>;
 }
 
+/// The content of an entry. [`Command`] is exhaustive, so later commands stand beside it.
+enum Decoded {
+    Command(Command),
+    Load(Load),
+    Operations(wire::Operations),
+}
+
+impl Decoded {
+    fn of(bytes: Bytes) -> Result<Self, DecodeError> {
+        match Load::decode(&bytes)? {
+            Some(load) => Ok(Self::Load(load)),
+            None if operation::is_command(&bytes) => operation::decode(bytes).map(Self::Operations),
+            None => Command::decode(bytes).map(Self::Command),
+        }
+    }
+}
+
 /// One replica's state machine.
 pub struct Machine<S> {
     replica: ReplicaId,
@@ -150,8 +173,12 @@ pub struct Machine<S> {
     /// `None` until the log has told.
     descriptor: Option<ShardDescriptor>,
     sessions: Sessions,
+    /// Empty on a witness.
+    ledger: LedgerState,
+    published: Arc<Ledger>,
     jobs: Jobs,
     hashes: Arc<Hashes>,
+    recording: Recording,
     /// Up to where the log may go; not remembered over a restart, for it is said again.
     released: u64,
     /// A snapshot was installed by half: there is no data, and nothing is applied until one is installed wholly.
@@ -171,11 +198,27 @@ impl<S: ShardStore> Machine<S> {
         let descriptor = descriptor.map(|(_, value)| records::decode_descriptor(replica, value));
         let descriptor = descriptor.transpose().map_err(wrong)?;
         let sessions = store.records(&key(records::SESSION, replica)).map_err(stored)?;
+        let (mut ledger, published) =
+            (records::decode_ledger(replica, &sessions).map_err(wrong)?, Arc::<Ledger>::default());
+        published.publish(&mut ledger, descriptor.as_ref().map(|descriptor| &descriptor.range));
         let sessions = records::decode_sessions(replica, sessions).map_err(wrong)?;
         let jobs = store.records(&key(JOBS, replica)).map_err(stored)?.into_iter().next();
         let jobs = jobs.map(|(_, value)| records::decode_jobs(replica, &value)).transpose().map_err(wrong)?;
         let (jobs, hashes) = (jobs.unwrap_or_default(), Arc::default());
-        Ok(Self { replica, role, store, descriptor, sessions, jobs, hashes, released: 0, awaits_snapshot })
+        Ok(Self {
+            replica,
+            role,
+            store,
+            descriptor,
+            sessions,
+            ledger,
+            published,
+            jobs,
+            hashes,
+            recording: Recording::default(),
+            released: 0,
+            awaits_snapshot,
+        })
     }
 
     /// Whose it is.
@@ -213,6 +256,15 @@ impl<S: ShardStore> Machine<S> {
         &self.hashes
     }
 
+    /// The shard's clock and locks as of the last store write.
+    pub const fn ledger(&self) -> &Arc<Ledger> {
+        &self.published
+    }
+
+    fn publish_ledger(&mut self) {
+        self.published.publish(&mut self.ledger, self.descriptor.as_ref().map(|descriptor| &descriptor.range));
+    }
+
     /// The store.
     pub const fn store(&self) -> &Arc<S> {
         &self.store
@@ -232,63 +284,85 @@ impl<S: ShardStore> Machine<S> {
         let mut batch = Batch::default();
         for step in steps {
             let (replica, index) = (self.replica, step.index);
-            let malformed = |source| MachineError::Entry { replica, index, source };
-            let load = step.command.as_ref().map_or(Ok(None), Load::decode).map_err(malformed)?;
-            let command =
-                step.command.filter(|_| load.is_none()).map(Command::decode).transpose().map_err(malformed)?;
+            let decoded = step.command.map(Decoded::of).transpose();
+            let decoded = decoded.map_err(|source| MachineError::Entry { replica, index, source })?;
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
             }
-            let done = match command {
-                Some(Command::Writes(writes)) if self.role == Role::Data => {
-                    let room = writes.writes.len();
-                    self.pass_time(step.election, writes.at_millis, &mut batch);
-                    self.plan_writes(applied.len(), index, writes, &mut batch);
-                    Applied::Writes(Vec::with_capacity(room))
+            let entry = (index, step.election);
+            let done = match decoded {
+                Some(Decoded::Command(command)) => {
+                    self.apply_command(entry, command, group, &mut batch, &mut applied)?
                 }
-                None if let Some(load) = &load => {
+                Some(Decoded::Load(load)) => {
                     // Earlier entries decide which of its keys exist.
                     self.write(std::mem::take(&mut batch), &mut applied)?;
-                    self.load(index, load, &mut batch)?
+                    self.load(index, &load, &mut batch)?
                 }
-                // A witness has no data to write to, and leaves what was written to those who have.
-                Some(Command::Writes(_)) | None => Applied::Nothing,
-                Some(Command::Split(split)) => {
-                    // What is before it belongs to the sessions that the new shard begins with.
-                    self.write(std::mem::take(&mut batch), &mut applied)?;
-                    self.split(index, &split, group.beginning(&split)?, &mut batch)?
-                }
-                Some(Command::Freeze(freeze)) => {
-                    // What is before it says who belongs to the group.
-                    self.write(std::mem::take(&mut batch), &mut applied)?;
-                    self.freeze(index, &freeze, group.places()?, &mut batch)
-                }
-                Some(Command::Thaw(thaw)) => self.thaw(thaw, &mut batch),
-                Some(Command::Absorb(absorb)) => {
-                    // What is before it belongs to the sessions that the neighbour's are added to.
-                    self.write(std::mem::take(&mut batch), &mut applied)?;
-                    self.absorb(&absorb, &mut batch)?
-                }
-                Some(Command::Begin(descriptor)) => self.begin(descriptor, &mut batch),
-                Some(Command::Job(change)) => self.change_jobs(change, &mut batch),
-                Some(Command::Verify(compared)) => {
-                    // What is before it belongs to the hash.
-                    self.write(std::mem::take(&mut batch), &mut applied)?;
-                    if compared.is_empty() || compared.contains(&replica) {
-                        self.hash(index);
+                Some(Decoded::Operations(operations)) if self.role == Role::Data => {
+                    let outcomes = self.operate(entry, operations, &mut batch, &mut applied)?;
+                    if step.election.leader == replica {
+                        self.published.keep_outcomes(index, outcomes);
                     }
-                    Applied::Nothing
+                    Applied::Writes(Vec::new())
                 }
-                Some(Command::Release(release)) => {
-                    self.released = self.released.max(release.upto);
-                    Applied::Nothing
-                }
+                Some(Decoded::Operations(_)) | None => Applied::Nothing,
             };
+            self.recording.index = index;
+            if !matches!(done, Applied::Writes(_)) {
+                self.record_range();
+            }
             applied.push(done);
             batch.applied = Some(step.applied);
         }
         self.write(batch, &mut applied)?;
         Ok(applied)
+    }
+
+    fn apply_command(
+        &mut self,
+        entry @ (index, election): (u64, Election),
+        command: Command,
+        group: &impl Group,
+        batch: &mut Batch,
+        applied: &mut [Applied],
+    ) -> Result<Applied, MachineError> {
+        // These read the sessions, the members or the data that earlier entries leave in the store.
+        if matches!(command, Command::Split(_) | Command::Freeze(_) | Command::Absorb(_) | Command::Verify(_)) {
+            self.write(std::mem::take(batch), applied)?;
+        }
+        Ok(match command {
+            Command::Writes(_) if self.role == Role::Witness => Applied::Nothing,
+            Command::Writes(writes) if self.ledger.is_active() => {
+                let operations = writes.writes.into_iter().map(Into::into).collect();
+                let operations = wire::Operations { at_millis: writes.at_millis, wall_ms: 0, operations };
+                Applied::Writes(
+                    self.operate(entry, operations, batch, applied)?.iter().map(operation::answer_of).collect(),
+                )
+            }
+            Command::Writes(writes) => {
+                let room = writes.writes.len();
+                self.pass_time(election, writes.at_millis, batch);
+                self.plan_writes(applied.len(), index, writes, batch);
+                Applied::Writes(Vec::with_capacity(room))
+            }
+            Command::Split(split) => self.split(index, &split, group.beginning(&split)?, batch)?,
+            Command::Freeze(freeze) => self.freeze(index, &freeze, group.places()?, batch),
+            Command::Thaw(thaw) => self.thaw(thaw, batch),
+            Command::Absorb(absorb) => self.absorb(&absorb, batch)?,
+            Command::Begin(descriptor) => self.begin(descriptor, batch),
+            Command::Job(change) => self.change_jobs(change, batch),
+            Command::Verify(compared) => {
+                if compared.is_empty() || compared.contains(&self.replica) {
+                    self.hash(index);
+                }
+                Applied::Nothing
+            }
+            Command::Release(release) => {
+                self.released = self.released.max(release.upto);
+                Applied::Nothing
+            }
+        })
     }
 
     /// Begins the shard; what begins it again changes nothing.

@@ -7,6 +7,7 @@ use thermocline_engine::{CallerRecord, WriteOutcome};
 use thermocline_proto::replica::v1 as wire;
 
 use crate::job::Jobs;
+use crate::ledger::{LedgerState, is_ledger_record};
 use crate::session::{ClientId, Election, Sessions, ShardTime, StoredWrite, slot};
 use crate::{ReplicaId, Role, ShardDescriptor, ShardId};
 
@@ -142,11 +143,16 @@ pub(crate) fn decode_sessions(
     for (key, value) in found {
         if key == time {
             sessions.restore_time(decode_time(replica, value)?);
-        } else {
+        } else if !is_ledger_record(&key) {
             sessions.restore(decode_session(replica, &key, value)?);
         }
     }
     Ok(sessions)
+}
+
+/// The ledger among a replica's session records.
+pub(crate) fn decode_ledger(replica: ReplicaId, found: &[(Bytes, Bytes)]) -> Result<LedgerState, RecordError> {
+    LedgerState::decode(found).map_err(|source| RecordError::Message { record: "ledger", replica, source })
 }
 
 pub(crate) fn encode_time(replica: ReplicaId, time: ShardTime) -> CallerRecord {

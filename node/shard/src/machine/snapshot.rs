@@ -25,7 +25,7 @@ pub struct Snapshot {
     pub membership: Option<Bytes>,
     /// Where the shard was.
     pub descriptor: Option<ShardDescriptor>,
-    /// Its sessions, as their records.
+    /// Its sessions and its ledger, as their records.
     pub sessions: Vec<(Bytes, Bytes)>,
     /// Changes of the members.
     pub jobs: Jobs,
@@ -120,6 +120,9 @@ impl<S: ShardStore> Machine<S> {
         let sessions = records::decode_sessions(snapshot.of, snapshot.sessions.iter().cloned())?;
         let unread = |source| SnapshotError::Store { attempt: "read the metadata", replica: into, source };
         let mut changes = self.changed_to(snapshot, &sessions).map_err(unread)?;
+        let kept: &[_] = if self.role == Role::Data { &snapshot.sessions } else { &[] };
+        let ledger = records::decode_ledger(snapshot.of, kept)?;
+        changes.extend(ledger.changed_records(&key(SESSION, into)));
         let leaving = self.absorbed_by(snapshot)?;
         let installed = Installed { absorbed: !leaving.is_empty() };
         changes.extend(leaving);
@@ -131,6 +134,8 @@ impl<S: ShardStore> Machine<S> {
         written.map_err(|source| SnapshotError::Store { attempt: "install a snapshot", replica: into, source })?;
         self.descriptor.clone_from(&snapshot.descriptor);
         self.sessions = sessions;
+        self.ledger.replace(ledger);
+        self.publish_ledger();
         self.jobs.clone_from(&snapshot.jobs);
         self.awaits_snapshot = false;
         Ok(installed)

@@ -6,6 +6,7 @@ use super::records::{self, APPLIED, MEMBERSHIP, RESIDENT, Residence, encode_resi
 use super::writing::Batch;
 use super::{Applied, Machine, MachineError, ShardStore};
 use crate::command::Split;
+use crate::ledger::LedgerState;
 use crate::{ReplicaId, Role, ShardDescriptor};
 
 /// What the consensus of a shard that splits off begins with.
@@ -47,9 +48,10 @@ impl<S: ShardStore> Machine<S> {
         };
         batch.records.push((key(records::DESCRIPTOR, self.replica), Some(records::encode_descriptor(&left))));
         self.descriptor = Some(left.clone());
+        let ledger = self.ledger.split_off(&right.range);
         // None where this one joined later and was told by the log.
         if let Some((_, beside)) = split.replicas.iter().find(|(of, _)| *of == self.replica) {
-            self.begin_beside(*beside, &right, begin, batch)?;
+            self.begin_beside(*beside, &right, &ledger, begin, batch)?;
         }
         Ok(Applied::Split { left, right })
     }
@@ -58,6 +60,7 @@ impl<S: ShardStore> Machine<S> {
         &self,
         beside: ReplicaId,
         right: &ShardDescriptor,
+        ledger: &LedgerState,
         begin: Beginning,
         batch: &mut Batch,
     ) -> Result<(), MachineError> {
@@ -77,6 +80,7 @@ impl<S: ShardStore> Machine<S> {
                 (key, Some(value))
             }));
             batch.records.push(records::encode_time(beside, self.sessions.time().stopped()));
+            batch.records.extend(ledger.changed_records(&key(records::SESSION, beside)));
         }
         Ok(())
     }

@@ -4,11 +4,14 @@ use std::path::{Path, PathBuf};
 
 use super::hashes::HashDone;
 use crate::command::Load;
+use crate::operation::detailed;
+use crate::program::RecordSource;
 use bytes::Bytes;
 use thermocline_engine::{
     ApplyBatch, ApplyEntry, CallerRecord, Durability, Effort, Engine, EngineError, Export, KeyRange, LogicalHash,
-    Mutation, StagedExport, WriteOutcome, give_way,
+    Mutation, RecordChange, RecordType, StagedExport, WriteOutcome, give_way,
 };
+use thermocline_proto::v1::DetailedRecord;
 
 /// A record as a reader gets it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,6 +93,45 @@ pub trait ShardStore: Send + Sync + 'static {
         self.apply(&[ApplyEntry { version, conditions: Vec::new(), mutations }], &mut |_| Vec::new()).map(drop)
     }
 
+    /// Applies unconditional changes and the replica's own records in one batch. The default supports only plain records that never
+    /// expire.
+    ///
+    /// # Errors
+    /// When storage fails or refuses; nothing was written then.
+    fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<(), EngineError> {
+        let entries = changes.iter().map(plain_entry).collect::<Result<Vec<_>, _>>()?;
+        self.apply(&entries, &mut |_| records.to_vec()).map(drop)
+    }
+
+    /// Deletes a range atomically. The default refuses.
+    ///
+    /// # Errors
+    /// When storage fails or refuses.
+    fn delete_range(&self, _range: &KeyRange) -> Result<(), EngineError> {
+        Err(unsupported("range deletes"))
+    }
+
+    /// Reads a record with its attributes, without heating it.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    fn peek(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        Ok(self.get(key)?.map(|StoredRecord { value, version }| DetailedRecord {
+            key: Bytes::copy_from_slice(key),
+            value,
+            version,
+            ..DetailedRecord::default()
+        }))
+    }
+
+    /// As [`RecordSource::records`]. The default refuses.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    fn scan(&self, _range: &KeyRange, _reverse: bool, _limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        Err(unsupported("scans"))
+    }
+
     /// The replicas' own records whose keys begin with `prefix`, in order.
     ///
     /// # Errors
@@ -133,6 +175,23 @@ pub trait ShardStore: Send + Sync + 'static {
     fn sync(&self) -> Result<(), EngineError>;
 }
 
+fn plain_entry(change: &RecordChange) -> Result<ApplyEntry, EngineError> {
+    let (key, attributes) = (change.key.clone(), change.attributes);
+    if attributes.expires_at_ms != 0 || attributes.record_type != RecordType::Plain {
+        return Err(unsupported("expiry or record types"));
+    }
+    let mutation = match change.value.clone() {
+        Some(value) => Mutation::Put { key, value },
+        None => Mutation::Delete { key },
+    };
+    let version = if attributes.visible_version == 0 { change.version } else { attributes.visible_version };
+    Ok(ApplyEntry { version, conditions: Vec::new(), mutations: vec![mutation] })
+}
+
+fn unsupported(what: &str) -> EngineError {
+    EngineError::Invalid(format!("this store does not support {what}"))
+}
+
 impl ShardStore for Engine {
     const WAITS: bool = true;
 
@@ -150,6 +209,22 @@ impl ShardStore for Engine {
             self.take_heat(&load.heat);
         }
         Self::load(self, &load.records, version)
+    }
+
+    fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<(), EngineError> {
+        Self::apply_changes(self, changes, records)
+    }
+
+    fn delete_range(&self, range: &KeyRange) -> Result<(), EngineError> {
+        Self::delete_range(self, range)
+    }
+
+    fn peek(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        Ok(Self::peek(self, key)?.map(|record| detailed(Bytes::copy_from_slice(key), record)))
+    }
+
+    fn scan(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        self.snapshot()?.records(range, reverse, limit)
     }
 
     fn records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, EngineError> {

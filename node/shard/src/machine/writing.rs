@@ -1,12 +1,15 @@
 //! Writes of clients: judged by what is known of the shard and its sessions, and gathered until they go to the store together.
 
 use bytes::Bytes;
-use thermocline_engine::{ApplyEntry, CallerRecord, Condition, Mutation};
+use thermocline_engine::{ApplyEntry, CallerRecord, Condition, Mutation, WriteOutcome};
 
-use super::records::{self, APPLIED, key};
+use super::operating::Overlay;
+use super::recording::add_changes;
+use super::records::{self, APPLIED, SESSION, key};
 use super::{Answer, Applied, Machine, MachineError, ShardStore};
 use crate::ReplicaId;
 use crate::command::{Write, Writes};
+use crate::feed::Changes;
 use crate::session::{Admission, Election, Forgotten, RequestId};
 
 /// Steps that go to the store together. Always whole ones: an entry of the log that was applied by half would be applied
@@ -14,6 +17,10 @@ use crate::session::{Admission, Election, Forgotten, RequestId};
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) entries: Vec<ApplyEntry>,
+    /// The changes of operations. A batch has these or `entries`, never both.
+    pub(super) overlay: Overlay,
+    /// The batch's frame for the change feed. Until it is written, it has at most the range delete that starts the batch.
+    pub(super) recorded: Changes,
     /// For each entry the request that it was named by.
     pub(super) requests: Vec<Option<RequestId>>,
     pub(super) records: Vec<CallerRecord>,
@@ -115,13 +122,22 @@ impl<S: ShardStore> Machine<S> {
 
     /// Writes a batch and gives out its answers.
     pub(super) fn write(&mut self, batch: Batch, applied: &mut [Applied]) -> Result<(), MachineError> {
-        let Batch { entries, requests, records, time_passed, applied: mark, answers } = batch;
+        let Batch { entries, overlay, recorded, requests, mut records, time_passed, applied: mark, answers } = batch;
         if entries.is_empty() && records.is_empty() && mark.is_none() && answers.is_empty() {
             return Ok(());
         }
+        if self.ledger.is_active() {
+            records.extend(self.ledger.changed_records(&key(SESSION, self.replica)));
+        }
+        let position = self.position();
+        let mut frame = self.recording.recorder.as_mut().zip(position).map(|target| (target, recorded));
         let (replica, sessions) = (self.replica, &mut self.sessions);
         let mut records = Some(records);
-        let outcomes = self.store.apply(&entries, &mut |outcomes| {
+        let mut own_records = |outcomes: &[WriteOutcome]| {
+            if let Some(((recorder, position), mut changes)) = frame.take() {
+                add_changes(&mut changes, &entries, outcomes, &overlay);
+                recorder.append(position, changes);
+            }
             let mut all = records.take().unwrap_or_default();
             for (request, outcome) in requests.iter().zip(outcomes) {
                 let stored = request.and_then(|request| sessions.settle(request, *outcome));
@@ -133,8 +149,14 @@ impl<S: ShardStore> Machine<S> {
             all.extend(time_passed.then(|| records::encode_time(replica, sessions.time())));
             all.extend(mark.clone().map(|mark| (key(APPLIED, replica), Some(mark))));
             all
-        });
+        };
+        let outcomes = if overlay.changes.is_empty() {
+            self.store.apply(&entries, &mut own_records)
+        } else {
+            self.store.apply_changes(&overlay.changes, &own_records(&[])).map(|()| Vec::new())
+        };
         let outcomes = outcomes.map_err(|source| MachineError::Store { replica, source })?;
+        self.publish_ledger();
         for (step, planned) in answers {
             let answer = match planned {
                 Planned::Known(answer) => answer,

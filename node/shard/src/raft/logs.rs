@@ -10,6 +10,7 @@ use bytes::Bytes;
 use thermocline_engine::log::{Completion, LogError, LogStore, Purged, StateKey};
 
 use crate::ReplicaId;
+use crate::feed::Journal;
 
 /// Called once, when what was asked is durable or has failed. Short, and waits for nothing.
 pub type Durable = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -66,6 +67,11 @@ pub trait Logs: Send + Sync + 'static {
 
     /// The value saved last under a key.
     fn read_state(&self, replica: ReplicaId, key: StateKey) -> Option<Bytes>;
+
+    /// Where the replicas record the changes that they apply. By default they record none.
+    fn journal(&self) -> Option<Arc<Journal>> {
+        None
+    }
 }
 
 fn completion(done: Durable) -> Completion {

@@ -87,7 +87,7 @@ impl Announced {
 }
 
 pub(super) fn is_writes(payload: &Payload) -> bool {
-    matches!(payload, Payload::Normal(command) if Command::is_writes(&command.0))
+    matches!(payload, Payload::Normal(command) if Command::is_writes(&command.0) || crate::operation::is_command(&command.0))
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 use super::types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::command::Command;
+use crate::ledger::Ledger;
 use crate::machine::{Applied, Hashes, ShardStore, Snapshot};
 use crate::{ReplicaId, Role};
 
@@ -100,6 +101,7 @@ pub struct RaftReplica<S: ShardStore> {
     needed: Arc<Notify>,
     view: watch::Receiver<Arc<ShardView>>,
     hashes: Arc<Hashes>,
+    ledger: Arc<Ledger>,
     sizes: Arc<Mutex<LogSizes>>,
     /// The last entry that was applied and synced since the start.
     synced: Arc<AtomicU64>,
@@ -127,9 +129,9 @@ impl<S: ShardStore> RaftReplica<S> {
     /// When its log or its state cannot be read.
     pub async fn start(place: ReplicaPlace<S>, transport: impl Transport) -> Result<Self, StartError> {
         let ReplicaPlace { replica, role, store, logs, staging, pace, news, joins, steady } = place;
-        let machine = ReplicaStateMachine::open(store, replica, role, staging, news)?;
+        let machine = ReplicaStateMachine::open(store, replica, role, staging, news)?.recording(logs.journal())?;
         let (view, hashes, synced) = (machine.view(), machine.hashes(), machine.synced());
-        let replaced = machine.replaced();
+        let (replaced, ledger) = (machine.replaced(), machine.ledger());
         let may_lead = role == Role::Data && !view.borrow().awaits_snapshot;
         let config = config(pace, may_lead).map_err(|error| StartError::Config(error.into()))?;
         // One that began the group has a log of its own.
@@ -186,6 +188,7 @@ impl<S: ShardStore> RaftReplica<S> {
             needed,
             view,
             hashes,
+            ledger,
             sizes,
             synced,
             tasks,

@@ -17,7 +17,9 @@ use super::types::{
     LeaderId, LogId, Member, Membership, MembershipError, Payload, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::command::Split;
+use crate::feed::Journal;
 use crate::job::Jobs;
+use crate::ledger::Ledger;
 use crate::machine::{
     APPLIED, Applied, Beginning, Group, Hashes, MEMBERSHIP, Machine, MachineError, ShardStore, Snapshot, Step,
 };
@@ -120,6 +122,14 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         Ok(Self { machine: Some(machine), source, view, news, replaced: Arc::default() })
     }
 
+    /// Has it record its changes from now on.
+    pub(super) fn recording(mut self, journal: Option<Arc<Journal>>) -> Result<Self, MachineError> {
+        if let (Some(journal), Some(machine)) = (journal, &mut self.machine) {
+            machine.record_in(journal, self.source.position()?.0.map_or(0, |id| id.index))?;
+        }
+        Ok(self)
+    }
+
     /// What the log has said so far, kept up to date.
     pub(super) fn view(&self) -> watch::Receiver<Arc<ShardView>> {
         self.view.subscribe()
@@ -138,6 +148,10 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
     /// What was hashed when the log said so.
     pub(super) fn hashes(&self) -> Arc<Hashes> {
         self.machine.as_ref().map(|machine| Arc::clone(machine.hashes())).unwrap_or_default()
+    }
+
+    pub(super) fn ledger(&self) -> Arc<Ledger> {
+        self.machine.as_ref().map(|machine| Arc::clone(machine.ledger())).unwrap_or_default()
     }
 
     /// Tells what has changed, before anybody is answered who may ask for it.
@@ -170,7 +184,7 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         let gone = || io::Error::other("the state machine failed earlier; the replica must be reopened");
         let mut machine = self.machine.take().ok_or_else(gone)?;
         let work = move || {
-            let done = work(&mut machine);
+            let done = machine.excluding_snapshots(work);
             (machine, done)
         };
         let (machine, done) = if S::WAITS { apply_queue::run(work).await? } else { work() };
@@ -355,7 +369,9 @@ impl<S: ShardStore> RaftStateMachine<TypeConfig> for ReplicaStateMachine<S> {
             if found.is_some_and(|found| found.last_log_id != expected.last_log_id) {
                 return Err(MachineError::SnapshotMoved { replica: machine.replica() });
             }
-            Ok(machine.install(&snapshot)?)
+            let installed = machine.install(&snapshot)?;
+            machine.record_gap(expected.last_log_id.map_or(0, |id| id.index));
+            Ok(installed)
         });
         let installed = installed.await?;
         self.publish(false, installed.absorbed);

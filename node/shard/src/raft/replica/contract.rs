@@ -9,12 +9,13 @@ use tokio::sync::watch;
 
 use super::{HashError, ProposeError, RaftReplica, ReadIndexError, ReplicaPlace, StartError};
 use crate::command::Command;
+use crate::ledger::Ledger;
 use crate::machine::{Applied, ShardStore, Snapshot};
 use crate::raft::group_view::GroupView;
 use crate::raft::network::Transport;
 use crate::raft::replaced::Replaced;
 use crate::raft::state_machine::ShardView;
-use crate::raft::types::{Member, SnapshotMeta, Vote};
+use crate::raft::types::{EncodedCommand, Member, SnapshotMeta, Vote};
 use crate::{Consensus, Replica, ReplicaId, Role};
 
 /// Whoever carries Raft's messages has replicas that agree by Raft.
@@ -73,6 +74,15 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
 
     async fn propose_at(&self, command: &Command) -> Result<u64, ProposeError> {
         self.propose_at(command).await
+    }
+
+    async fn propose_operations(&self, command: bytes::Bytes) -> Result<u64, ProposeError> {
+        let written = self.raft.client_write(EncodedCommand(command)).await;
+        written.map(|response| response.log_id.index).map_err(|error| self.refused(error))
+    }
+
+    fn ledger(&self) -> Arc<Ledger> {
+        Arc::clone(&self.ledger)
     }
 
     async fn read_barrier(&self) -> Result<(), ProposeError> {

@@ -136,6 +136,13 @@ fn refused(replica: ReplicaId, error: RaftError<TypeConfig, LinearizableReadErro
 }
 
 impl<S: ShardStore> RaftReplica<S> {
+    /// The node of the leader, as far as this replica knows. Cheaper than [`group`](Self::group).
+    pub fn leader_node(&self) -> Option<crate::NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&metrics);
+        metrics.membership_config.membership().get_node(&metrics.current_leader?).map(|member| member.node)
+    }
+
     /// Waits until a read here sees everything that was acknowledged before this call.
     ///
     /// By ReadIndex: a quorum says that nobody else leads. A lease would be cheaper and is wrong after a fast restart.

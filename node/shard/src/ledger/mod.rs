@@ -1,0 +1,152 @@
+//! The ledger: a shard's clock, transaction locks and commit decisions.
+//!
+//! `state` is the replicated part, which the state machine owns. [`Ledger`] is the copy for readers and proposers. The machine
+//! updates it after each store write, so a lock that is gone from it has its changes in the store.
+
+mod state;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use thermocline_engine::KeyRange;
+use thermocline_proto::replica::v1 as wire;
+use tokio::sync::Notify;
+
+pub(crate) use self::state::{LedgerState, is_ledger_record};
+use crate::operation::{Kind, Outcome};
+
+/// The entries whose outcomes wait for their proposer. A proposer has fewer in flight.
+const KEPT_ENTRIES: usize = 8;
+
+/// A transaction's anchor key and first version.
+pub(crate) type TransactionKey = (Bytes, u64);
+
+pub(crate) fn transaction_key(id: Option<&wire::TransactionId>) -> TransactionKey {
+    id.map(|id| (id.anchor.clone(), id.version)).unwrap_or_default()
+}
+
+/// The bounds of a range, for a map with byte keys.
+pub(crate) fn bounds(range: &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Included(range.start()), range.end().map_or(Bound::Unbounded, Bound::Excluded))
+}
+
+/// A transaction that has left something in a shard.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Unfinished {
+    Locks { keys: KeyRange, timeout: Duration },
+    Decided(wire::Decision),
+}
+
+/// A replica's ledger as of its last store write.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// The range is here too: a split takes locks away before the shard's view changes.
+    published: RwLock<(LedgerState, Option<KeyRange>)>,
+    changed: Notify,
+    outcomes: Mutex<VecDeque<(u64, Vec<Outcome>)>>,
+}
+
+impl Ledger {
+    /// The latest wall time in the shard's log, by which records expire. 0: the shard has never applied an operation.
+    pub fn clock_ms(&self) -> u64 {
+        self.published.read().0.header.clock_ms
+    }
+
+    /// No record of the shard expires after this time.
+    pub fn last_expiry_ms(&self) -> u64 {
+        self.published.read().0.header.last_expiry_ms
+    }
+
+    /// The shard's versions lie this far above those of [`ShardDescriptor::version`](crate::ShardDescriptor::version).
+    pub fn version_offset(&self) -> u64 {
+        self.published.read().0.header.version_offset
+    }
+
+    /// The number of locked keys.
+    pub fn locks(&self) -> usize {
+        self.published.read().0.locks_in(&KeyRange::all()).count()
+    }
+
+    /// The number of committed transactions whose locks may not all be released.
+    pub fn decisions(&self) -> usize {
+        self.published.read().0.decisions().count()
+    }
+
+    pub(crate) fn unfinished(&self) -> BTreeMap<TransactionKey, Unfinished> {
+        let state = &self.published.read().0;
+        let mut all = BTreeMap::new();
+        for (key, lock) in state.locks_in(&KeyRange::all()) {
+            let (single, timeout) = (KeyRange::single(key), Duration::from_millis(lock.timeout_ms));
+            let known = all.entry(transaction_key(lock.transaction.as_ref()));
+            if let Unfinished::Locks { keys, .. } =
+                known.or_insert_with(|| Unfinished::Locks { keys: single.clone(), timeout })
+            {
+                *keys = keys.hull(&single);
+            }
+        }
+        all.extend(state.decisions().map(|(key, decision)| (key.clone(), Unfinished::Decided(decision.clone()))));
+        all
+    }
+
+    /// Waits for the transactions that have staged changes in `range` now, because they may have committed in another shard.
+    /// Returns the clock, or `None` if they outlast `timeout` or the shard has lost a part of the range.
+    pub(crate) async fn readable(&self, range: &KeyRange, timeout: Duration) -> Option<u64> {
+        let staged = |(_, lock): (&Bytes, &wire::Lock)| lock.change.as_ref().map(|_| lock.version);
+        let newest = self.published.read().0.locks_in(range).filter_map(staged).max();
+        if let Some(newest) = newest {
+            let is_finished = |state: &LedgerState| state.locks_in(range).filter_map(staged).all(|one| one > newest);
+            Box::pin(tokio::time::timeout(timeout, self.wait_until(is_finished))).await.ok()?;
+        }
+        let (state, owned) = &*self.published.read();
+        owned.as_ref().is_none_or(|owned| owned.covers(range)).then_some(state.header.clock_ms)
+    }
+
+    /// Waits until no lock blocks an operation. Returns false after `timeout`.
+    pub(crate) async fn writable(&self, kind: &Kind, timeout: Duration) -> bool {
+        let is_free = |state: &LedgerState| !state.blocks(kind);
+        if is_free(&self.published.read().0) {
+            return true;
+        }
+        Box::pin(tokio::time::timeout(timeout, self.wait_until(is_free))).await.is_ok()
+    }
+
+    async fn wait_until(&self, holds: impl Fn(&LedgerState) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if holds(&self.published.read().0) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    pub(crate) fn publish(&self, state: &mut LedgerState, range: Option<&KeyRange>) {
+        let mut published = self.published.write();
+        let has_changed = state.copy_changes_to(&mut published.0);
+        if published.1.as_ref() != range {
+            published.1 = range.cloned();
+        }
+        drop(published);
+        if has_changed {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Keeps an entry's outcomes for its proposer. [`Applied`](crate::machine::Applied) is exhaustive and cannot carry them.
+    pub(crate) fn keep_outcomes(&self, index: u64, outcomes: Vec<Outcome>) {
+        let mut kept = self.outcomes.lock();
+        kept.push_back((index, outcomes));
+        if kept.len() > KEPT_ENTRIES {
+            kept.pop_front();
+        }
+    }
+
+    pub(crate) fn take_outcomes(&self, index: u64) -> Option<Vec<Outcome>> {
+        let mut kept = self.outcomes.lock();
+        let position = kept.iter().position(|(entry, _)| *entry == index)?;
+        kept.remove(position).map(|(_, outcomes)| outcomes)
+    }
+}

@@ -1,0 +1,85 @@
+//! A shard's part in two-phase commit. [`transaction`](crate::transaction) describes the protocol.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use thermocline_engine::{EngineError, MAX_VERSION};
+use thermocline_proto::replica::v1 as wire;
+
+use super::{Cause, Scope};
+use crate::machine::ShardStore;
+use crate::operation::{Change, Obstacle, Outcome, blocked, range_of};
+
+impl<S: ShardStore> Scope<'_, S> {
+    /// No other transaction holds a lock on the keys.
+    pub(super) fn prepare(&mut self, prepare: wire::Prepare) -> Result<Outcome, EngineError> {
+        let wire::Prepare { transaction, update, timeout_ms, condition_indexes } = prepare;
+        let update = update.unwrap_or_default();
+        if let Some(mut refusal) = self.check(&update)? {
+            if let Outcome::ConditionFailed(failed) = &mut refusal {
+                failed.index = condition_indexes.get(failed.index as usize).copied().unwrap_or_default();
+            }
+            return Ok(refusal);
+        }
+        let mut keys: BTreeMap<Bytes, Option<Change>> = BTreeMap::new();
+        keys.extend(update.conditions.into_iter().map(|condition| (condition.key, None)));
+        keys.extend(update.changes.into_iter().map(|change| (change.key.clone(), Some(change))));
+        let version = self.version;
+        let transaction =
+            transaction.or_else(|| Some(wire::TransactionId { anchor: keys.keys().next()?.clone(), version }));
+        for (key, change) in keys {
+            // A repeated prepare keeps the first version: the decision may already depend on it.
+            if self.ledger.lock_of(&key).is_none() {
+                self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms });
+            }
+        }
+        Ok(Outcome::Prepared(version))
+    }
+
+    /// The commit point.
+    pub(super) fn commit(&mut self, decision: wire::Decision) -> Outcome {
+        let transaction = decision.transaction.clone().unwrap_or_default();
+        let is_open = self.holds_anchor(&transaction) && self.ledger.decision_of(&transaction).is_none();
+        if !is_open || self.earlier_outcome().is_some() {
+            return self.abort(&transaction);
+        }
+        let outcome = Outcome::Done(decision.version);
+        self.remember(&outcome);
+        self.ledger.decide(decision);
+        outcome
+    }
+
+    /// Returns the decision if there is one. Otherwise drops the anchor's lock, without which the transaction can never commit.
+    pub(super) fn abort(&mut self, transaction: &wire::TransactionId) -> Outcome {
+        if let Some(decision) = self.ledger.decision_of(transaction) {
+            return Outcome::Done(decision.version);
+        }
+        if self.holds_anchor(transaction) {
+            self.ledger.unlock(&transaction.anchor);
+        }
+        blocked(Obstacle::Aborted)
+    }
+
+    fn holds_anchor(&self, transaction: &wire::TransactionId) -> bool {
+        self.ledger.lock_of(&transaction.anchor).is_some_and(|lock| lock.transaction.as_ref() == Some(transaction))
+    }
+
+    pub(super) fn finish(&mut self, finish: &wire::Finish) -> Outcome {
+        let Some(range) = finish.span.as_ref().and_then(range_of).filter(|_| finish.version <= MAX_VERSION) else {
+            return blocked(Obstacle::Invalid);
+        };
+        // Later writes to these keys need versions above the transaction's.
+        let behind = finish.version.saturating_sub(self.version);
+        self.ledger.header.version_offset += behind;
+        self.version += behind;
+        let locks = self.ledger.locks_in(&range).filter(|(_, lock)| lock.transaction == finish.transaction);
+        for key in locks.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            // A lock above the decision's version comes from a delayed prepare, after the change was applied.
+            let lock = self.ledger.unlock(&key).filter(|lock| lock.version <= finish.version);
+            if let Some(change) = lock.and_then(|lock| lock.change) {
+                self.stage(change, finish.version, Cause::Change);
+            }
+        }
+        Outcome::Done(self.version)
+    }
+}

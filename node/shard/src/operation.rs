@@ -1,0 +1,178 @@
+//! The log command of operations (`thermocline/replica/v1/operations.proto`), and pure functions over its messages.
+
+use bytes::Bytes;
+use prost::Message;
+use thermocline_engine::{KeyRange, RecordType};
+use thermocline_proto::replica::v1 as wire;
+pub use thermocline_proto::replica::v1::operation::Kind;
+pub use thermocline_proto::replica::v1::outcome::Kind as Outcome;
+pub use thermocline_proto::replica::v1::{Change, Obstacle, Operation, Update};
+use thermocline_proto::v1;
+
+use crate::command::{DecodeError, Write, condition};
+use crate::machine::Answer;
+use crate::session::{ClientId, RequestId};
+use crate::{Epoch, MAX_WRITES_PER_ENTRY};
+
+/// Whether an encoded command is a list of operations.
+pub(crate) fn is_command(bytes: &[u8]) -> bool {
+    /// Field 11, with a length.
+    const TAG: u8 = 11 << 3 | 2;
+    bytes.first() == Some(&TAG)
+}
+
+pub(crate) fn encode(operations: wire::Operations) -> Bytes {
+    wire::OperationsCommand { operations: Some(operations) }.encode_to_vec().into()
+}
+
+pub(crate) fn decode(bytes: Bytes) -> Result<wire::Operations, DecodeError> {
+    let entry = wire::OperationsCommand::decode(bytes)?.operations.unwrap_or_default();
+    if entry.operations.len() > MAX_WRITES_PER_ENTRY {
+        return Err(DecodeError::Content("more operations than one entry allows"));
+    }
+    if entry.operations.iter().any(|operation| operation.kind.is_none()) {
+        return Err(DecodeError::Content("an operation that this version does not support"));
+    }
+    Ok(entry)
+}
+
+/// An operation without an epoch. The replica that proposes it sets that.
+#[must_use]
+pub fn new(kind: Kind, request: Option<RequestId>) -> Operation {
+    let id = |id: RequestId| v1::RequestId { client: Bytes::copy_from_slice(&id.client.0), sequence: id.sequence };
+    Operation { epoch: 0, request_id: request.map(id), retry: request.is_some_and(|id| id.retry), kind: Some(kind) }
+}
+
+pub(crate) fn request_of(operation: &Operation) -> Option<RequestId> {
+    let id = operation.request_id.as_ref()?;
+    let client = ClientId(id.client.as_ref().try_into().ok()?);
+    Some(RequestId { client, sequence: id.sequence, retry: operation.retry })
+}
+
+/// A put of a plain value that never expires, or a delete.
+#[must_use]
+pub fn plain(key: Bytes, value: Option<Bytes>) -> Change {
+    Change { key, value, ..Change::default() }
+}
+
+impl From<Write> for Operation {
+    fn from(write: Write) -> Self {
+        let update = Update {
+            conditions: write.conditions.iter().map(condition).collect(),
+            changes: write.mutations.iter().map(|one| plain(one.key().clone(), one.value().cloned())).collect(),
+        };
+        Self { epoch: write.epoch.0, ..new(Kind::Update(update), write.request) }
+    }
+}
+
+/// The keys of an update's conditions and changes.
+pub fn keys_of(update: &Update) -> impl Iterator<Item = &Bytes> + Clone {
+    update.conditions.iter().map(|one| &one.key).chain(update.changes.iter().map(|one| &one.key))
+}
+
+/// The smallest range that has all keys. `None` without keys.
+pub fn hull<'a>(keys: impl Iterator<Item = &'a Bytes> + Clone) -> Option<KeyRange> {
+    let (first, last) = (keys.clone().min()?, keys.max()?);
+    KeyRange::new(first.as_ref(), [last.as_ref(), &[0]].concat())
+}
+
+/// The range that an operation's shard must cover. `None` if the operation is malformed.
+#[must_use]
+pub fn extent(kind: &Kind) -> Option<KeyRange> {
+    match kind {
+        Kind::Update(update) => hull(keys_of(update)),
+        Kind::Prepare(prepare) => hull(keys_of(prepare.update.as_ref()?)),
+        Kind::Program(program) => hull(program.keys.iter()),
+        Kind::SetExpiry(wire::SetExpiry { key, .. })
+        | Kind::Tick(key)
+        | Kind::Reject(wire::Reject { anchor: key, .. }) => Some(KeyRange::single(key)),
+        Kind::Commit(decision) => Some(KeyRange::single(&decision.transaction.as_ref()?.anchor)),
+        Kind::Abort(transaction) | Kind::Forget(transaction) => Some(KeyRange::single(&transaction.anchor)),
+        Kind::DeleteRange(span) => range_of(span),
+        Kind::Finish(finish) => range_of(finish.span.as_ref()?),
+        Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) => {
+            hull(list.records.iter().map(|record| &record.key))
+        }
+    }
+}
+
+/// `None` if the span ends before it starts.
+#[must_use]
+pub fn range_of(span: &wire::Span) -> Option<KeyRange> {
+    KeyRange::new(span.start.as_ref(), span.end.as_ref())
+}
+
+/// The message of a range.
+#[must_use]
+pub fn span_of(range: &KeyRange) -> wire::Span {
+    let end = range.end().unwrap_or_default();
+    wire::Span { start: Bytes::copy_from_slice(range.start()), end: Bytes::copy_from_slice(end) }
+}
+
+/// The outcome of an operation that had no effect.
+#[must_use]
+pub const fn blocked(obstacle: Obstacle) -> Outcome {
+    Outcome::Obstacle(obstacle as i32)
+}
+
+/// The answer to a plain write. [`Answer`] is exhaustive, so a lock appears as `Frozen`, which also means "send it again".
+#[must_use]
+pub fn answer_of(outcome: &Outcome) -> Answer {
+    match *outcome {
+        Outcome::Done(version) => Answer::Written { version },
+        Outcome::ConditionFailed(v1::ConditionFailed { index, actual_version }) => {
+            Answer::ConditionFailed { index: index as usize, actual: (actual_version != 0).then_some(actual_version) }
+        }
+        Outcome::WrongEpoch(now) => Answer::WrongEpoch { now: Epoch(now) },
+        Outcome::Obstacle(obstacle) => match Obstacle::try_from(obstacle).unwrap_or_default() {
+            Obstacle::Frozen | Obstacle::Locked | Obstacle::Aborted => Answer::Frozen,
+            Obstacle::SessionExpired => Answer::Expired,
+            Obstacle::TooManyClients => Answer::TooManyClients,
+            Obstacle::VersionsExhausted => Answer::VersionsExhausted,
+            Obstacle::OutOfRange | Obstacle::Invalid => Answer::OutOfRange,
+        },
+        // No write has these outcomes.
+        Outcome::Reply(_) | Outcome::Prepared(_) | Outcome::Archived(_) | Outcome::Page(_) => Answer::Expired,
+    }
+}
+
+/// Whether a record with this expiry is gone at `now_ms`.
+#[must_use]
+pub const fn is_expired(expires_at_ms: u64, now_ms: u64) -> bool {
+    expires_at_ms != 0 && expires_at_ms <= now_ms
+}
+
+/// The engine's name of a record type.
+#[must_use]
+pub const fn stored_type(record_type: v1::RecordType) -> RecordType {
+    match record_type {
+        v1::RecordType::Plain => RecordType::Plain,
+        v1::RecordType::Collection => RecordType::Collection,
+        v1::RecordType::Element => RecordType::Element,
+        v1::RecordType::Archived => RecordType::Archived,
+    }
+}
+
+/// The API's name of a record type.
+#[must_use]
+pub const fn api_type(record_type: RecordType) -> v1::RecordType {
+    match record_type {
+        RecordType::Collection => v1::RecordType::Collection,
+        RecordType::Element => v1::RecordType::Element,
+        RecordType::Archived => v1::RecordType::Archived,
+        RecordType::Plain => v1::RecordType::Plain,
+    }
+}
+
+/// A stored record with its attributes.
+#[must_use]
+pub fn detailed(key: Bytes, record: thermocline_engine::Record) -> v1::DetailedRecord {
+    let attributes = record.value.attributes();
+    v1::DetailedRecord {
+        key,
+        value: record.value.into(),
+        version: record.version,
+        expires_at_ms: attributes.expires_at_ms,
+        r#type: api_type(attributes.record_type).into(),
+    }
+}
