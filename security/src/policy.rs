@@ -114,12 +114,18 @@ impl Rights {
     /// Whether one permission covers all keys from `start` up to `end`, which is exclusive. An empty `end` is unbounded.
     #[must_use]
     pub fn allows_scan(&self, start: &[u8], end: &[u8]) -> bool {
+        self.allows_range(Access::Read, start, end)
+    }
+
+    /// Whether one permission allows this access to all keys of a range.
+    #[must_use]
+    pub fn allows_range(&self, access: Access, start: &[u8], end: &[u8]) -> bool {
         let covers = |prefix: &[u8]| match prefix.split_last() {
             None => true,
             // UTF-8 has no byte 0xFF, so the increment cannot overflow.
             Some((last, rest)) => start.starts_with(prefix) && !end.is_empty() && *end <= *[rest, &[last + 1]].concat(),
         };
-        self.admin || self.permissions.iter().any(|one| covers(one.prefix.as_bytes()))
+        self.admin || self.permissions.iter().any(|one| one.access >= access && covers(one.prefix.as_bytes()))
     }
 
     /// Whether these rights allow everything that `other` does.

@@ -16,6 +16,8 @@ pub(super) enum Lane {
     Data,
     /// Large log entries and snapshots.
     Bulk,
+    /// Polls of the change feed.
+    Feed,
 }
 
 impl Lane {
@@ -31,7 +33,7 @@ impl Lane {
     /// How long an HTTP/2 ping may go unanswered before the connection is closed.
     pub(super) const fn ping_timeout(self) -> Duration {
         match self {
-            Self::Control | Self::Data => Duration::from_secs(5),
+            Self::Control | Self::Data | Self::Feed => Duration::from_secs(5),
             // The ping waits behind up to 4 MiB of data, which takes 16 s on the slowest supported link. Closing the connection
             // earlier would restart the same transfer for ever.
             Self::Bulk => Duration::from_secs(20),

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thermocline_proto::replica::v1::features_client::FeaturesClient;
+use thermocline_proto::replica::v1::feed_client::FeedClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
+use thermocline_proto::replica::v1::shard_calls_client::ShardCallsClient;
 use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{CLUSTER_METADATA, MAX_BACKUP_MESSAGE_BYTES, NODE_METADATA};
@@ -133,6 +135,16 @@ impl Lines {
     /// The feature negotiation of a node, and of no other that has its address by now.
     pub(super) fn features(&self, node: NodeId) -> Result<FeaturesClient<PeerChannel>, LineError> {
         self.peer_channel(node, Lane::Control).map(FeaturesClient::new)
+    }
+
+    /// The shard calls of a node.
+    pub(crate) fn shard_calls(&self, node: NodeId) -> Result<ShardCallsClient<PeerChannel>, LineError> {
+        Ok(ShardCallsClient::new(self.peer_channel(node, Lane::Data)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The change journal of a node.
+    pub(crate) fn feed(&self, node: NodeId) -> Result<FeedClient<PeerChannel>, LineError> {
+        Ok(FeedClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// A token that is cancelled when `node` turns up at another IP address.

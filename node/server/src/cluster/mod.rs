@@ -43,6 +43,7 @@ use thermocline_engine::{Clock, Engine, KeyRange};
 use thermocline_node_config::MemoryBudget;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_security::Dialer;
+use thermocline_shard::feed::{Journal, JournaledLogs};
 use thermocline_shard::host::{Host, HostError, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
 use thermocline_shard::{Epoch, ReplicaId, ShardDescriptor, ShardId};
@@ -125,6 +126,8 @@ pub struct Cluster {
     pub copies: Arc<Copies>,
     /// What the shards here hold and how they are used.
     pub figures: Arc<Figures>,
+    /// The recent changes of its replicas.
+    pub(crate) journal: Arc<Journal>,
     logs: Arc<LogStore>,
     seeds: Vec<String>,
 }
@@ -143,12 +146,13 @@ impl Cluster {
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
         let budget = MemoryBudget::replicated(crate::memory::enforced_limit());
-        Self::open_within((budget, Dialer::default()), settings, engine, root, number, me, clock).await
+        let journal = crate::feed::open_journal(budget.limit, engine, root, false);
+        Self::open_within((budget, Dialer::default(), journal), settings, engine, root, number, me, clock).await
     }
 
     /// As [`open`](Self::open), with the Raft log and snapshots held to their shares of a memory budget.
     pub(crate) async fn open_within(
-        (budget, dialer): (MemoryBudget, Dialer),
+        (budget, dialer, journal): (MemoryBudget, Dialer, Arc<Journal>),
         settings: &ClusterSettings,
         engine: &Engine,
         root: &Path,
@@ -174,7 +178,7 @@ impl Cluster {
         let place = HostPlace {
             node: book.me(),
             store: Arc::new(engine.clone()),
-            logs: Arc::<LogStore>::clone(&logs),
+            logs: Arc::new(JournaledLogs::new(Arc::<LogStore>::clone(&logs), Arc::clone(&journal))),
             staging: root.join("snapshots"),
             pace: Pace::default(),
             log_bounds: LogBounds::default(),
@@ -197,6 +201,7 @@ impl Cluster {
             trips: Arc::default(),
             copies,
             figures: Arc::default(),
+            journal,
             logs,
             seeds: settings.seeds.clone(),
         }))

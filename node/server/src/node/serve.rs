@@ -7,7 +7,10 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use thermocline_engine::Durability;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
+use thermocline_proto::replica::v1::feed_server::FeedServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
+use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
+use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::backups_server::BackupsServer;
 use thermocline_proto::v1::kv_server::KvServer;
@@ -27,11 +30,15 @@ use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError};
 use crate::cluster::{FeaturesService, ReplicasService, only_for};
+use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
-use crate::security::{Port, SecurityService};
+use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
+use crate::service::kv::ShardCallsService;
+use crate::service::records::RecordsService;
+use crate::store::Store;
 use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::{health, http};
 
@@ -39,7 +46,7 @@ use crate::{health, http};
 /// arrive, and by admission from then on.
 const CALLS_PER_CONNECTION: usize = 256;
 /// Time for a request to arrive: a largest batch at 10 Mbit/s.
-const ARRIVAL: Duration = Duration::from_secs(60);
+pub(super) const ARRIVAL: Duration = Duration::from_secs(60);
 /// A client whose machine has vanished is noticed after this and the time of the answer.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 const KEEPALIVE_ANSWER: Duration = Duration::from_secs(10);
@@ -70,10 +77,12 @@ impl Node {
             None => Plane::Alone(plane),
             Some(cluster) => Plane::Shards(Arc::new(ShardPlane::new(Arc::clone(cluster), plane))),
         };
-        let reads = match &plane {
+        let shards = match &plane {
             Plane::Alone(_) => None,
-            Plane::Shards(plane) => Some(ReadsServer::new(ReadsService(Arc::clone(plane)))),
+            Plane::Shards(plane) => Some(Arc::clone(plane)),
         };
+        let store = shards.clone().map(|plane| Arc::new(Store::new(plane)));
+        let reads = shards.clone().map(|plane| ReadsServer::new(ReadsService(plane)));
         let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics)))
             .max_decoding_message_size(MAX_MESSAGE_BYTES);
         let kv = Counted::new(kv, facade.requests.clone(), ARRIVAL);
@@ -97,6 +106,17 @@ impl Node {
             let reads = Counted::new(reads, facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(reads, Arc::clone(&facade.metrics)));
         }
+        if let (Some(plane), Some(store)) = (shards.clone(), store.clone()) {
+            let resolving = self.running.clone().run_until_cancelled_owned(Arc::clone(&plane).resolve_transactions());
+            self.background.spawn(resolving.map(drop));
+            let records = RecordsServer::new(RecordsService { plane, store, metrics: Arc::clone(&facade.metrics) });
+            let records = Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
+            routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
+        }
+        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store.clone()) {
+            let watch = WatchService::new(Feed::new(cluster), store, &facade, self.accepting.clone());
+            routes = watch.add_to(routes, &facade, ARRIVAL);
+        }
         if self.security.is_some() {
             // Users have no client certificate, which the admin port requires.
             routes = with_admin_api(routes);
@@ -113,16 +133,19 @@ impl Node {
         let acceptor = self.acceptor("admin", limits.admin, &self.accepting);
         self.listen(acceptor, listeners.admin, self.grpc(Port::Members, server(), routes));
 
-        if let (Some(cluster), Some(listener)) = (&facade.cluster, listeners.peer) {
+        if let (Some(cluster), Some(plane), Some(listener)) = (&facade.cluster, shards, listeners.peer) {
             let service =
                 ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book));
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let only_ours = only_for(cluster.id.clone(), cluster.host.node());
             let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
+            let calls = ShardCallsServer::new(ShardCallsService { plane, stop: self.running.clone() });
+            let calls = InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
+            let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
-            let routes = Routes::new(service).add_service(features);
+            let routes = Routes::new(service).add_service(features).add_service(feed).add_service(calls);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 
@@ -154,17 +177,25 @@ impl Node {
         server: Server,
         routes: Routes,
     ) -> impl Fn(Connection) -> BoxFuture<'static, ()> + use<> {
-        let (routes, security) = (routes.prepare(), self.security.clone());
-        move |connection| match security.clone() {
-            Some(security) => {
-                protocols::secured_grpc(server.clone(), routes.clone(), security, port, connection).boxed()
-            }
-            None => protocols::grpc(server.clone(), routes.clone(), connection).boxed(),
-        }
+        guarded(self.security.clone(), port, server, routes)
     }
 }
 
-fn server() -> Server {
+/// Serves the connections of a gRPC port, behind TLS and authentication if the node has them.
+pub(super) fn guarded(
+    security: Option<Arc<Security>>,
+    port: Port,
+    server: Server,
+    routes: Routes,
+) -> impl Fn(Connection) -> BoxFuture<'static, ()> {
+    let routes = routes.prepare();
+    move |connection| match security.clone() {
+        Some(security) => protocols::secured_grpc(server.clone(), routes.clone(), security, port, connection).boxed(),
+        None => protocols::grpc(server.clone(), routes.clone(), connection).boxed(),
+    }
+}
+
+pub(super) fn server() -> Server {
     Server::builder()
         .concurrency_limit_per_connection(CALLS_PER_CONNECTION)
         // Further calls wait in the client: here their bodies would wait uncounted.
@@ -184,7 +215,7 @@ fn peer_server() -> Server {
         .initial_connection_window_size(4 * CONNECTION_WINDOW)
 }
 
-fn reflection() -> Result<
+pub(super) fn reflection() -> Result<
     tonic_reflection::server::v1::ServerReflectionServer<impl tonic_reflection::server::v1::ServerReflection>,
     NodeError,
 > {

@@ -99,6 +99,39 @@ impl Keyed for v1::ScanRequest {
     }
 }
 
+impl Keyed for v1::WriteExpiringRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        self.write.as_ref().map_or(Ok(()), |write| write.check(caller))
+    }
+}
+
+impl Keyed for v1::SetExpiryRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        self.header.check(caller)?;
+        caller.check(ReadWrite, &self.key)
+    }
+}
+
+impl Keyed for v1::DeleteRangeRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        if caller.rights.allows_range(ReadWrite, &self.start, &self.end) {
+            return Ok(());
+        }
+        let start = printable(&self.start);
+        Err(caller.denied(&format!("delete this range from {start}; it must stay within one writable prefix")))
+    }
+}
+
+impl Keyed for v1::WatchRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        if caller.rights.allows_scan(&self.start, &self.end) && caller.may_read(&self.start) {
+            return Ok(());
+        }
+        let start = printable(&self.start);
+        Err(caller.denied(&format!("watch this range from {start}; a watch must stay within one permitted prefix")))
+    }
+}
+
 impl Keyed for v1::ExplainRequest {
     fn check(&self, caller: &Caller) -> Result<(), Status> {
         caller.check(Read, &self.key)?;

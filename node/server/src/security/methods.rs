@@ -18,10 +18,12 @@ pub(super) fn role(path: &str) -> Role {
     match path.strip_prefix('/').and_then(|path| path.split_once('/')).unwrap_or_default() {
         ("grpc.health.v1.Health" | "grpc.reflection.v1.ServerReflection", _) => Role::Public,
         ("thermocline.v1.Kv", "Get" | "BatchGet" | "Put" | "Delete" | "Write" | "WriteMany" | "Scan" | "Route")
+        | ("thermocline.v1.Kv", "Watch")
         | ("thermocline.v1.Reads", "GetMany")
+        | ("thermocline.v1.Records", "Inspect" | "WriteExpiring" | "SetExpiry" | "DeleteRange")
         | ("thermocline.v1.Admin", "Status" | "Heat" | "Explain") => Role::Client,
         ("thermocline.v1.Admin", "Initialize") => Role::Member,
-        ("thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups", _) => Role::Admin,
+        ("thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups" | "thermocline.v1.Archive", _) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         _ => Role::Member,
     }
@@ -40,6 +42,9 @@ pub(super) fn outlasts_revocation(path: &str) -> bool {
                 | "Kv/WriteMany"
                 | "Kv/Route"
                 | "Reads/GetMany"
+                | "Records/Inspect"
+                | "Records/WriteExpiring"
+                | "Records/SetExpiry"
         )
     )
 }

@@ -7,6 +7,7 @@ pub mod convert;
 pub mod deadline;
 pub mod kv;
 pub mod limits;
+pub(crate) mod records;
 pub mod rejection;
 pub mod status;
 

@@ -22,11 +22,13 @@ pub enum Feature {
     PlacementHints,
     /// The log command that loads restored records.
     Restore,
+    /// The log command for expiry, range deletes, transactions, Redis commands and archive stubs.
+    Operations,
 }
 
 impl Feature {
     /// The features that this build supports.
-    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore];
+    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore, Self::Operations];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
@@ -34,6 +36,7 @@ impl Feature {
         match self {
             Self::PlacementHints => "placement-hints",
             Self::Restore => "restore",
+            Self::Operations => "operations",
         }
     }
 }

@@ -172,6 +172,10 @@ impl Figures {
             let usage = self.usage(resident.shard());
             let halves_bytes = middle.as_ref().map(|(key, _)| key.clone());
             for key in halves_bytes.into_iter().chain(usage.middle(&range)) {
+                let key = key.slice_ref(thermocline_structures::split_point(&key));
+                if key <= range.start() {
+                    continue;
+                }
                 let left = engine.range_size(&range.until_key(&key))?.bytes();
                 let bytes_left = left as f64 / bytes.max(left).max(1) as f64;
                 split_keys.push(SplitKey { load_left: usage.share_before(&key, &range), bytes_left, key });

@@ -276,7 +276,7 @@ impl<'a> Changing<'a> {
             // Who looks for a shard asks one group, by key.
             return Err(Status::failed_precondition("shard 0 is the meta shard and cannot be split"));
         }
-        let at = if at.is_empty() { self.middle(engine).await? } else { at };
+        let at = if at.is_empty() { self.middle(engine).await? } else { outside_collections(engine, at).await? };
         let count = self.group.members.len() as u64;
         let first = self.cluster.directory.allocate(count + 1).await;
         let first = first.map_err(|error| Status::unavailable(chain(&error)))?;
@@ -292,6 +292,8 @@ impl<'a> Changing<'a> {
         let found = tokio::task::spawn_blocking(move || engine.middle_key(&range)).await;
         let found = found.map_err(|error| Status::internal(error.to_string()))?;
         let found = found.map_err(|error| crate::service::status::of_engine(&error))?;
+        let found = found.map(|key| key.slice_ref(thermocline_structures::split_point(&key)));
+        let found = found.filter(|key| key > self.descriptor.range.start());
         found.ok_or_else(|| Status::failed_precondition("the shard has fewer than two keys and cannot be split"))
     }
 }
@@ -369,6 +371,29 @@ fn tenths(rate: f64) -> f64 {
 
 fn zone_requests((zone, rate): (String, f64)) -> v1::ZoneRequests {
     v1::ZoneRequests { zone, per_second: tenths(rate) }
+}
+
+/// Refuses a split key that would separate a Redis collection from its elements.
+async fn outside_collections(engine: &Engine, at: Bytes) -> Result<Bytes, Status> {
+    let (engine, key) = (engine.clone(), at.clone());
+    let search = move || {
+        for length in thermocline_structures::split_point(&key).len().max(1)..key.len() {
+            let head = engine.peek(&key[..length])?;
+            if head
+                .is_some_and(|head| head.value.attributes().record_type == thermocline_engine::RecordType::Collection)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    let found = tokio::task::spawn_blocking(search).await.map_err(|error| Status::internal(error.to_string()))?;
+    if found.map_err(|error| crate::service::status::of_engine(&error))? {
+        return Err(Status::failed_precondition(
+            "the split key lies inside a Redis collection; split at its key instead",
+        ));
+    }
+    Ok(at)
 }
 
 fn split_key(of: SplitKey) -> v1::SplitKey {

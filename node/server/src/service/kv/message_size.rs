@@ -34,7 +34,7 @@ pub(super) fn take_fitting<T: Message>(elements: &mut Vec<T>) -> Vec<T> {
 }
 
 /// The size limit that a BatchGet call asks for.
-pub(super) fn requested_limit(metadata: &MetadataMap) -> Result<usize, Rejection> {
+pub(crate) fn requested_limit(metadata: &MetadataMap) -> Result<usize, Rejection> {
     let Some(value) = metadata.get(MAX_RESPONSE_METADATA) else { return Ok(DEFAULT_LIMIT) };
     let limit = value.to_str().ok().and_then(|text| text.parse::<usize>().ok()).filter(|limit| *limit > 0);
     limit.map(|limit| limit.min(limits::MAX_BATCH_GET_BYTES)).ok_or_else(|| Rejection::Unknown {

@@ -6,12 +6,13 @@
 //! is asked in place, which saves the two thread switches that would cost more than the read itself.
 
 mod counted;
-mod message_size;
+pub(crate) mod message_size;
 mod prime;
 mod read;
 mod scan;
 mod sharded;
 pub(super) mod throttle;
+pub(crate) mod visibility;
 mod write;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use counted::AnswerHeld;
 pub use counted::Counted;
 use sharded::Outcomes;
 pub use sharded::{ReadsService, ShardPlane, with_routes};
+pub(crate) use sharded::{ShardCallsService, request_id, status_of};
 
 /// The answer to a Get is counted from this size on; a smaller one is a part of what its call costs.
 const COUNTED_VALUE_BYTES: usize = 16 << 10;

@@ -1,7 +1,7 @@
 //! Get and BatchGet.
 
 use bytes::Bytes;
-use thermocline_engine::Record;
+use thermocline_engine::{Attributes, Record};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 use tonic::{Request, Status};
@@ -83,20 +83,20 @@ impl DataPlane {
         }
         limits::owned_keys(request.keys.iter().map(AsRef::as_ref), &self.range)?;
         let mut held = self.requests.answer_bytes();
-        let results = self.read_groups(request.keys, size, deadline, &mut held).await?;
+        let (results, _) = self.read_groups(request.keys, size, deadline, &mut held).await?;
         Ok((v1::BatchGetResponse { results, staleness_ms: 0 }, held))
     }
 
     /// Reads group by group, so that an answer that grows too large, or that all answers have no room for, is noticed
-    /// before all of it is in memory.
+    /// before all of it is in memory. Also returns the attributes of the records that have some, by index.
     pub(super) async fn read_groups(
         &self,
         mut keys: Vec<Bytes>,
         mut size: ResponseSize,
         deadline: Option<Instant>,
         held: &mut HeldBytes,
-    ) -> Result<Vec<v1::GetResponse>, Status> {
-        let mut results = Vec::with_capacity(keys.len());
+    ) -> Result<(Vec<v1::GetResponse>, Vec<(usize, Attributes)>), Status> {
+        let (mut results, mut special) = (Vec::with_capacity(keys.len()), Vec::new());
         while !keys.is_empty() {
             let room = size.limit.saturating_sub(size.bytes).min(GROUP_BYTES).min(self.requests.bytes_per_call());
             let reserved = room.min(keys.len() * SMALL_RECORD_BYTES).max(self.requests.value_sizes().expected());
@@ -108,6 +108,7 @@ impl DataPlane {
             let before = results.len();
             for (key, record) in keys.drain(..records.len()).zip(records) {
                 self.requests.value_sizes().read(record.as_ref().map_or(0, |found| key.len() + found.value.len()));
+                special.extend(attributes_of(record.as_ref()).map(|attributes| (results.len(), attributes)));
                 results.push(answer(key, record));
             }
             let bytes = size.add(&results[before..])?;
@@ -116,7 +117,7 @@ impl DataPlane {
             let beyond = bytes.saturating_sub(reserved);
             self.requests.grow_soon(held, beyond, deadline).await.map_err(|error| status::of_admission(&error))?;
         }
-        Ok(results)
+        Ok((results, special))
     }
 
     /// Reads the first keys on a storage thread, until their values fill `room`. Gives all keys back.
@@ -141,6 +142,11 @@ impl DataPlane {
         });
         cached.collect()
     }
+}
+
+/// `None` for a plain record that never expires.
+pub(super) fn attributes_of(record: Option<&Record>) -> Option<Attributes> {
+    record.map(|record| record.value.attributes()).filter(|attributes| !attributes.is_none())
 }
 
 pub(super) fn answer(key: Bytes, record: Option<Record>) -> v1::GetResponse {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_engine::{Cancel, EngineError, Snapshot};
+use thermocline_engine::{Cancel, EngineError, Scan, ScanOptions, Snapshot};
 use thermocline_proto::v1;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use super::snapshot::OwnedSnapshot;
 use super::{DataPlane, Position};
 use crate::admission::{AdmissionError, AdmissionPool};
 use crate::byte_bound::HeldBytes;
+use crate::service::kv::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
 use crate::service::status;
 
 /// Records of one chunk, at most.
@@ -31,13 +32,29 @@ const VALUES_HELD: usize = 3;
 /// Called once the snapshot is taken. It checks that the snapshot may be served, and returns its staleness in milliseconds.
 pub type Confirm = Box<dyn FnOnce() -> Result<u64, Status> + Send>;
 
+/// How a scan treats records with attributes. A standalone node has none.
+#[derive(Default)]
+pub struct Presentation {
+    /// Records that had expired by then are skipped.
+    pub clock_ms: u64,
+    pub archive: Archive,
+}
+
 /// Sends the records from `position` on, and returns their number.
-pub async fn scan(plane: &DataPlane, position: Position, confirm: Confirm, sink: &Sink) -> Result<u64, Status> {
+pub async fn scan(
+    plane: &DataPlane,
+    position: Position,
+    confirm: Confirm,
+    presentation: Presentation,
+    sink: &Sink,
+) -> Result<u64, Status> {
     let cancel = CancelOnDrop(Arc::default());
     let until = sink.snapshot_deadline();
     let mut snapshot = OwnedSnapshot::new(plane.engine.clone());
     let mut reader = Box::new(Reader {
         position,
+        presentation,
+        has_skipped: false,
         confirm: Some(confirm),
         staleness_ms: 0,
         lifetime: Duration::ZERO,
@@ -68,6 +85,17 @@ pub async fn scan(plane: &DataPlane, position: Position, confirm: Confirm, sink:
             Step::NeedsMemory(bytes) => reader.reserved = Some(sink.reserve(bytes).await?),
         }
     }
+}
+
+/// Drops the records after the one that reaches `target`, and returns the size of the rest.
+fn truncate(records: &mut Vec<v1::Record>, target: usize) -> usize {
+    let mut bytes = 0;
+    records.retain(|record| {
+        let fits = bytes < target;
+        bytes += if fits { sink::size_of_record(record) } else { 0 };
+        fits
+    });
+    bytes
 }
 
 fn too_many_large_values() -> Status {
@@ -104,6 +132,9 @@ enum Step {
 /// The state that passes from step to step.
 struct Reader {
     position: Position,
+    presentation: Presentation,
+    /// The engine's limit counts hidden records too, so it is lifted after the first one.
+    has_skipped: bool,
     /// Taken by the first step.
     confirm: Option<Confirm>,
     /// Taken by the first chunk.
@@ -119,34 +150,34 @@ struct Reader {
     requests: AdmissionPool,
 }
 
+/// Why a chunk ended.
+#[derive(PartialEq, Eq)]
+enum ChunkEnd {
+    Full,
+    Last,
+    /// The iterator is ahead of the chunk, or has reached its limit early.
+    Reseek,
+}
+
 impl Reader {
     fn step(&mut self, snapshot: &Snapshot<'_>) -> Result<Step, Status> {
         let started = Instant::now();
-        let scan = match self.confirm.take() {
-            Some(confirm) => {
-                self.staleness_ms = confirm()?;
-                self.lifetime = self.until.saturating_duration_since(started);
-                snapshot.scan(self.position.keys(), self.position.options(self.lifetime))
-            }
-            None => snapshot.resume_scan(self.position.keys(), self.position.options(self.lifetime)),
-        };
+        let confirm = self.confirm.take();
+        let is_first = confirm.is_some();
+        if let Some(confirm) = confirm {
+            self.staleness_ms = confirm()?;
+            self.lifetime = self.until.saturating_duration_since(started);
+        }
+        let (keys, mut options) = (self.position.keys(), self.position.options(self.lifetime));
+        options.limit.take_if(|_| self.has_skipped);
+        let is_limited = options.limit.is_some();
+        let scan = if is_first { snapshot.scan(keys, options) } else { snapshot.resume_scan(keys, options) };
         let mut scan = scan.cancelled_by(Arc::clone(&self.cancel));
         loop {
-            let (mut records, mut bytes, target) = (Vec::new(), 0, self.sink.chunk_bytes());
-            let mut is_last = false;
-            while bytes < target && records.len() < CHUNK_RECORDS {
-                let Some((key, found)) = scan.next().transpose().map_err(|error| self.failed(&error))? else {
-                    is_last = true;
-                    break;
-                };
-                self.requests.value_sizes().saw(found.value.len());
-                let record = v1::Record { key, value: found.value.into(), version: found.version };
-                bytes += sink::size_of_record(&record);
-                records.push(record);
-            }
+            let (records, bytes, end) = self.next_chunk(&mut scan, is_limited)?;
             // An empty range still reports its staleness.
             if records.is_empty() && self.staleness_ms == 0 {
-                return Ok(Step::Done);
+                return Ok(if end == ChunkEnd::Reseek { Step::Paused } else { Step::Done });
             }
             let Some(held) = self.sink.try_reserve(bytes, self.reserved.take()) else {
                 return Ok(Step::NeedsMemory(bytes));
@@ -155,13 +186,54 @@ impl Reader {
             self.sent += records.len() as u64;
             let staleness_ms = std::mem::take(&mut self.staleness_ms);
             self.sink.push(v1::ScanResponse { records, staleness_ms }, bytes, held)?;
-            if is_last || self.position.is_done() {
+            if end == ChunkEnd::Last || self.position.is_done() {
                 return Ok(Step::Done);
             }
-            if started.elapsed() >= TIME_SLICE || !self.client_keeps_up() {
+            if end == ChunkEnd::Reseek || started.elapsed() >= TIME_SLICE || !self.client_keeps_up() {
                 return Ok(Step::Paused);
             }
         }
+    }
+
+    /// The next visible records, and their size.
+    fn next_chunk(
+        &mut self,
+        scan: &mut Scan<'_>,
+        is_limited: bool,
+    ) -> Result<(Vec<v1::Record>, usize, ChunkEnd), Status> {
+        let ScanOptions { limit, keys_only, .. } = self.position.options(self.lifetime);
+        let most =
+            limit.and_then(|limit| usize::try_from(limit).ok()).map_or(CHUNK_RECORDS, |limit| limit.min(CHUNK_RECORDS));
+        let (filter, target) = (Filter { clock_ms: self.presentation.clock_ms, wall_ms: 0 }, self.sink.chunk_bytes());
+        let (mut records, mut stubs, mut bytes, mut end) = (Vec::new(), Vec::new(), 0, ChunkEnd::Full);
+        while bytes < target && records.len() < most && stubs.len() < STUBS_PER_FETCH {
+            let Some((key, found)) = scan.next().transpose().map_err(|error| self.failed(&error))? else {
+                end = if is_limited && self.has_skipped { ChunkEnd::Reseek } else { ChunkEnd::Last };
+                break;
+            };
+            match filter.judge(found.value.attributes()) {
+                Visibility::Hidden => {
+                    self.has_skipped = true;
+                    continue;
+                }
+                Visibility::Stub if !keys_only => stubs.push(records.len()),
+                _ => {}
+            }
+            self.requests.value_sizes().saw(found.value.len());
+            let record = v1::Record { key, value: found.value.into(), version: found.version };
+            bytes += sink::size_of_record(&record);
+            records.push(record);
+        }
+        if stubs.is_empty() {
+            return Ok((records, bytes, end));
+        }
+        let wanted = stubs.iter().map(|index| records[*index].clone()).collect();
+        let fetched = Handle::current().block_on(self.presentation.archive.fetch(wanted, false))?;
+        stubs.into_iter().zip(fetched).for_each(|(index, record)| records[index] = record);
+        let all = records.len();
+        bytes = truncate(&mut records, target);
+        end = if records.len() < all { ChunkEnd::Reseek } else { end };
+        Ok((records, bytes, end))
     }
 
     fn client_keeps_up(&self) -> bool {

@@ -33,7 +33,7 @@ pub(super) async fn start(
     respond(plane.scans.clone(), deadline, timer, move |sink| async move {
         let position = check(&plane, &request)?;
         let _slot = sink.open()?;
-        local::scan(&plane, position, Box::new(|| Ok(0)), &sink).await.map(drop)
+        local::scan(&plane, position, Box::new(|| Ok(0)), local::Presentation::default(), &sink).await.map(drop)
     })
     .await
 }

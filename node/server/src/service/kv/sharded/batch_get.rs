@@ -120,7 +120,14 @@ impl ShardPlane {
             Source::Remote(leader) => return Box::pin(self.forward_part(call, attempts, leader, keys)).await,
         };
         let mut held = self.local.requests.answer_bytes();
-        let results = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held).await?;
+        let (mut results, special) = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held).await?;
+        if !special.is_empty() {
+            let size_of = |results: &[v1::GetResponse]| { call.size }.add(results);
+            let before = size_of(&results)?;
+            Box::pin(self.apply_attributes(&reading, &mut results, special, Some(call.size))).await?;
+            let fetched = size_of(&results)?.saturating_sub(before);
+            self.local.requests.grow(&mut held, fetched).map_err(|error| status::of_admission(&error))?;
+        }
         let staleness_ms = self.confirm(&reading, attempts.keys.start())?;
         self.count_read(&call.routed, &resident, keys.iter().map(Bytes::as_ref));
         Ok((v1::BatchGetResponse { results, staleness_ms }, held))

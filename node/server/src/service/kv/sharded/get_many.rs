@@ -25,7 +25,8 @@ use crate::byte_bound::HeldBytes;
 use crate::metrics::Rpc;
 use crate::security::keys::authorized;
 use crate::service::kv::prime::primed;
-use crate::service::kv::read::answer;
+use crate::service::kv::read::{answer, attributes_of};
+use crate::service::kv::visibility::Visibility;
 use crate::service::{consistency, deadline, limits};
 
 /// The values that one call serves, which keeps its responses under gRPC's default limit.
@@ -182,6 +183,12 @@ impl Call {
     }
 
     fn serve(&mut self, confirmed: &Confirmed, get: &Get, record: Option<Record>) {
+        let judge = |attributes| self.plane.filter(&confirmed.reading).judge(attributes);
+        let record = match attributes_of(record.as_ref()).map(judge) {
+            None | Some(Visibility::Visible) => record,
+            Some(Visibility::Hidden) => None,
+            Some(Visibility::Due | Visibility::Stub) => return self.decline(get, None),
+        };
         let (plane, bytes) = (&self.plane, record.as_ref().map_or(0, |record| record.value.len()));
         plane.local.requests.value_sizes().read(bytes);
         let fits =

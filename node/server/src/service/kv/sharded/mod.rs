@@ -5,7 +5,9 @@
 //! [`attempts`] follows leader changes and moves, and [`batch_get`] and [`scan`] split it at shard boundaries.
 
 mod attempts;
+mod attributes;
 mod batch_get;
+mod calls;
 mod forward;
 mod get_many;
 mod misrouted;
@@ -18,6 +20,8 @@ mod write_many;
 
 use std::sync::Arc;
 
+use calls::Exchanges;
+pub(crate) use calls::{ShardCallsService, status_of};
 pub use get_many::ReadsService;
 pub use misrouted::with_routes;
 use peers::Peers;
@@ -30,6 +34,7 @@ use thermocline_shard::{Epoch, ShardId};
 use tonic::Status;
 pub use write_many::Outcomes;
 
+use super::visibility::Archive;
 use super::{DataPlane, message_size};
 use crate::cluster::Cluster;
 use crate::owned_range::printable;
@@ -41,7 +46,9 @@ pub struct ShardPlane {
     pub(super) cluster: Arc<Cluster>,
     /// The engine and its admission; the node owns no range of its own.
     pub(super) local: Arc<DataPlane>,
+    pub(crate) archive: Archive,
     peers: Peers,
+    exchanges: Exchanges,
     scan_connections: ScanConnections,
     /// The memory at which the system kills the process.
     enforced_memory: u64,
@@ -100,13 +107,20 @@ impl Routed {
     }
 }
 
+/// The id by which a shard deduplicates a request.
+pub(crate) fn request_id(header: Option<v1::RequestHeader>) -> Result<Option<RequestId>, Rejection> {
+    Ok(Routed::parse(header)?.request)
+}
+
 impl ShardPlane {
     /// The data plane over a node's replicas.
     pub fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>) -> Self {
         Self {
             cluster,
             local,
+            archive: Archive::default(),
             peers: Peers::default(),
+            exchanges: Exchanges::default(),
             scan_connections: ScanConnections::default(),
             enforced_memory: crate::memory::enforced_limit(),
         }
@@ -157,9 +171,12 @@ impl ShardPlane {
         self.misrouted(Status::failed_precondition(message), key)
     }
 
-    /// The shard of a key is about to become a part of its neighbour.
+    /// The shard of a key is about to become a part of its neighbour, or a transaction holds the key.
     pub(super) fn frozen(&self, key: &[u8]) -> Status {
-        let message = format!("the shard of key {} is being merged into its neighbour; try again", printable(key));
+        let message = format!(
+            "the shard of key {} is being merged into its neighbour, or a transaction has locked the key; try again",
+            printable(key)
+        );
         self.misrouted(Status::unavailable(message), key)
     }
 

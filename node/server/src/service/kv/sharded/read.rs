@@ -8,13 +8,14 @@ use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_shard::NodeId;
 use thermocline_shard::host::{Consistency, ReadError, Reading, Resident};
+pub(super) use thermocline_shard::operation::hull;
 use thermocline_shard::raft::ReadIndexError;
 use tonic::{Request, Status};
 
 use super::attempts::{Access, Attempts};
 use super::forward::within;
 use super::{Place, Routed, ShardPlane};
-use crate::service::kv::read::answer;
+use crate::service::kv::read::{answer, attributes_of};
 use crate::service::{consistency, deadline, status};
 use crate::telemetry::chain;
 
@@ -73,15 +74,26 @@ impl ShardPlane {
                 read.map_err(|error| status::of_engine(&error))?
             }
         };
+        let special = attributes_of(record.as_ref());
+        let mut response = answer(key.clone(), record);
+        if let Some(attributes) = special {
+            let results = std::slice::from_mut(&mut response);
+            Box::pin(self.apply_attributes(reading, results, vec![(0, attributes)], None)).await?;
+        }
         let staleness_ms = self.confirm(reading, key)?;
         self.count_read(attempts.routed, resident, std::iter::once(key.as_ref()));
-        Ok(v1::GetResponse { staleness_ms, ..answer(key.clone(), record) })
+        Ok(v1::GetResponse { staleness_ms, ..response })
     }
 
     /// Waits until a local replica can serve the read, or finds that another node has to.
     pub(super) async fn source(&self, attempts: &Attempts<'_>, consistency: Consistency) -> Result<Source, Status> {
         let (keys, key) = (attempts.keys, attempts.keys.start());
         let Place::Here(resident, _) = self.place(attempts.routed, keys)? else { return Ok(Source::Remote(None)) };
+        if consistency == Consistency::Leader
+            && let Some(leader) = resident.replica().leader_node().filter(|node| *node != self.cluster.host.node())
+        {
+            return Ok(Source::Remote(Some(leader)));
+        }
         let begun = match attempts.deadline {
             None => resident.begin_read(keys, consistency).await,
             Some(deadline) => {
@@ -120,10 +132,4 @@ impl ShardPlane {
         let figures = &self.cluster.figures;
         figures.used(resident.shard(), false, figures.name(keys, &routed.header.zone));
     }
-}
-
-/// The smallest range that has all keys; `None` without keys.
-pub(super) fn hull<'a>(keys: impl Iterator<Item = &'a Bytes> + Clone) -> Option<KeyRange> {
-    let (first, last) = (keys.clone().min()?, keys.max()?);
-    KeyRange::new(first.as_ref(), [last.as_ref(), &[0]].concat())
 }

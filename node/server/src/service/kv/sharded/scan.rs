@@ -67,7 +67,7 @@ impl Call {
     async fn in_one_shard(&self, position: Position) -> Result<(), Status> {
         let keys = position.keys().clone();
         let attempts = Attempts::new(&self.routed, &keys, Access::Read, self.sink.deadline());
-        if let Source::Local(resident, reading) = self.plane.source(&attempts, self.consistency).await? {
+        if let Source::Local(resident, reading) = self.plane.scan_source(&attempts, self.consistency).await? {
             return self.read_local(&resident, reading, position).await.map(drop);
         }
         let route = self.plane.locate(keys.start(), self.sink.deadline()).await;
@@ -103,7 +103,7 @@ impl Call {
         let mut attempts = Attempts::new(&self.routed, part, Access::Read, self.sink.deadline());
         let before = position.keys().clone();
         loop {
-            let outcome = match self.plane.source(&attempts, self.consistency).await {
+            let outcome = match self.plane.scan_source(&attempts, self.consistency).await {
                 Ok(Source::Local(resident, reading)) => {
                     self.read_local(&resident, reading, position.within(part.clone())).await
                 }
@@ -140,7 +140,10 @@ impl Call {
     ) -> Result<u64, Status> {
         let (plane, start) = (Arc::clone(&self.plane), position.keys().start().to_vec());
         plane.count_read(&self.routed, resident, std::iter::once(start.as_slice()));
-        local::scan(&self.plane.local, position, Box::new(move || plane.confirm(&reading, &start)), &self.sink).await
+        let presentation =
+            local::Presentation { clock_ms: plane.filter(&reading).clock_ms, archive: plane.archive.clone() };
+        let confirm = Box::new(move || plane.confirm(&reading, &start));
+        local::scan(&self.plane.local, position, confirm, presentation, &self.sink).await
     }
 
     /// Relays a part from another node, and advances the position with each chunk.

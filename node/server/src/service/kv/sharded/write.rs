@@ -1,5 +1,6 @@
 //! Put, Delete and Write to a shard.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_shard::command::Write;
 use thermocline_shard::host::{Resident, WriteError};
 use thermocline_shard::machine::Answer;
+use thermocline_shard::operation::{Change, Update};
 use thermocline_shard::{Epoch, NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -16,7 +18,7 @@ use tonic::{Request, Response, Status};
 use super::attempts::{Access, Attempts};
 use super::forward::within;
 use super::read::hull;
-use super::{Place, Routed, ShardPlane};
+use super::{Place, Routed, ShardPlane, misrouted};
 use crate::byte_bound::HeldBytes;
 use crate::cluster::Named;
 use crate::service::kv::throttle;
@@ -78,7 +80,7 @@ impl ShardPlane {
     }
 
     pub(in crate::service::kv) async fn write(
-        &self,
+        self: &Arc<Self>,
         request: Request<v1::WriteRequest>,
     ) -> Result<v1::WriteResponse, Status> {
         let deadline = deadline::of(request.metadata());
@@ -92,7 +94,31 @@ impl ShardPlane {
             let request = v1::WriteRequest { header: Some(header), ..request.clone() };
             async move { kv.write(within(request, left)).await }
         };
-        self.write_to_shard(routed, parts, deadline, send).await
+        let named = parts.mutations.iter().map(|(key, _)| key).chain(request.conditions.iter().map(|one| &one.key));
+        let keys = routed.is_unrouted().then(|| hull(named)).flatten();
+        match self.write_to_shard(routed, parts, deadline, send).await {
+            Err(status) if keys.is_some_and(|keys| misrouted::split_point(&status, &keys).is_some()) => {
+                // During an upgrade, the batch is refused as older nodes refuse it.
+                self.require_operations().await.map_err(|_| status)?;
+                Box::pin(self.write_anywhere(request, None)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Applies a batch whose keys may span shards. The records that it puts get `expiry`.
+    pub(crate) async fn write_anywhere(
+        self: &Arc<Self>,
+        request: v1::WriteRequest,
+        expiry: Option<v1::Expiry>,
+    ) -> Result<v1::WriteResponse, Status> {
+        let v1::WriteRequest { header, conditions, mutations, .. } = request;
+        let parts = parse(conditions.clone(), mutations)?;
+        self.local.requests.value_sizes().saw(parts.largest_value());
+        let changes =
+            parts.mutations.into_iter().map(|(key, value)| Change { key, value, expiry, ..Change::default() });
+        let update = Update { conditions, changes: changes.collect() };
+        self.update(update, Routed::parse(header)?.request).await
     }
 
     async fn write_to_shard<Sent>(
@@ -159,7 +185,7 @@ impl ShardPlane {
     }
 
     /// Counts the memory of a write.
-    fn hold(&self, bytes: usize) -> Result<HeldBytes, Status> {
+    pub(super) fn hold(&self, bytes: usize) -> Result<HeldBytes, Status> {
         let mut holding = self.local.requests.request_bytes();
         self.local.requests.grow(&mut holding, bytes).map_err(|error| status::of_admission(&error))?;
         Ok(holding)
@@ -209,7 +235,7 @@ impl ShardPlane {
         }
     }
 
-    fn answered(&self, answer: Answer, key: &[u8]) -> Result<v1::WriteResponse, Status> {
+    pub(super) fn answered(&self, answer: Answer, key: &[u8]) -> Result<v1::WriteResponse, Status> {
         match answer {
             Answer::Written { version } => Ok(v1::WriteResponse { version, condition_failed: None }),
             Answer::ConditionFailed { index, actual } => Ok(v1::WriteResponse {

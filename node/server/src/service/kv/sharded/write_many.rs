@@ -290,7 +290,7 @@ impl Call {
     }
 }
 
-fn refusal(status: &Status) -> v1::Refusal {
+pub(super) fn refusal(status: &Status) -> v1::Refusal {
     v1::Refusal {
         code: u32::try_from(i32::from(status.code())).unwrap_or_default(),
         message: status.message().to_owned(),

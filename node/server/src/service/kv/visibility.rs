@@ -1,0 +1,94 @@
+//! Which stored records clients see, and where the values of archived ones come from.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use thermocline_engine::{Attributes, RecordType};
+use thermocline_proto::v1;
+use thermocline_shard::operation::is_expired;
+use tonic::Status;
+
+/// The stubs whose values are fetched together.
+pub(crate) const STUBS_PER_FETCH: usize = 64;
+
+/// What a read does with a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    Visible,
+    Hidden,
+    /// Expired by this node's clock, but not yet by the shard's.
+    Due,
+    Stub,
+}
+
+/// The times by which one read judges expiry.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Filter {
+    /// The shard's clock.
+    pub(super) clock_ms: u64,
+    /// This node's.
+    pub(super) wall_ms: u64,
+}
+
+impl Filter {
+    pub(super) const fn judge(self, attributes: Attributes) -> Visibility {
+        match attributes.record_type {
+            RecordType::Element => Visibility::Hidden,
+            _ if is_expired(attributes.expires_at_ms, self.clock_ms) => Visibility::Hidden,
+            _ if is_expired(attributes.expires_at_ms, self.wall_ms) => Visibility::Due,
+            RecordType::Archived => Visibility::Stub,
+            RecordType::Plain | RecordType::Collection => Visibility::Visible,
+        }
+    }
+}
+
+/// Reads values from the Authority layer.
+#[tonic::async_trait]
+pub(crate) trait ArchiveReader: Send + Sync + 'static {
+    /// The value of each key at its version. Only reads that `heat` may lead to a promotion.
+    async fn fetch(&self, stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status>;
+}
+
+/// The node's archive, if it has one. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct Archive(Arc<OnceLock<Arc<dyn ArchiveReader>>>);
+
+impl Archive {
+    pub(super) fn set(&self, reader: Arc<dyn ArchiveReader>) {
+        self.0.get_or_init(|| reader);
+    }
+
+    /// The same records with their values.
+    pub(crate) async fn fetch(&self, stubs: Vec<v1::Record>, heat: bool) -> Result<Vec<v1::Record>, Status> {
+        let reader = self.0.get().ok_or_else(|| {
+            Status::failed_precondition("the value is archived, but this node has no archive; set spec.archive.pool")
+        })?;
+        let values = reader.fetch(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await?;
+        if values.len() != stubs.len() {
+            return Err(Status::internal(format!(
+                "the archive returned {} values for {} keys",
+                values.len(),
+                stubs.len()
+            )));
+        }
+        Ok(stubs.into_iter().zip(values).map(|(stub, value)| v1::Record { value, ..stub }).collect())
+    }
+
+    /// Turns the stubs among `records` into plain records.
+    pub(crate) async fn fill(&self, records: &mut [v1::DetailedRecord], heat: bool) -> Result<(), Status> {
+        let mut stubs: Vec<_> =
+            records.iter_mut().filter(|record| record.r#type() == v1::RecordType::Archived).collect();
+        for group in stubs.chunks_mut(STUBS_PER_FETCH) {
+            let wanted: Vec<_> = group
+                .iter()
+                .map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version })
+                .collect();
+            let fetched = self.fetch(wanted, heat).await?;
+            for (stub, fetched) in group.iter_mut().zip(fetched) {
+                stub.value = fetched.value;
+                stub.set_type(v1::RecordType::Plain);
+            }
+        }
+        Ok(())
+    }
+}

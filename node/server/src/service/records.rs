@@ -1,0 +1,86 @@
+//! `thermocline.v1.Records`: expiry and range deletes.
+
+use std::sync::Arc;
+
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1::records_server::Records;
+use thermocline_proto::{MAX_KEY_BYTES, v1};
+use tonic::{Request, Response, Status};
+
+use super::kv::{ShardPlane, request_id};
+use super::limits;
+use crate::metrics::{NodeMetrics, Rpc};
+use crate::security::keys::authorized;
+use crate::store::Store;
+
+/// The end of the year 9999.
+const LATEST_MS: u64 = 253_402_300_799_999;
+
+pub(crate) struct RecordsService {
+    pub(crate) plane: Arc<ShardPlane>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) metrics: Arc<NodeMetrics>,
+}
+
+impl RecordsService {
+    async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+        let timer = self.metrics.start(rpc);
+        let result = call.await;
+        timer.finish(result.as_ref().err().map(Status::code));
+        result
+    }
+}
+
+#[tonic::async_trait]
+impl Records for RecordsService {
+    async fn inspect(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::InspectResponse>, Status> {
+        let v1::GetRequest { key, read, .. } = authorized(request)?.into_inner();
+        limits::key("key", &key)?;
+        let mut page = self.timed(Rpc::Get, self.plane.inspect(key, read)).await?;
+        let record = page.records.pop().filter(|record| record.r#type() != v1::RecordType::Element);
+        let ttl_ms = record.as_ref().map_or(0, |record| record.expires_at_ms.saturating_sub(page.now_ms));
+        Ok(Response::new(v1::InspectResponse { record, staleness_ms: page.staleness_ms, ttl_ms }))
+    }
+
+    async fn write_expiring(
+        &self,
+        request: Request<v1::WriteExpiringRequest>,
+    ) -> Result<Response<v1::WriteResponse>, Status> {
+        let v1::WriteExpiringRequest { write, expiry } = authorized(request)?.into_inner();
+        let write = self.plane.write_anywhere(write.unwrap_or_default(), checked(expiry)?);
+        self.timed(Rpc::Write, write).await.map(Response::new)
+    }
+
+    async fn set_expiry(&self, request: Request<v1::SetExpiryRequest>) -> Result<Response<v1::WriteResponse>, Status> {
+        let v1::SetExpiryRequest { header, key, expiry } = authorized(request)?.into_inner();
+        limits::key("key", &key)?;
+        let set = self.store.set_expiry(wire::SetExpiry { key, expiry: checked(expiry)? }, request_id(header)?);
+        self.timed(Rpc::Write, set).await.map(Response::new)
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<v1::DeleteRangeRequest>,
+    ) -> Result<Response<v1::DeleteRangeResponse>, Status> {
+        let v1::DeleteRangeRequest { start, end, all } = authorized(request)?.into_inner();
+        limits::at_most("start", "bytes", start.len(), MAX_KEY_BYTES)?;
+        limits::at_most("end", "bytes", end.len(), MAX_KEY_BYTES)?;
+        if start.is_empty() && end.is_empty() && !all {
+            return Err(Status::invalid_argument("start and end are both empty; set `all` to delete every key"));
+        }
+        let shards = self.timed(Rpc::Delete, self.store.delete_range(&start, &end)).await?;
+        Ok(Response::new(v1::DeleteRangeResponse { shards }))
+    }
+}
+
+fn checked(expiry: Option<v1::Expiry>) -> Result<Option<v1::Expiry>, Status> {
+    match expiry.unwrap_or_default() {
+        v1::Expiry { ttl_ms: 1.., at_ms: 1.. } => {
+            Err(Status::invalid_argument("set expiry.ttl_ms or expiry.at_ms, not both"))
+        }
+        v1::Expiry { ttl_ms, at_ms } if ttl_ms.max(at_ms) > LATEST_MS => {
+            Err(Status::invalid_argument("the expiry lies after the year 9999; its unit is milliseconds"))
+        }
+        _ => Ok(expiry),
+    }
+}
