@@ -1,0 +1,80 @@
+//! Reads and writes a collection's element records by subkey.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Collection, Item, decode_items, encode_items};
+use crate::error::{Error, Result, ensure};
+use crate::layout::{ELEMENT_OVERHEAD_BYTES, element_key};
+use crate::transaction::Transaction;
+use crate::{Entry, Kind};
+
+const MAX_PAGE_RECORDS: usize = 1024;
+const MAX_PAGE_BYTES: usize = 16 << 20;
+
+/// A subkey made of a tag and a number, ordered by the number.
+pub(super) fn numbered(tag: u8, number: u64) -> [u8; 9] {
+    let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
+    [tag, a, b, c, d, e, f, g, h]
+}
+
+impl Collection {
+    fn element_key(&self, subkey: &[u8]) -> Bytes {
+        element_key(&self.key, self.header.generation.unwrap_or(0), subkey)
+    }
+
+    pub(super) fn get_element(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Option<Bytes>> {
+        Ok(tx.get(&self.element_key(subkey))?.map(|entry| entry.value))
+    }
+
+    /// Writes an element record, or deletes it if `value` is `None`.
+    pub(super) fn set_element(&mut self, tx: &mut Transaction<'_>, subkey: &[u8], value: Option<Bytes>) -> Result<()> {
+        let key = self.element_key(subkey);
+        ensure(tx.owns(&key), Error::new("ERR a shard boundary divides this collection; merge the two shards"))?;
+        let Some(value) = value else { return tx.delete(&key) };
+        self.header.largest = self.header.largest.max(u32::try_from(value.len()).unwrap_or(u32::MAX));
+        tx.put(&key, Entry::new(Kind::Element, value, 0))
+    }
+
+    /// Reads a bucket: a record of the items that share a subkey, nearly always one.
+    pub(super) fn get_bucket(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Vec<Item>> {
+        decode_items(self.get_element(tx, subkey)?.unwrap_or_default())
+    }
+
+    pub(super) fn set_bucket(&mut self, tx: &mut Transaction<'_>, subkey: &[u8], items: &[Item]) -> Result<()> {
+        self.set_element(tx, subkey, (!items.is_empty()).then(|| encode_items(Vec::new(), items)))
+    }
+
+    /// Calls `visit` with the number in each subkey, the rest of the subkey and the value, until it returns `false`.
+    /// Pages start at `expected` records and double.
+    pub(super) fn walk(
+        &self,
+        tx: &mut Transaction<'_>,
+        subkeys: Range<&[u8]>,
+        reverse: bool,
+        expected: usize,
+        mut visit: impl FnMut(u64, Bytes, Bytes) -> Result<bool>,
+    ) -> Result<()> {
+        let (mut start, mut end) = (self.element_key(subkeys.start), self.element_key(subkeys.end));
+        let max_limit = (MAX_PAGE_BYTES / self.header.largest.max(1) as usize).clamp(1, MAX_PAGE_RECORDS);
+        let mut limit = expected.clamp(1, max_limit);
+        let number_at = self.key.len() + ELEMENT_OVERHEAD_BYTES + 1;
+        while start < end {
+            let page = tx.page(&start, &end, reverse, limit)?;
+            for (key, value) in page.records {
+                let (number, rest) = key.get(number_at..).and_then(<[u8]>::split_first_chunk).ok_or(Error::CORRUPT)?;
+                if !visit(u64::from_be_bytes(*number), key.slice_ref(rest), value)? {
+                    return Ok(());
+                }
+            }
+            match page.last {
+                Some(last) if reverse => end = last,
+                Some(last) => start = [&last[..], &[0]].concat().into(),
+                None => break,
+            }
+            limit = max_limit.min(limit * 2);
+        }
+        Ok(())
+    }
+}

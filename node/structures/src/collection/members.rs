@@ -1,0 +1,165 @@
+//! Access by name to hashes, sets and sorted sets.
+//!
+//! Element records are buckets keyed by the hash of the name. Names of any length therefore fit, a scan cursor is just
+//! a hash, and a random member is one seek away.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::elements::numbered;
+use super::{Collection, Item, decode_items};
+use crate::error::Result;
+use crate::layout::Type;
+use crate::mix::hash;
+use crate::parse_integer;
+use crate::transaction::Transaction;
+
+const TAG: u8 = b'm';
+/// Leaves 53 bits, so that clients that parse cursors as doubles lose nothing.
+const HASH_SHIFT: u32 = 11;
+/// Extra members read for a sample, which evens out the gaps between hashes.
+const SAMPLE_MARGIN: usize = 16;
+
+fn subkey(name: &[u8]) -> [u8; 9] {
+    numbered(TAG, hash(name) >> HASH_SHIFT)
+}
+
+fn find(items: &[Item], name: &Bytes) -> Option<Bytes> {
+    items.iter().find(|item| item.0 == name).map(|item| item.1.clone())
+}
+
+/// Sets or removes an item, and returns its previous value.
+pub(super) fn replace(items: &mut Vec<Item>, name: &Bytes, value: Option<Bytes>) -> Option<Bytes> {
+    match (items.iter().position(|item| item.0 == name), value) {
+        (Some(at), Some(value)) => items.get_mut(at).map(|item| std::mem::replace(&mut item.1, value)),
+        (Some(at), None) => Some(items.remove(at).1),
+        (None, value) => {
+            items.extend(value.map(|value| (name.clone(), value)));
+            None
+        }
+    }
+}
+
+impl Collection {
+    pub(crate) fn get(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<Option<Bytes>> {
+        self.charge_lookup(tx, name)?;
+        Ok(if self.is_inline() { find(&self.inline, name) } else { find(&self.get_bucket(tx, &subkey(name))?, name) })
+    }
+
+    /// Adds or updates a member, and returns whether it is new.
+    pub(crate) fn insert(&mut self, tx: &mut Transaction<'_>, name: &Bytes, value: Bytes) -> Result<bool> {
+        let added = self.update(tx, name, Some(value))?.is_none();
+        self.header.len += usize::from(added);
+        // As in Redis, writing a field's current value still aborts the transactions that watch the hash.
+        self.changed |= self.of() == Type::Hash;
+        self.spill_if_large(tx)?;
+        Ok(added)
+    }
+
+    /// Removes members, and returns how many existed.
+    pub(crate) fn remove<'a>(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        names: impl IntoIterator<Item = &'a Bytes>,
+    ) -> Result<usize> {
+        let mut removed = 0;
+        for name in names {
+            removed += usize::from(self.update(tx, name, None)?.is_some());
+        }
+        self.header.len = self.len().saturating_sub(removed);
+        Ok(removed)
+    }
+
+    fn charge_lookup(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
+        tx.charge(self.inline.len().div_ceil(64), name.len())
+    }
+
+    fn update(&mut self, tx: &mut Transaction<'_>, name: &Bytes, value: Option<Bytes>) -> Result<Option<Bytes>> {
+        self.charge_lookup(tx, name)?;
+        let previous;
+        if self.is_inline() {
+            previous = replace(&mut self.inline, name, value.clone());
+        } else {
+            let subkey = subkey(name);
+            let mut bucket = self.get_bucket(tx, &subkey)?;
+            previous = replace(&mut bucket, name, value.clone());
+            if previous != value {
+                self.set_bucket(tx, &subkey, &bucket)?;
+                self.reindex(tx, name, previous.as_ref(), value.as_ref())?;
+            }
+        }
+        self.changed |= previous != value;
+        Ok(previous)
+    }
+
+    /// Fills a new generation without reading its buckets.
+    pub(super) fn write_members(&mut self, tx: &mut Transaction<'_>, items: Vec<Item>) -> Result<()> {
+        let mut buckets = BTreeMap::<_, Vec<Item>>::new();
+        for (name, value) in items {
+            self.reindex(tx, &name, None, Some(&value))?;
+            buckets.entry(subkey(&name)).or_insert_with(|| Vec::with_capacity(1)).push((name, value));
+        }
+        buckets.iter().try_for_each(|(subkey, bucket)| self.set_bucket(tx, subkey, bucket))
+    }
+
+    /// The next cursor, 0 at the end, and about `count` members from `cursor` on. An inline collection returns all.
+    pub(crate) fn scan(&self, tx: &mut Transaction<'_>, cursor: u64, count: usize) -> Result<(u64, Vec<Item>)> {
+        if self.is_inline() {
+            tx.charge(self.len(), 0)?;
+            return Ok((0, self.inline_in_reply_order()));
+        }
+        let (mut next, mut items) = (0, Vec::new());
+        self.walk(tx, &numbered(TAG, cursor)[..]..&[TAG + 1], false, count, |hash, _, bucket| {
+            items.extend(decode_items(bucket)?);
+            if items.len() >= count {
+                next = hash.saturating_add(1);
+            }
+            Ok(next == 0)
+        })?;
+        Ok((next, items))
+    }
+
+    /// The order of Redis's compact encodings. It is unspecified, but applications come to rely on it.
+    fn inline_in_reply_order(&self) -> Vec<Item> {
+        let mut items = self.inline.clone();
+        if self.of() == Type::SortedSet {
+            items.sort_by(|a, b| (&a.1, &a.0).cmp(&(&b.1, &b.0)));
+        } else if self.of() == Type::Set && items.iter().all(|item| parse_integer(&item.0).is_some()) {
+            items.sort_by_cached_key(|item| parse_integer(&item.0));
+        }
+        items
+    }
+
+    /// Up to `count` distinct random members.
+    pub(crate) fn sample(&self, tx: &mut Transaction<'_>, count: usize) -> Result<Vec<Item>> {
+        let mut pool = self.pool(tx, count)?;
+        if count >= pool.len() {
+            return Ok(pool);
+        }
+        Ok((0..count).map(|_| pool.swap_remove(tx.random.below(pool.len()))).collect())
+    }
+
+    /// `count` random members, which can repeat.
+    pub(crate) fn sample_with_repeats(&self, tx: &mut Transaction<'_>, count: usize) -> Result<Vec<Item>> {
+        let pool = self.pool(tx, count)?;
+        let count = if pool.is_empty() { 0 } else { count };
+        tx.check_budget(count)?;
+        tx.charge(count, 0)?;
+        Ok((0..count).filter_map(|_| pool.get(tx.random.below(pool.len())).cloned()).collect())
+    }
+
+    /// Candidates for a sample: the members that follow a random hash, wrapping around at the end.
+    fn pool(&self, tx: &mut Transaction<'_>, count: usize) -> Result<Vec<Item>> {
+        let size = count.saturating_mul(2).saturating_add(SAMPLE_MARGIN);
+        if self.is_inline() || size >= self.len() {
+            return self.items(tx);
+        }
+        let start = tx.random.next() >> HASH_SHIFT;
+        let (_, mut pool) = self.scan(tx, start, size)?;
+        if pool.len() < size {
+            pool.extend(self.scan(tx, 0, size - pool.len())?.1);
+        }
+        Ok(pool)
+    }
+}

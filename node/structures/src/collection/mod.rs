@@ -1,0 +1,183 @@
+//! Collections in their two representations: inline in the head, or in element records.
+//!
+//! This module hides the representation from the commands. [`members`] gives access by name, [`sorted`] by score and
+//! rank, and [`list`] by index.
+
+mod elements;
+mod list;
+mod members;
+mod sorted;
+
+use bytes::Bytes;
+
+pub(crate) use sorted::{Position, Score, Window};
+
+use crate::error::{Error, Result, ensure};
+use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, elements_end};
+use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES};
+use crate::transaction::Transaction;
+use crate::wire::{put_bytes, take_bytes};
+use crate::{Entry, Kind};
+
+/// A field with its value, or a member with its encoded score. In sets and lists the second part is empty.
+pub(crate) type Item = (Bytes, Bytes);
+
+/// An open collection. A missing key opens as an empty one. After a change, [`save`](Self::save) writes the head.
+pub(crate) struct Collection {
+    key: Bytes,
+    header: Header,
+    expires_at_ms: u64,
+    /// The items in insertion or list order, unless the header has a generation.
+    inline: Vec<Item>,
+    changed: bool,
+    /// A member with the lowest or highest score was removed.
+    scores_stale: bool,
+}
+
+impl Collection {
+    fn empty(key: &Bytes, of: Type) -> Self {
+        Self {
+            key: key.clone(),
+            header: Header::empty(of),
+            expires_at_ms: 0,
+            inline: Vec::new(),
+            changed: false,
+            scores_stale: false,
+        }
+    }
+
+    pub(crate) fn open(tx: &mut Transaction<'_>, key: &Bytes, of: Type) -> Result<Self> {
+        Self::open_any(tx, key, of, &[])
+    }
+
+    /// Opens a collection of type `of` or of one of the `others`.
+    pub(crate) fn open_any(tx: &mut Transaction<'_>, key: &Bytes, of: Type, others: &[Type]) -> Result<Self> {
+        let Some(entry) = tx.get(key)? else { return Ok(Self::empty(key, of)) };
+        let found = Self::decode(tx, key, entry)?;
+        ensure(found.of() == of || others.contains(&found.of()), Error::WRONG_TYPE)?;
+        Ok(found)
+    }
+
+    pub(crate) fn decode(tx: &mut Transaction<'_>, key: &Bytes, mut head: Entry) -> Result<Self> {
+        ensure(head.kind == Kind::Collection, Error::WRONG_TYPE)?;
+        let header = Header::decode(&mut head.value).ok_or(Error::CORRUPT)?;
+        let inline = decode_items(head.value)?;
+        tx.charge(inline.len() / 4, 0)?;
+        ensure(inline.len() == if header.generation.is_some() { 0 } else { header.len }, Error::CORRUPT)?;
+        Ok(Self { header, inline, expires_at_ms: head.expires_at_ms, ..Self::empty(key, header.of) })
+    }
+
+    /// Replaces the value at `key` with a collection of `items`, and returns their number. Names must be distinct,
+    /// except in a list.
+    pub(crate) fn store(
+        tx: &mut Transaction<'_>,
+        key: &Bytes,
+        of: Type,
+        items: Vec<Item>,
+        expires_at_ms: u64,
+    ) -> Result<usize> {
+        let len = items.len();
+        let changed = len > 0 || tx.get(key)?.is_some();
+        let header = Header { len, ..Header::empty(of) };
+        Self { header, inline: items, expires_at_ms, changed, ..Self::empty(key, of) }.save(tx)?;
+        Ok(len)
+    }
+
+    pub(crate) fn of(&self) -> Type {
+        self.header.of
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.header.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn is_inline(&self) -> bool {
+        self.header.generation.is_none()
+    }
+
+    /// All items. Those of lists and sorted sets are in order.
+    pub(crate) fn items(&self, tx: &mut Transaction<'_>) -> Result<Vec<Item>> {
+        tx.check_budget(self.len())?;
+        match self.of() {
+            Type::List => Ok(self.slice(tx, 0..self.len())?.into_iter().map(bare).collect()),
+            Type::SortedSet => {
+                Ok(self.by_rank(tx, 0..self.len(), false)?.into_iter().map(Position::into_item).collect())
+            }
+            Type::Hash | Type::Set => Ok(self.scan(tx, 0, usize::MAX)?.1),
+        }
+    }
+
+    /// The first parts of all items.
+    pub(crate) fn names(&self, tx: &mut Transaction<'_>) -> Result<Vec<Bytes>> {
+        Ok(self.items(tx)?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Removes all items in constant time.
+    pub(crate) fn clear(&mut self) {
+        self.changed |= !self.is_empty();
+        self.header = Header::empty(self.of());
+        self.inline.clear();
+    }
+
+    /// Writes the head if the collection changed, or deletes it if the collection became empty.
+    pub(crate) fn save(mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        if !self.changed {
+            return Ok(());
+        }
+        if self.is_empty() {
+            return tx.delete(&self.key);
+        }
+        ensure(self.len() <= MAX_ELEMENTS, Error::new("ERR collection exceeds the limit of 4294967295 elements"))?;
+        self.spill_if_large(tx)?;
+        if self.scores_stale && self.common_score().is_none() {
+            self.narrow_scores(tx)?;
+        }
+        let value = encode_items(self.header.encode(), &self.inline);
+        tx.put(&self.key, Entry::new(Kind::Collection, value, self.expires_at_ms))
+    }
+
+    /// Moves the inline items to element records of a new generation. A collection never moves back.
+    fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
+        let fits = self.key.len() + ELEMENT_OVERHEAD_BYTES + sorted::MAX_SUBKEY_BYTES <= MAX_KEY_BYTES;
+        if !(large && fits && tx.owns(&elements_end(&self.key))) {
+            return Ok(());
+        }
+        self.header.generation = Some(tx.random.next());
+        let items = std::mem::take(&mut self.inline);
+        match self.of() {
+            Type::List => self.write_from(tx, 0, items.into_iter().map(|(element, _)| element)),
+            _ => self.write_members(tx, items),
+        }
+    }
+}
+
+/// The item of a set member or list element.
+pub(crate) fn bare(name: Bytes) -> Item {
+    (name, Bytes::new())
+}
+
+fn payload_bytes(items: &[Item]) -> usize {
+    items.iter().map(|(name, value)| name.len() + value.len()).sum()
+}
+
+fn encode_items(mut out: Vec<u8>, items: &[Item]) -> Bytes {
+    out.reserve_exact(payload_bytes(items) + 8 * items.len());
+    for (name, value) in items {
+        put_bytes(&mut out, name);
+        put_bytes(&mut out, value);
+    }
+    out.into()
+}
+
+fn decode_items(mut input: Bytes) -> Result<Vec<Item>> {
+    let mut items = Vec::new();
+    while !input.is_empty() {
+        items.push(take_bytes(&mut input).zip(take_bytes(&mut input)).ok_or(Error::CORRUPT)?);
+    }
+    Ok(items)
+}

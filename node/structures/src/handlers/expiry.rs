@@ -1,0 +1,106 @@
+//! Commands that set and read expiry times.
+
+use bytes::Bytes;
+
+use crate::args::Args;
+use crate::command::{Command, read, write};
+use crate::error::{Error, Result, ensure, excerpt};
+use crate::transaction::Transaction;
+use crate::{Entry, Reply, parse_integer};
+
+pub(super) const COMMANDS: &[Command] = &[
+    write("expire", -3, |tx, args| expire(tx, args, Time::SECONDS)),
+    write("expireat", -3, |tx, args| expire(tx, args, Time::UNIX_SECONDS)),
+    read("expiretime", 2, |tx, args| ttl(tx, args, Time::UNIX_SECONDS)),
+    write("persist", 2, persist),
+    write("pexpire", -3, |tx, args| expire(tx, args, Time::MILLISECONDS)),
+    write("pexpireat", -3, |tx, args| expire(tx, args, Time::UNIX_MILLISECONDS)),
+    read("pexpiretime", 2, |tx, args| ttl(tx, args, Time::UNIX_MILLISECONDS)),
+    read("pttl", 2, |tx, args| ttl(tx, args, Time::MILLISECONDS)),
+    read("ttl", 2, |tx, args| ttl(tx, args, Time::SECONDS)),
+];
+
+/// The unit and origin of a time in a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Time {
+    unit_ms: i64,
+    relative: bool,
+}
+
+impl Time {
+    pub(super) const SECONDS: Self = Self { unit_ms: 1000, relative: true };
+    pub(super) const MILLISECONDS: Self = Self { unit_ms: 1, relative: true };
+    const UNIX_SECONDS: Self = Self { unit_ms: 1000, relative: false };
+    const UNIX_MILLISECONDS: Self = Self { unit_ms: 1, relative: false };
+    pub(super) const OPTIONS: [(&str, Self); 4] = [
+        ("ex", Self::SECONDS),
+        ("px", Self::MILLISECONDS),
+        ("exat", Self::UNIX_SECONDS),
+        ("pxat", Self::UNIX_MILLISECONDS),
+    ];
+
+    fn origin(self, now_ms: i64) -> i64 {
+        if self.relative { now_ms } else { 0 }
+    }
+
+    /// Converts `amount` to Unix milliseconds.
+    fn deadline(self, amount: &[u8], now_ms: i64, command: &str) -> Result<i64> {
+        let millis = parse_integer(amount).ok_or(Error::NOT_INTEGER)?.checked_mul(self.unit_ms);
+        millis.and_then(|millis| millis.checked_add(self.origin(now_ms))).ok_or_else(|| invalid_time(command))
+    }
+
+    pub(super) fn positive_deadline(self, amount: &[u8], now_ms: i64, command: &str) -> Result<i64> {
+        let deadline = self.deadline(amount, now_ms, command)?;
+        if deadline > self.origin(now_ms) { Ok(deadline) } else { Err(invalid_time(command)) }
+    }
+}
+
+fn invalid_time(command: &str) -> Error {
+    format!("ERR invalid expire time in '{command}' command").into()
+}
+
+/// Writes `entry` with an expiry time, or deletes the key if that time has come.
+pub(super) fn put_until(tx: &mut Transaction<'_>, key: &Bytes, entry: Entry, deadline: i64) -> Result<()> {
+    if deadline <= tx.now_ms { tx.delete(key) } else { tx.put(key, Entry { expires_at_ms: deadline as u64, ..entry }) }
+}
+
+fn deadline_of(entry: &Entry) -> Option<i64> {
+    (entry.expires_at_ms != 0).then(|| i64::try_from(entry.expires_at_ms).unwrap_or(i64::MAX))
+}
+
+fn expire(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Reply> {
+    let (key, amount) = (args.bytes()?, args.bytes()?);
+    let [nx, xx, gt, lt] = args.flags(["nx", "xx", "gt", "lt"]);
+    if let Some(option) = args.rest.first() {
+        return Err(format!("ERR Unsupported option {}", excerpt(option)).into());
+    }
+    ensure(
+        !(nx && (xx || gt || lt)),
+        Error::new("ERR NX and XX, GT or LT options at the same time are not compatible"),
+    )?;
+    ensure(!(gt && lt), Error::new("ERR GT and LT options at the same time are not compatible"))?;
+    let deadline = time.deadline(amount, tx.now_ms, args.command)?;
+    let Some(entry) = tx.get(key)? else { return Ok(Reply::Integer(0)) };
+    let refused = match deadline_of(&entry) {
+        Some(current) => nx || (gt && deadline <= current) || (lt && deadline >= current),
+        None => xx || gt,
+    };
+    if !refused {
+        put_until(tx, key, entry, deadline)?;
+    }
+    Ok(Reply::count(!refused))
+}
+
+fn ttl(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Reply> {
+    let Some(entry) = tx.get(args.bytes()?)? else { return Ok(Reply::Integer(-2)) };
+    let Some(deadline) = deadline_of(&entry) else { return Ok(Reply::Integer(-1)) };
+    let millis = (deadline - time.origin(tx.now_ms)).max(0);
+    Ok(Reply::Integer(millis.saturating_add(time.unit_ms / 2) / time.unit_ms))
+}
+
+fn persist(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
+    let key = args.bytes()?;
+    let Some(entry) = tx.get(key)?.filter(|entry| entry.expires_at_ms != 0) else { return Ok(Reply::Integer(0)) };
+    tx.put(key, Entry { expires_at_ms: 0, ..entry })?;
+    Ok(Reply::Integer(1))
+}

@@ -1,0 +1,154 @@
+//! The keys of element records and the header of a collection's head. See `docs/format.md`.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::error::{self, Error, ensure};
+use crate::limits::{MAX_ELEMENTS, MAX_KEY_BYTES};
+use crate::wire::{leading_u64, put_len, take_len};
+use crate::{Entry, Kind, Reply};
+
+/// Sorts elements directly after their head, before any key that an application is likely to use.
+const GAP: [u8; 32] = [0; 32];
+const MARKER: [u8; 4] = [0x01, b'T', b'C', b'E'];
+const SEPARATOR_BYTES: usize = GAP.len() + MARKER.len();
+/// The bytes between the collection's key and the subkey: separator and generation.
+pub(crate) const ELEMENT_OVERHEAD_BYTES: usize = SEPARATOR_BYTES + 8;
+const HEAD_VERSION: u8 = 1;
+const INLINE: u8 = 0;
+const EXTERNAL: u8 = 1;
+
+/// The type of a collection. The discriminants are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Type {
+    Hash = 1,
+    Set = 2,
+    SortedSet = 3,
+    List = 4,
+}
+
+/// The fixed fields of a head. Those after `generation` are stored only if it is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub of: Type,
+    pub len: usize,
+    /// Names the element records. `None` if the elements follow the header.
+    pub generation: Option<u64>,
+    /// The size of the largest element record so far, which determines the page size of scans.
+    pub largest: u32,
+    /// The position of a list's first element.
+    pub first: u64,
+    /// The lowest and highest encoded score of a sorted set. Scans start there, past the tombstones of earlier pops.
+    pub scores: (u64, u64),
+}
+
+impl Header {
+    pub(crate) fn empty(of: Type) -> Self {
+        Self { of, len: 0, generation: None, largest: 0, first: 1 << 63, scores: (u64::MAX, 0) }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = vec![HEAD_VERSION, self.of as u8, if self.generation.is_some() { EXTERNAL } else { INLINE }];
+        put_len(&mut out, self.len);
+        if let Some(generation) = self.generation {
+            out.put_u64(generation);
+            out.put_u32(self.largest);
+            match self.of {
+                Type::List => out.put_u64(self.first),
+                Type::SortedSet => {
+                    out.put_u64(self.scores.0);
+                    out.put_u64(self.scores.1);
+                }
+                Type::Hash | Type::Set => {}
+            }
+        }
+        out
+    }
+
+    /// Consumes a header. It rejects lengths and positions that arithmetic could overflow on.
+    pub(crate) fn decode(input: &mut impl Buf) -> Option<Self> {
+        input.try_get_u8().ok().filter(|version| *version == HEAD_VERSION)?;
+        let (tag, storage) = (input.try_get_u8().ok()?, input.try_get_u8().ok()?);
+        let of = [Type::Hash, Type::Set, Type::SortedSet, Type::List].into_iter().find(|of| *of as u8 == tag)?;
+        let mut header =
+            Self { len: take_len(input).filter(|len| (1..=MAX_ELEMENTS).contains(len))?, ..Self::empty(of) };
+        if storage != EXTERNAL {
+            return (storage == INLINE).then_some(header);
+        }
+        header.generation = Some(input.try_get_u64().ok()?);
+        header.largest = input.try_get_u32().ok()?;
+        match of {
+            Type::List => header.first = input.try_get_u64().ok().filter(|first| (1 << 62..3 << 62).contains(first))?,
+            Type::SortedSet => header.scores = (input.try_get_u64().ok()?, input.try_get_u64().ok()?),
+            Type::Hash | Type::Set => {}
+        }
+        Some(header)
+    }
+}
+
+pub(crate) fn element_key(key: &[u8], generation: u64, subkey: &[u8]) -> Bytes {
+    [key, &GAP, &MARKER, &generation.to_be_bytes(), subkey].concat().into()
+}
+
+/// The first key after all element records of the collection at `key`, of any generation.
+pub fn elements_end(key: &[u8]) -> Bytes {
+    let [a, b, c, last] = MARKER;
+    [key, &GAP, &[a, b, c, last + 1]].concat().into()
+}
+
+/// The key of the collection that an element key belongs to; `None` for other keys.
+pub fn head_of(key: &[u8]) -> Option<&[u8]> {
+    let at = key.windows(SEPARATOR_BYTES).position(|window| window.ends_with(&MARKER) && window.starts_with(&GAP))?;
+    key.get(..at)
+}
+
+/// The prefix that an element key shares with all elements of its generation. [`is_orphan`] reads only this part.
+pub fn generation_prefix(element_key: &[u8]) -> Option<&[u8]> {
+    element_key.get(..head_of(element_key)?.len() + ELEMENT_OVERHEAD_BYTES)
+}
+
+/// Whether an element record is garbage, given the live record at [`head_of`] its key.
+///
+/// An orphan stays one, because generations are not reused. Elements under an unreadable head are kept.
+pub fn is_orphan(element_key: &[u8], head: Option<&Entry>) -> bool {
+    let Some(key) = head_of(element_key) else { return false };
+    let Some(head) = head.filter(|head| head.kind == Kind::Collection) else { return true };
+    let generation = element_key.get(key.len() + SEPARATOR_BYTES..).and_then(leading_u64);
+    Header::decode(&mut head.value.as_ref()).is_some_and(|header| header.generation != generation)
+}
+
+/// A key at or before `key` at which a split separates no head from its elements. It can be empty.
+pub fn split_point(key: &[u8]) -> &[u8] {
+    let gap = key.windows(GAP.len()).position(|window| window == GAP);
+    let mut point = gap.and_then(|at| key.get(..at)).unwrap_or(key);
+    while let [rest @ .., 0] = point {
+        point = rest;
+    }
+    point
+}
+
+/// The name that `TYPE` reports for a record.
+pub fn type_name(kind: Kind, mut value: &[u8]) -> &'static str {
+    match kind {
+        Kind::Plain => "string",
+        Kind::Element => "none",
+        Kind::Collection => match Header::decode(&mut value).map(|header| header.of) {
+            Some(Type::Hash) => "hash",
+            Some(Type::Set) => "set",
+            Some(Type::SortedSet) => "zset",
+            Some(Type::List) => "list",
+            None => "unknown",
+        },
+    }
+}
+
+/// Checks that a command may name `key`, and returns the error reply otherwise.
+pub fn check_key(key: &[u8]) -> Result<(), Reply> {
+    validate_key(key).map_err(Reply::from)
+}
+
+pub(crate) fn validate_key(key: &[u8]) -> error::Result<()> {
+    ensure(!key.is_empty(), Error::new("ERR the empty key is not supported"))?;
+    ensure(key.len() <= MAX_KEY_BYTES, Error::new("ERR key exceeds the limit of 4096 bytes"))?;
+    ensure(!key.starts_with(&[0xff, 0xff]), Error::new("ERR keys that start with \\xff\\xff are reserved"))?;
+    ensure(head_of(key).is_none(), Error::new("ERR key contains the separator reserved for collection elements"))
+}

@@ -1,0 +1,37 @@
+//! Redis data structures on ordered records.
+//!
+//! The Redis front end builds a [`Program`] from commands. Every replica [`run`]s it against its [`Records`] and applies
+//! the resulting [`Effects`]. This crate therefore has no I/O, clock or entropy, and must not panic on any input.
+//!
+//! A string is a plain record. A collection has a *head* under its key, which every write to it rewrites. A small
+//! collection is stored in its head; a large one has *element records* directly after it. Deleting a collection deletes
+//! only the head, and the store reclaims the elements later with [`is_orphan`].
+
+#![cfg_attr(not(test), deny(clippy::indexing_slicing))]
+
+mod args;
+mod collection;
+mod command;
+mod error;
+mod execute;
+mod glob;
+mod handlers;
+mod layout;
+mod limits;
+mod mix;
+mod number;
+mod program;
+mod records;
+mod reply;
+mod transaction;
+mod wire;
+
+pub use command::{Command, commands, lookup};
+pub use error::wrong_type;
+pub use execute::run;
+pub use glob::{glob_matches, glob_prefix};
+pub use layout::{check_key, elements_end, generation_prefix, head_of, is_orphan, split_point, type_name};
+pub use number::parse_integer;
+pub use program::Program;
+pub use records::{Effects, Entry, Kind, Memory, Records};
+pub use reply::{Protocol, Reply, reply_len};

@@ -1,0 +1,123 @@
+//! Programs: commands that run atomically, encoded for the Raft log. See `docs/format.md`.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::layout::validate_key;
+use crate::wire::{put_bytes, put_len, take_bytes, take_len};
+use crate::{Protocol, Reply, lookup};
+
+/// Covers the encoding and the behaviour of every command, since replicas must compute the same changes.
+const VERSION: u8 = 1;
+const COMMAND: u8 = 1;
+const REPLY: u8 = 2;
+const WATCH_ABSENT: u8 = 3;
+const WATCH_VERSION: u8 = 4;
+
+/// Builds the code that [`run`](crate::run) executes: one command, a pipeline or a `MULTI` block.
+#[derive(Clone, Debug)]
+pub struct Program {
+    code: Vec<u8>,
+    protocol: Protocol,
+    keys: Vec<Bytes>,
+    read_only: bool,
+}
+
+impl Program {
+    /// An empty program. `seed` must be freshly random: it names new element records and drives sampling.
+    pub fn new(protocol: Protocol, seed: u64) -> Self {
+        let mut code = Vec::with_capacity(128);
+        code.extend([VERSION, if protocol == Protocol::Resp3 { 3 } else { 2 }]);
+        code.put_u64(seed);
+        Self { code, protocol, keys: Vec::new(), read_only: true }
+    }
+
+    /// Appends a command; `args` starts with its name. An invalid command gets an error reply when it runs.
+    pub fn push(&mut self, args: &[Bytes]) {
+        if let Some(command) = args.first().and_then(|name| lookup(name)) {
+            self.read_only &= command.is_read_only();
+            self.keys.extend(command.key_args(args).filter(|key| validate_key(key).is_ok()).cloned());
+        }
+        self.code.push(COMMAND);
+        put_len(&mut self.code, args.len());
+        for arg in args {
+            put_bytes(&mut self.code, arg);
+        }
+    }
+
+    /// Appends a constant reply, for a command that the caller has answered.
+    pub fn push_reply(&mut self, reply: &Reply) {
+        let mut encoded = Vec::new();
+        reply.encode(self.protocol, &mut encoded);
+        self.code.push(REPLY);
+        put_bytes(&mut self.code, &encoded);
+    }
+
+    /// Makes the whole program conditional on the version of `key`, or on its absence. Ignores an invalid key.
+    pub fn watch(&mut self, key: Bytes, version: Option<u64>) {
+        if validate_key(&key).is_err() {
+            return;
+        }
+        self.code.push(if version.is_some() { WATCH_VERSION } else { WATCH_ABSENT });
+        put_bytes(&mut self.code, &key);
+        if let Some(version) = version {
+            self.code.put_u64(version);
+        }
+        self.keys.push(key);
+    }
+
+    /// The valid keys named or watched, with repeats. The program touches only these and their elements.
+    pub fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
+    /// Whether all commands are read-only.
+    pub fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    /// The size of the code in bytes.
+    pub fn size(&self) -> usize {
+        self.code.len()
+    }
+
+    /// The code.
+    pub fn encode(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.code)
+    }
+}
+
+pub(crate) enum Step {
+    Command(Vec<Bytes>),
+    Reply(Bytes),
+}
+
+pub(crate) struct Decoded {
+    pub protocol: Protocol,
+    pub seed: u64,
+    pub watched: Vec<(Bytes, Option<u64>)>,
+    pub steps: Vec<Step>,
+}
+
+pub(crate) fn decode(code: &Bytes) -> Option<Decoded> {
+    let input = &mut code.clone();
+    let protocol = match input.try_get_u16().ok()?.to_be_bytes() {
+        [VERSION, 2] => Protocol::Resp2,
+        [VERSION, 3] => Protocol::Resp3,
+        _ => return None,
+    };
+    let seed = input.try_get_u64().ok()?;
+    let (mut watched, mut steps) = (Vec::new(), Vec::new());
+    while let Ok(tag) = input.try_get_u8() {
+        match tag {
+            COMMAND => {
+                let args = (0..take_len(input)?).map(|_| take_bytes(input));
+                steps.push(Step::Command(args.collect::<Option<_>>()?));
+            }
+            REPLY => steps.push(Step::Reply(take_bytes(input)?)),
+            WATCH_ABSENT => watched.push((take_bytes(input)?, None)),
+            WATCH_VERSION => watched.push((take_bytes(input)?, Some(input.try_get_u64().ok()?))),
+            _ => return None,
+        }
+    }
+    watched.iter().all(|(key, _)| validate_key(key).is_ok()).then_some(Decoded { protocol, seed, watched, steps })
+}

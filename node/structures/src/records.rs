@@ -1,0 +1,128 @@
+//! The ordered records that programs run on.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+/// The role of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A string: the same record that the gRPC API reads and writes.
+    Plain,
+    /// The head of a hash, set, sorted set or list.
+    Collection,
+    /// An element of a large collection.
+    Element,
+}
+
+/// A record without its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The stored bytes.
+    pub value: Bytes,
+    /// The version that `WATCH` compares. Ignored in changes.
+    pub version: u64,
+    /// Expiry in milliseconds since the Unix epoch; 0 means never.
+    pub expires_at_ms: u64,
+    /// The role of the record.
+    pub kind: Kind,
+}
+
+impl Entry {
+    pub(crate) fn new(kind: Kind, value: Bytes, expires_at_ms: u64) -> Self {
+        Self { value, version: 0, expires_at_ms, kind }
+    }
+}
+
+/// Read access to a store. Implementations hide expired records.
+pub trait Records {
+    /// A failed read. It aborts the program.
+    type Error;
+
+    /// Reads one record.
+    fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error>;
+
+    /// Reads the first `limit` records of `[start, end)`, or the last ones in descending order if `reverse` is set.
+    /// Returns fewer only if the range has no more.
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Entry)>, Self::Error>;
+
+    /// Whether the program may write `key`. A collection stays one record if its element keys are not owned.
+    fn owns(&self, key: &[u8]) -> bool;
+}
+
+/// The result of a program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Effects {
+    /// The encoded replies of the commands, in order. Empty if a watched key has changed.
+    pub reply: Bytes,
+    /// The records to write or delete atomically, in key order, each key once.
+    pub changes: Vec<(Bytes, Option<Entry>)>,
+}
+
+/// Records in memory, for tests and for programs without keys. It has no clock and hides nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    /// All records, by key.
+    pub entries: BTreeMap<Bytes, Entry>,
+    /// The number of records requested by `get` or returned by `scan`.
+    pub reads: usize,
+    version: u64,
+}
+
+impl Memory {
+    /// Applies the changes of a program under a new version.
+    pub fn apply(&mut self, changes: Vec<(Bytes, Option<Entry>)>) {
+        self.version += 1;
+        for (key, entry) in changes {
+            match entry {
+                Some(entry) => self.entries.insert(key, Entry { version: self.version, ..entry }),
+                None => self.entries.remove(&key),
+            };
+        }
+    }
+}
+
+impl Records for Memory {
+    type Error = Infallible;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Infallible> {
+        self.reads += 1;
+        Ok(self.entries.get(key).cloned())
+    }
+
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Entry)>, Infallible> {
+        let found: Vec<_> = range(&self.entries, start, end, reverse).take(limit).collect();
+        self.reads += found.len();
+        Ok(found)
+    }
+
+    fn owns(&self, _: &[u8]) -> bool {
+        true
+    }
+}
+
+/// Iterates over `[start, end)` in either direction. Inverted bounds give an empty range.
+pub(crate) fn range<'a, V: Clone>(
+    map: &'a BTreeMap<Bytes, V>,
+    start: &[u8],
+    end: &[u8],
+    reverse: bool,
+) -> impl Iterator<Item = (Bytes, V)> + use<'a, V> {
+    let mut range = map.range::<[u8], _>((Bound::Included(start), Bound::Excluded(end.max(start))));
+    std::iter::from_fn(move || if reverse { range.next_back() } else { range.next() })
+        .map(|(key, value)| (key.clone(), value.clone()))
+}
