@@ -14,8 +14,9 @@ CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
-.PHONY: help bootstrap run test test-upgrade check verify format lint docs deny semver examples generated shell fix test-long soak random \
+.PHONY: help bootstrap run test test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
+	test-edge bench-edge \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
@@ -37,6 +38,13 @@ test-upgrade: bootstrap ## Build the released commit, and roll a loaded cluster 
 	@$(CARGO) build --locked --workspace --bin histories
 	@released=$$(scripts/released) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
 		--profile long --test rolling --run-ignored only --no-capture
+
+test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (3 minutes)
+	@scripts/build
+	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
+
+test-mobile: bootstrap ## 10,000 seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SEED=0)
+	@MOBILE_SCRIPTS=10000 scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
 
 check: bootstrap format lint generated examples ## The static checks of CI: formatters, linters and generated files
 
@@ -60,8 +68,9 @@ deny: ## cargo-deny: licences, duplicates, sources; advisories where their datab
 semver: ## The client and engine crates keep the public API of the released commit
 	@scripts/semver
 
-examples: ## ruff, mypy, gofmt and go vet on the gRPC examples
+examples: ## ruff, mypy, gofmt and go vet on the examples and the Python package
 	@scripts/grpc-examples --lint
+	@scripts/mobile-python --lint
 
 generated: ## Check that generated files are up to date
 	@scripts/build
@@ -96,7 +105,7 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 test-long: bootstrap soak random mutation coverage leaks balance ## Hours: full soaks, random runs, mutation, coverage, leaks, balance
 
 soak: bootstrap ## Every test off Kubernetes, with the soaks and crash cycles at full length
-	@CRASH_CYCLES=100 POWER_LOSS_CYCLES=104 HISTORY_SECONDS=150 SIMULATION_FIXED_SEEDS=10 ENGINE_MODEL_RUNS=3 \
+	@CRASH_CYCLES=100 POWER_LOSS_CYCLES=104 HISTORY_SECONDS=150 SIMULATION_FIXED_SEEDS=10 ENGINE_MODEL_RUNS=3 MOBILE_SCRIPTS=10000 \
 		scripts/test --workspace --profile long
 	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'
 
@@ -159,6 +168,10 @@ bench-peers: ## Reads and writes through three nodes against Kvrocks and etcd, i
 	@scripts/bootstrap --etcd
 	@$(RELEASE)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches --rounds 3 peers --programs "$$programs" $(ARGS)
+
+bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge
+	@scripts/build
+	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::latency
 
 bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
 	@$(RELEASE)

@@ -8,6 +8,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts};
 use tokio::time::Instant;
 use tonic::Code;
 
+use super::mobile::MobileMetrics;
 use super::resources::ResourceMetrics;
 use super::traffic::Traffic;
 use super::{Definition, REQUEST_DURATION, REQUESTS, REQUESTS_IN_FLIGHT};
@@ -55,6 +56,7 @@ impl Rpc {
 #[derive(Debug)]
 pub struct NodeMetrics {
     pub(crate) resources: ResourceMetrics,
+    pub(super) mobile: MobileMetrics,
     ended: IntCounterVec,
     duration: HistogramVec,
     in_flight: IntGauge,
@@ -66,6 +68,7 @@ impl NodeMetrics {
     pub fn new() -> Result<Arc<Self>, prometheus::Error> {
         let metrics = Self {
             resources: ResourceMetrics::new()?,
+            mobile: MobileMetrics::new()?,
             ended: IntCounterVec::new(options(&REQUESTS), REQUESTS.labels)?,
             duration: HistogramVec::new(
                 HistogramOpts::from(options(&REQUEST_DURATION)).buckets(BUCKETS.to_vec()),
@@ -107,6 +110,7 @@ impl NodeMetrics {
     pub fn collect(&self) -> Vec<MetricFamily> {
         let mut families = self.ended.collect();
         families.extend(self.resources.collect());
+        families.extend(self.mobile.collect());
         families.extend(self.duration.collect());
         families.extend(self.in_flight.collect());
         families

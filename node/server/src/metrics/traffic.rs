@@ -68,6 +68,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.metrics.mobile.count(request.headers());
         let Traffic { received, sent } = self.metrics.traffic();
         let request = request.map(|body| metered(body, received));
         MeteredResponse { inner: self.inner.call(request), sent: Arc::clone(sent) }

@@ -1,0 +1,7 @@
+//! Tests against local clusters, one module for each feature.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unwrap_in_result)]
+
+mod edge;
+mod mobile;
+mod watch;
