@@ -5,7 +5,10 @@
 use std::borrow::Cow;
 use std::ops::Deref;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSONSchemaProps};
+use k8s_openapi::DeepMerge;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, CustomResourceDefinitionVersion, JSONSchemaProps,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::schema::StructuralSchemaRewriter;
 use kube::{CustomResourceExt, Resource, ResourceExt};
@@ -16,7 +19,7 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::v1alpha1::{ClusterExtensions, StorageCluster};
+use crate::v1alpha1::{ClusterExtensions, PoolExtensions, StorageCluster, StoragePool};
 
 /// It has a blank, so no API server accepts it as a real annotation.
 const ANNOTATION: &str = "spec extensions";
@@ -34,6 +37,10 @@ pub trait Extensible: Resource<DynamicType = ()> + Clone + Serialize + Deseriali
 
 impl Extensible for StorageCluster {
     type Extensions = ClusterExtensions;
+}
+
+impl Extensible for StoragePool {
+    type Extensions = PoolExtensions;
 }
 
 /// An object that keeps its further fields when it is read and written.
@@ -86,8 +93,8 @@ impl<K: Extensible> Serialize for Extended<K> {
         let mut object = self.0.clone();
         let Some(json) = strip(object.meta_mut()) else { return object.serialize(serializer) };
         let mut value = serde_json::to_value(object).map_err(S::Error::custom)?;
-        if let Some(Value::Object(spec)) = value.get_mut("spec") {
-            spec.append(&mut serde_json::from_str(&json).map_err(S::Error::custom)?);
+        if let Some(spec) = value.get_mut("spec") {
+            spec.merge_from(serde_json::from_str(&json).map_err(S::Error::custom)?);
         }
         value.serialize(serializer)
     }
@@ -130,11 +137,31 @@ pub(crate) fn definition<K: Extensible + CustomResourceExt>() -> CustomResourceD
     let added: JSONSchemaProps =
         serde_json::from_value(generator.into_root_schema_for::<K::Extensions>().to_value()).unwrap_or_default();
     let mut definition = K::crd();
-    let specs = definition.spec.versions.iter_mut().filter_map(|version| {
-        version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut("spec")?.properties.as_mut()
-    });
-    specs.for_each(|fields| fields.extend(added.properties.clone().unwrap_or_default()));
+    let specs = definition.spec.versions.iter_mut().filter_map(|version| part(version, "spec"));
+    specs.for_each(|spec| extend(spec, added.clone()));
     definition
+}
+
+/// The schema of `spec` or `status`.
+pub(crate) fn part<'a>(
+    version: &'a mut CustomResourceDefinitionVersion,
+    name: &str,
+) -> Option<&'a mut JSONSchemaProps> {
+    version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut(name)
+}
+
+/// Adds rules and fields to the schema of an object, and to the objects in it that both have.
+fn extend(schema: &mut JSONSchemaProps, added: JSONSchemaProps) {
+    if let Some(rules) = added.x_kubernetes_validations {
+        schema.x_kubernetes_validations.get_or_insert_default().extend(rules);
+    }
+    let fields = schema.properties.get_or_insert_default();
+    for (name, added) in added.properties.unwrap_or_default() {
+        match fields.get_mut(&name) {
+            Some(field) => extend(field, added),
+            None => drop(fields.insert(name, added)),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt;
 
-use crate::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StoragePool, StorageTier};
+use crate::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StorageTier, pool_definition};
 use crate::{AuxiliaryKind, extended, reference};
 
 /// Most bytes of one definition: a plain `kubectl apply` keeps a copy in an annotation, which is limited to 256 KiB.
@@ -55,7 +55,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
     let mut all = vec![
         extended::definition::<StorageCluster>(),
         StorageTier::crd(),
-        StoragePool::crd(),
+        pool_definition(),
         StorageNode::crd(),
         MigrationPolicy::crd(),
         Migration::crd(),

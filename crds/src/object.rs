@@ -241,7 +241,9 @@ impl Object {
                 Self::StorageCluster(serde_json::from_value(value).map(Extended::into_inner).map_err(read)?)
             }
             Kind::StorageTier => Self::StorageTier(serde_json::from_value(value).map_err(read)?),
-            Kind::StoragePool => Self::StoragePool(serde_json::from_value(value).map_err(read)?),
+            Kind::StoragePool => {
+                Self::StoragePool(serde_json::from_value(value).map(Extended::into_inner).map_err(read)?)
+            }
             Kind::StorageNode => Self::StorageNode(serde_json::from_value(value).map_err(read)?),
             Kind::MigrationPolicy => Self::MigrationPolicy(serde_json::from_value(value).map_err(read)?),
             Kind::Migration => Self::Migration(serde_json::from_value(value).map_err(read)?),
@@ -260,6 +262,7 @@ impl Object {
         }
         match self {
             Self::StorageCluster(cluster) => write(self.kind(), &Extended::from(cluster.clone())),
+            Self::StoragePool(pool) => write(self.kind(), &Extended::from(pool.clone())),
             _ => each!(self, object => write(self.kind(), object)),
         }
     }
@@ -268,6 +271,7 @@ impl Object {
     pub fn to_yaml(&self) -> Result<String, ObjectError> {
         let text = match self {
             Self::StorageCluster(cluster) => serde_yaml::to_string(&Extended::from(cluster.clone())),
+            Self::StoragePool(pool) => serde_yaml::to_string(&Extended::from(pool.clone())),
             _ => each!(self, object => serde_yaml::to_string(object)),
         };
         text.map_err(ObjectError::WriteYaml)

@@ -25,7 +25,7 @@ stores:
   - {apiGroups: [""], resources: [secrets], verbs: [get, create, patch]}
   - {apiGroups: [""], resources: [services], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["networking.k8s.io"], resources: [networkpolicies], verbs: [get, list, watch, create, patch, delete]}
-  - {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch]}
+  - {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["events.k8s.io"], resources: [events], verbs: [create, patch]}
 machines:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}

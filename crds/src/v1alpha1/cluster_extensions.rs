@@ -28,12 +28,33 @@ pub struct ClusterExtensions {
     /// Default: no NetworkPolicy. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkRules>,
-    /// Service `CLUSTER-external`, which exposes the client port outside Kubernetes. Default: no such Service. Kubernetes only.
+    /// Service `CLUSTER-external`, which exposes the client port and the Redis port outside Kubernetes. Default: no such Service. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_service: Option<ExternalService>,
     /// Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreFrom>,
+    /// Further fields of `listeners`.
+    #[serde(default, skip_serializing_if = "ListenerExtensions::is_empty")]
+    pub listeners: ListenerExtensions,
+}
+
+/// Further fields of a StorageCluster's `spec.listeners`.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("!has(self.redis) || !(self.redis in [self.kv, self.admin, self.http, self.peer])")
+    .message("redis must differ from the ports of kv, admin, http and peer"))]
+#[non_exhaustive]
+pub struct ListenerExtensions {
+    /// Port of the Redis protocol on the Active nodes, usually 6379. Default: the protocol is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1024, max = 65535))]
+    pub redis: Option<u16>,
+}
+
+impl ListenerExtensions {
+    const fn is_empty(&self) -> bool {
+        self.redis.is_none()
+    }
 }
 
 impl ClusterExtensions {
@@ -123,7 +144,7 @@ pub struct Auth {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NetworkRules {
-    /// Sources that may reach the client port. Default: all pods in the cluster's namespace.
+    /// Sources that may reach the client port and the Redis port. Default: all pods in the cluster's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub clients: Option<Vec<NetworkSource>>,

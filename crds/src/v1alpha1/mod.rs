@@ -13,6 +13,7 @@ mod migration;
 mod migration_policy;
 pub mod pod_template;
 mod pool_defaults;
+mod pool_extensions;
 mod storage_cluster;
 mod storage_node;
 mod storage_pool;
@@ -23,7 +24,8 @@ mod tuning;
 pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus};
 pub use cluster_extensions::{
-    Auth, ClusterExtensions, ExternalService, NetworkRules, NetworkSource, ServiceType, Tls, TlsMode,
+    Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, ServiceType, Tls,
+    TlsMode,
 };
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{
@@ -36,6 +38,8 @@ pub use migration_policy::{
     Triggers, ValidatedBudget, ValidatedPolicy, ValidatedTemperature, ValidatedTriggers, ValidatedWindow, Window,
 };
 pub use pool_defaults::{PoolDefaults, ValidatedDefaults};
+pub(crate) use pool_extensions::pool_definition;
+pub use pool_extensions::{Archive, Layer, PoolExtensions};
 pub use storage_cluster::{
     DeletionPolicy, Durability, Listeners, StorageCluster, StorageClusterSpec, StorageClusterStatus, ValidatedCluster,
 };
@@ -57,6 +61,8 @@ pub const VERSION: &str = "v1alpha1";
 /// The label of a StoragePool that says in which zone its nodes are, and of a StorageNode in another one; named as Kubernetes
 /// names it on the machines, and to be the same as what clients say.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The label that the StorageNodes and pods of Edge and Authority pools have. Its value is the layer.
+pub const LAYER_LABEL: &str = "thermocline.dev/layer";
 /// What a manifest writes as `apiVersion`.
 pub const API_VERSION: &str = "thermocline.dev/v1alpha1";
 

@@ -49,7 +49,7 @@ pub struct StorageClusterSpec {
     /// nodes and the embedded engine.
     #[serde(default)]
     pub durability: Durability,
-    /// Ports on which each node listens, on its own address. The four ports must differ.
+    /// Ports on which each node listens, on its own address. The ports must differ.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http")
         .message("listeners must have different ports: kv, admin, http and peer"))]

@@ -44,7 +44,8 @@ pub struct StorageNodeSpec {
     #[x_kube(validation = immutable("pool"))]
     pub pool: String,
     /// Drains and removes the node. A node with a new name replaces it, unless the pool was scaled down. Setting the
-    /// field back to false before the node is removed cancels the drain.
+    /// field back to false before the node is removed cancels the drain. A validator keeps its name instead: its volumes
+    /// are deleted, and it rejoins its cell under a new key.
     #[serde(default)]
     pub offline: bool,
 }

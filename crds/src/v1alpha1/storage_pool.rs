@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::storage_tier::LEAST_SIZE;
 use super::{FieldError, field, pod_template, sized};
+use crate::Extensible;
 use crate::names::{ClusterName, PoolName, TierName, name_rule};
 use crate::quantity::ByteSize;
 use crate::schema::{at_least, byte_size, cluster_name, count, immutable, tier_name};
@@ -32,15 +33,13 @@ const LEAST_MEMORY: &str = "64Mi";
     scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"),
     derive = "PartialEq",
     selectable = ".spec.cluster",
-    doc = "A group of identically configured nodes of one cluster. All pools of a cluster share its shards. Deleting a pool drains its nodes into the other pools and removes them. The nodes of the last pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.",
+    doc = "A group of identically configured nodes of one cluster. All Active pools of a cluster share its shards. Deleting one drains its nodes into the others and removes them. The nodes of the last Active pool and of an Authority pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = name_rule(PoolName::MAX)
 )]
-#[x_kube(validation = Rule::new("self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)")
-    .message("too few nodes for the replication factor: replicas must be at least 3 for replication.data 2 (the default) or 3, at least 5 for data 5, and at least 1 for data 1, because each voter of a shard needs its own node"))]
 #[serde(rename_all = "camelCase")]
 pub struct StoragePoolSpec {
     /// Name of the StorageCluster that the pool belongs to. Immutable.
@@ -48,7 +47,7 @@ pub struct StoragePoolSpec {
     #[x_kube(validation = immutable("cluster"))]
     pub cluster: String,
     /// Number of nodes in the pool. After a scale-up, the new nodes receive shard replicas. In a scale-down, the last
-    /// nodes are drained before they are removed.
+    /// nodes are drained before they are removed. An Authority pool has exactly 4.
     #[serde(default = "default_replicas")]
     #[schemars(range(max = 32))]
     pub replicas: i32,
@@ -58,6 +57,8 @@ pub struct StoragePoolSpec {
     pub replication: Replication,
     /// Tiers of each node, in any order: their ranks order them. Tiers can be added and removed. On Kubernetes,
     /// removing a tier replaces the nodes that hold records in it. A local cluster rejects the removal of such a tier.
+    /// Required, except in an Edge pool, which has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 4))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub tiers: Vec<PoolTier>,
@@ -297,7 +298,8 @@ impl TryFrom<&StoragePool> for ValidatedPool {
 
     fn try_from(pool: &StoragePool) -> Result<Self, FieldError> {
         pool.background_jobs()?;
-        let spec = &pool.spec;
+        let (spec, extensions) = (&pool.spec, pool.extensions());
+        extensions.validate(pool)?;
         let replicas =
             usize::try_from(spec.replicas).ok().filter(|count| (1..=32).contains(count)).ok_or_else(|| FieldError {
                 field: "spec.replicas".to_owned(),
@@ -318,7 +320,10 @@ impl TryFrom<&StoragePool> for ValidatedPool {
             cluster: field("spec.cluster", &spec.cluster)?,
             replicas,
             tiers,
-            replication: ValidatedReplication::try_from((&spec.replication, replicas))?,
+            replication: match extensions.layer.is_active() {
+                true => ValidatedReplication::try_from((&spec.replication, replicas))?,
+                false => ValidatedReplication { data: 1, witness: false, shard_size: None },
+            },
             memory_limit: spec.resources.as_ref().map_or(Ok(None), Resources::memory_limit)?,
             spread: spec.spread,
             pod_template: spec.pod_template.as_ref().map(pod_template::parse).transpose()?.map(Box::new),

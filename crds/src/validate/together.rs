@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::path::FieldPath;
 use super::violation::Violation;
 use crate::quantity::ByteSize;
-use crate::v1alpha1::{StoragePool, StorageTier};
-use crate::{Kind, Object};
+use crate::v1alpha1::{Archive, Layer, StoragePool, StorageTier};
+use crate::{Extensible, Kind, Object};
 
 /// Judges a set of objects, each of which is valid by itself: what is named must exist and belong together.
 #[must_use]
@@ -134,6 +134,9 @@ impl<'a> Judge<'a> {
     }
 
     fn pool(&mut self, object: &Object, pool: &StoragePool) {
+        if let Some(archive) = pool.extensions().archive {
+            self.archive(object, &archive);
+        }
         for (index, in_pool) in pool.spec.tiers.iter().enumerate() {
             let path = FieldPath::of(["spec", "tiers"]).index(index);
             self.named_tier(object, &in_pool.name, path.field("name"));
@@ -145,6 +148,24 @@ impl<'a> Judge<'a> {
             {
                 let message = format!("{size} must be greater than the tier's reserve of {reserve}");
                 self.refuse(object, path.field("size"), message);
+            }
+        }
+    }
+
+    /// A cluster has one archive, which is an Authority pool.
+    fn archive(&mut self, object: &Object, archive: &Archive) {
+        let path = FieldPath::of(["spec", "archive"]);
+        self.named_pool(object, &archive.pool, path.field("pool"));
+        for other in self.objects.iter().filter(|other| other.cluster() == object.cluster()) {
+            let Object::StoragePool(pool) = other else { continue };
+            let (name, spec) = (other.name(), pool.extensions());
+            if name == archive.pool && spec.layer != Layer::Authority {
+                let message = format!("{name} has layer {:?}: the archive must be an Authority pool", spec.layer);
+                self.refuse(object, path.field("pool"), message);
+            }
+            if name < object.name() && spec.archive.is_some_and(|theirs| theirs != *archive) {
+                let message = format!("differs from that of {name}: the pools of a cluster share one archive");
+                self.refuse(object, path.clone(), message);
             }
         }
     }

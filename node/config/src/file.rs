@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::{DefaultDurability, Listen, NodeConfig, OwnedRange, PolicyConfig, ShardsConfig, TierConfig};
+use crate::{
+    ArchiveConfig, AuthorityConfig, DefaultDurability, EdgeConfig, Listen, NodeConfig, OwnedRange, PolicyConfig,
+    RedisConfig, ShardsConfig, TierConfig,
+};
 
 /// The key of the background job limit: in the file, and in a tier's profile in the SetTiers call.
 pub const BACKGROUND_JOBS_KEY: &str = "backgroundJobs";
@@ -24,6 +27,14 @@ pub struct NodeFile {
     pub security_directory: Option<PathBuf>,
     /// The only directory in which checkpoints may be created. Default with `securityDirectory`: `checkpoints` under `root`.
     pub checkpoint_directory: Option<PathBuf>,
+    /// Set on an edge.
+    pub edge: Option<EdgeConfig>,
+    /// Set on a validator.
+    pub authority: Option<AuthorityConfig>,
+    /// The cell to which an Active node ships its changes.
+    pub archive: Option<ArchiveConfig>,
+    /// The Redis listener of an Active node.
+    pub redis: Option<RedisConfig>,
 }
 
 /// Repeats the fields of [`NodeConfig`], because `serde(flatten)` accepts unknown fields and loses the position of errors.
@@ -40,11 +51,16 @@ struct Fields {
     #[serde(default)]
     durability: DefaultDurability,
     memory_limit: Option<String>,
+    #[serde(default)]
     tiers: Vec<TierConfig>,
     policy: Option<PolicyConfig>,
     background_jobs: Option<u32>,
     security_directory: Option<PathBuf>,
     checkpoint_directory: Option<PathBuf>,
+    edge: Option<EdgeConfig>,
+    authority: Option<AuthorityConfig>,
+    archive: Option<ArchiveConfig>,
+    redis: Option<RedisConfig>,
 }
 
 impl From<Fields> for NodeFile {
@@ -52,6 +68,7 @@ impl From<Fields> for NodeFile {
         let Fields { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy, .. } = fields;
         let config = NodeConfig { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy };
         let Fields { background_jobs, security_directory, checkpoint_directory, .. } = fields;
-        Self { config, background_jobs, security_directory, checkpoint_directory }
+        let Fields { edge, authority, archive, redis, .. } = fields;
+        Self { config, background_jobs, security_directory, checkpoint_directory, edge, authority, archive, redis }
     }
 }

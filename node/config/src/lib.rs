@@ -4,6 +4,7 @@
 //! such as the local fleet or the operator writes. YAML, camelCase, unknown fields refused.
 
 mod file;
+mod layers;
 mod memory;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use serde::de::{Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use file::{BACKGROUND_JOBS_KEY, NodeFile, SECURITY_DIRECTORY_KEY};
+pub use layers::{ArchiveConfig, AuthorityConfig, EdgeConfig, RedisConfig};
 pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 
 /// The exit status of a node that refuses what it is started with (flags, configuration, a folder that is not its own):

@@ -7,6 +7,9 @@ mod addresses;
 mod again;
 mod back_up;
 mod begin;
+mod cells;
+mod execute;
+mod layers;
 mod lost;
 mod migrate;
 mod migrations;
@@ -14,6 +17,7 @@ mod missed;
 mod publish;
 mod secure;
 mod settings;
+mod triggers;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,17 +29,16 @@ use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 
-use self::settings::{set_policy, set_tiers};
 use crate::backups::Backups;
 use crate::chain::chain;
-use crate::desired::{self, Desired, DesiredNode};
+use crate::desired::{self, Desired};
 use crate::event::Event;
 use crate::held_tiers::held_tiers;
 use crate::home::{Home, NodeRun, Observed, Presence};
 use crate::moves::Moves;
 use crate::read_window::ReadWindow;
 use crate::rebalance;
-use crate::reconcile::{self, Action, Facts, Plan};
+use crate::reconcile::{self, Facts, Plan};
 use crate::restart::Wait;
 use crate::revision::Memory;
 use crate::roster;
@@ -89,6 +92,8 @@ pub struct Controller<H> {
     missed: missed::Missed,
     security: Security,
     backups: Backups,
+    layers: layers::Layers,
+    triggers: triggers::Triggers,
 }
 
 impl<H: Home> Controller<H> {
@@ -119,6 +124,8 @@ impl<H: Home> Controller<H> {
             waiting: BTreeMap::new(),
             migrations: migrations::Migrations::default(),
             missed: missed::Missed::default(),
+            layers: layers::Layers::dialling_with(security.dialer.clone()),
+            triggers: triggers::Triggers::default(),
             security,
             backups: Backups::default(),
         })
@@ -126,7 +133,10 @@ impl<H: Home> Controller<H> {
 
     /// Waits until a node says something new.
     pub async fn node_changed(&self) {
-        self.watches.changed().await;
+        tokio::select! {
+            () = self.watches.changed() => {}
+            () = self.layers.watches.changed() => {}
+        }
     }
 
     /// One round: reads, decides, executes, tells. It may be dropped before its end: the next one goes on from what it finds.
@@ -158,7 +168,11 @@ impl<H: Home> Controller<H> {
         self.keep_ahead(&statuses, &objects);
         Box::pin(self.update_bundle(&objects, &observed, act)).await?;
         let mut desired = desired::desired(&objects, &self.security.placement(&*self.home), &mut self.memory);
+        // What could not be done is not wanted any more, or was done by others.
+        self.unstarted.retain(|node, _| !runs_as_declared(node, &desired, &observed));
+        self.take_layers(&mut desired, &observed);
         if act && !desired.paused {
+            self.release_edges(&observed);
             let lost_after = rebalance::policy(&desired).triggers.node_lost_after;
             let is_empty = |node: &str| self.migrations.is_empty(node, lost_after);
             desired.release(&mut self.memory.rosters, is_empty, |node| reconcile::serves(statuses.get(node)));
@@ -167,16 +181,14 @@ impl<H: Home> Controller<H> {
         self.remember().await?;
         self.watch(&desired, &observed);
         self.tell_ends(&self.seen, &observed).await;
-        // What could not be done is not wanted any more, or was done by others.
-        self.unstarted.retain(|node, _| !runs_as_declared(node, &desired, &observed));
         if act && !desired.paused {
             self.replace_nodes_of_lost_machines(&desired, &observed, &statuses).await;
         }
-        let (silent, held) = (self.watches.silent(), held_tiers(&objects));
+        let (silent, held, others) = (self.watches.silent(), held_tiers(&objects), self.layers.others(&observed));
         let waiting = self.waiting.iter().map(|(node, since)| (node.clone(), since.elapsed()));
         let waited: BTreeMap<String, Duration> = waiting.collect();
-        let facts = Facts { observed: &observed, statuses: &statuses, silent: &silent, held: &held, waited: &waited };
-        let plan = reconcile::reconcile(&desired, facts);
+        let facts = Facts { observed: &others, statuses: &statuses, silent: &silent, held: &held, waited: &waited };
+        let mut plan = reconcile::reconcile(&desired, facts);
         let (mut steps, mut shard_moves) = (BTreeMap::new(), BTreeMap::new());
         if act {
             // Nodes are started again also where others cannot be told of them.
@@ -190,6 +202,7 @@ impl<H: Home> Controller<H> {
             for action in &plan.actions {
                 self.execute(action, &desired, &plan, &objects).await?;
             }
+            Box::pin(self.reconcile_layers(&mut objects, &desired, &observed, &mut plan)).await?;
             told?;
             if self.begin(&objects, &desired).await? {
                 // The object says something that this round has not read.
@@ -206,9 +219,11 @@ impl<H: Home> Controller<H> {
         // The next round compares with this look, and would not see what ended before it.
         self.tell_ends(&at_first, &observed).await;
         let mut statuses = self.watches.latest();
+        statuses.append(&mut self.layers.statuses());
+        desired.nodes.extend(self.layers.nodes.clone());
         self.reads.narrow(&mut statuses, |name| desired.nodes.contains_key(name), Instant::now());
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
-        let mut concerns = self.home.concerns();
+        let mut concerns = [self.home.concerns(), self.layer_concerns(&objects)].concat();
         concerns.extend(self.security.problem().map(str::to_owned));
         self.write_statuses(
             &objects,
@@ -297,7 +312,7 @@ impl<H: Home> Controller<H> {
 
     /// A node's admin port: by IP address where the platform knows it, because DNS may be stale.
     fn admin_uri(&self, run: &NodeRun) -> String {
-        match self.addresses.of(&run.name) {
+        match self.home.address(&run.name) {
             Some(address) => format!("http://{}", SocketAddr::new(address, run.config.listen.admin.port())),
             None => format!("http://{}", run.reach().admin),
         }
@@ -324,9 +339,11 @@ impl<H: Home> Controller<H> {
         observed: &BTreeMap<String, Observed>,
         objects: &mut Vec<Object>,
     ) -> Result<(), H::Error> {
+        let layered: Vec<String> = self.layers.nodes.keys().cloned().collect();
+        let is_left_over = |name: &str| desired.is_left_over(name) && layered.iter().all(|wanted| wanted != name);
         let is_gone = |object: &Object| {
             let name = object.name();
-            object.kind() == Kind::StorageNode && desired.is_left_over(name) && !runs(observed, name)
+            object.kind() == Kind::StorageNode && is_left_over(name) && !runs(observed, name)
         };
         for gone in objects.iter().filter(|object| !desired.paused && is_gone(object)).map(Object::name) {
             // Not where nothing is remembered of its pool: what is on its disks may be all there is.
@@ -355,97 +372,6 @@ impl<H: Home> Controller<H> {
                 self.warn(Kind::StorageNode, name, "Ended", &ended.reason).await;
             }
         }
-    }
-
-    async fn execute(
-        &mut self,
-        action: &Action,
-        desired: &Desired,
-        plan: &Plan,
-        objects: &[Object],
-    ) -> Result<(), H::Error> {
-        let (Action::Run(name)
-        | Action::Replace(name)
-        | Action::Stop(name)
-        | Action::SetPolicy(name)
-        | Action::SetTiers(name)) = action;
-        if let Action::Stop(name) = action {
-            self.home.stop(name).await?;
-            let why = match roster::is_struck_off(&self.memory.rosters, name) {
-                true => "stopping the node: it is drained",
-                false => "stopping the node: its pool was deleted; its data is kept",
-            };
-            self.note(Kind::StorageNode, name, "Stopping", why).await;
-            return Ok(());
-        }
-        let Some(node) = desired.nodes.get(name) else {
-            return Ok(());
-        };
-        if let (Action::Run(_) | Action::Replace(_), Some(reason)) =
-            (action, self.security.blocker().map(str::to_owned))
-        {
-            self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
-            self.unstarted.insert(name.clone(), reason);
-            return Ok(());
-        }
-        let uri = self.watches.heard_at(name).unwrap_or_else(|| self.admin_uri(&node.run));
-        match action {
-            Action::Run(_) if self.has_lost_disks(name, objects).await => {
-                self.give_up(name, desired, "the node's data is missing from its disks").await;
-            }
-            // Not fatal: an address, a program or space that is missing now may be there at the next attempt.
-            Action::Run(_) => match self.run(node, plan.held.contains_key(name)).await {
-                Ok(run) => {
-                    self.unstarted.remove(name);
-                    self.note(Kind::StorageNode, name, "Started", &format!("started the node at {}", run.reach().kv))
-                        .await;
-                }
-                Err(error) => {
-                    let reason = chain(&error);
-                    self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
-                    self.unstarted.insert(name.clone(), reason);
-                }
-            },
-            Action::Replace(_) if self.waits_for_dns(name).await => {}
-            Action::Replace(_) => match self.home.replace(&node.run).await {
-                Ok(()) => {
-                    self.unstarted.remove(name);
-                    let why = "restarting the node to apply a configuration change";
-                    self.note(Kind::StorageNode, name, "Restarting", why).await;
-                }
-                Err(error) => {
-                    let reason = format!("the node keeps running with its previous configuration: {}", chain(&error));
-                    self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
-                    self.unstarted.insert(name.clone(), reason);
-                }
-            },
-            Action::SetPolicy(_) => match set_policy(&self.security.dialer, &uri, &node.policy).await {
-                Ok(generation) => {
-                    self.watches.note(name, |status| status.policy_generation = generation);
-                    let words = format!("the node applied generation {generation} of its policy");
-                    self.note(Kind::StorageNode, name, "PolicySet", &words).await;
-                }
-                Err(reason) => self.failed(Kind::StorageNode, name, "PolicyRefused", &reason).await,
-            },
-            Action::SetTiers(_) => match set_tiers(&self.security.dialer, &uri, &node.tiers).await {
-                Ok(generation) => {
-                    self.watches.note(name, |status| status.tiers_generation = generation);
-                    let words = format!("the node applied generation {generation} of its tier settings");
-                    self.note(Kind::StorageNode, name, "TiersSet", &words).await;
-                }
-                Err(reason) => self.failed(Kind::StorageNode, name, "TiersRefused", &reason).await,
-            },
-            Action::Stop(_) => {}
-        }
-        Ok(())
-    }
-
-    /// Runs a node with what is declared or, where that is held back, as it was run before.
-    async fn run(&self, node: &DesiredNode, held: bool) -> Result<NodeRun, H::Error> {
-        let kept = if held { self.home.kept(&node.run.name).await? } else { None };
-        let run = kept.map_or_else(|| node.run.clone(), |config| desired::run_of(config, &node.run.runs_in));
-        self.home.run(&run).await?;
-        Ok(run)
     }
 
     async fn write_statuses(&mut self, objects: &[Object], view: View<'_>) -> Result<(), H::Error> {

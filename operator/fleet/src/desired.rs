@@ -9,12 +9,13 @@ use thermocline_crds::v1alpha1::{
     ValidatedReplication, ValidatedTier,
 };
 use thermocline_crds::{Extensible, Kind, Object};
-use thermocline_node_config::{Listen, NodeConfig, ShardsConfig};
+use thermocline_node_config::{Listen, NodeConfig, RedisConfig, ShardsConfig};
 use thermocline_proto::v1;
 
 use crate::followed;
 use crate::held_tiers;
 use crate::home::{NodeRun, Observed, Placement};
+use crate::layers::{archive, nodes};
 use crate::parts::{Parts, contradictions};
 use crate::policy_message::policy_message;
 use crate::pools;
@@ -132,12 +133,15 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
     desired.paused =
         objects.iter().any(|object| matches!(object, Object::StorageCluster(cluster) if cluster.spec.pause));
     let contradictions = contradictions(objects);
-    for pool in parts.pools.values() {
+    let mut pools: Vec<_> = parts.pools.values().collect();
+    // Active nodes get the first numbers.
+    pools.sort_by_key(|pool| !parts.extensions_of(pool).layer.is_active());
+    for pool in pools {
         let Some(cluster) = parts.clusters.get(pool.cluster.as_str()) else {
             continue;
         };
         let is_contradicted = why(&contradictions, Kind::StoragePool, pool.name.as_str()).is_some();
-        match parts.tiers_of(pool) {
+        match nodes::check_layer(&memory.rosters, &parts, pool).and_then(|()| parts.tiers_of(pool)) {
             Ok(_) if is_contradicted => {}
             Ok(tiers) => {
                 followed::note(&mut memory.followed, pool.name.as_str(), objects, pool.cluster.as_str());
@@ -163,7 +167,7 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
         );
     }
     // Without a pool that stays there is nowhere to go for what they hold.
-    if !desired.nodes.is_empty() {
+    if desired.nodes.values().any(|node| node.run.layer().is_active()) {
         for name in pools::to_be_emptied(memory, &declared) {
             let mut last = followed::last(&memory.followed, &name, objects);
             // The cluster as it is now takes the place of what it was, if it can be followed.
@@ -171,7 +175,11 @@ pub fn desired(objects: &[Object], placement: &impl Placement, memory: &mut Memo
             add_as_followed_last(&mut desired, &last, &name, Some(0), placement, memory);
         }
     }
+    let mut layered = nodes::take_layered(&mut desired);
     pools::join(&mut desired, &declared);
+    nodes::set_upstream(&mut layered, &desired.nodes, placement);
+    archive::link(&mut desired.nodes, &layered, objects, &mut memory.rosters);
+    desired.nodes.append(&mut layered);
     desired
 }
 
@@ -207,6 +215,10 @@ fn add_pool(
 ) {
     let pool = &cluster.defaults.under(pool.clone());
     let pool_name = pool.name.as_str();
+    let roster = roster::of_pool(&mut memory.rosters, pool_name);
+    if !roster.layer.insert(parts.extensions_of(pool).layer).is_active() {
+        return desired.nodes.extend(nodes::Pool { parts, cluster, pool, tiers }.nodes(roster, placement));
+    }
     let candidates = parts.policies_for(pool);
     let chosen = candidates.first();
     if let Some((name, _)) = chosen {
@@ -220,7 +232,6 @@ fn add_pool(
     let settings = tiers.iter().map(|tier| parts.annotated.setting(pool_name, tier)).collect::<Vec<_>>();
     let tiers_generation = revision::generation(&mut memory.tiers, pool_name, format!("{settings:?}"));
     let place = |number| placement.place(&node_name(pool_name, number), number, pool);
-    let roster = roster::of_pool(&mut memory.rosters, pool_name);
     for (node, object) in &parts.nodes {
         if let Some((_, number)) = place_of(node).filter(|(of, _)| *of == pool_name) {
             roster.hear(number, object.spec.offline);
@@ -252,8 +263,11 @@ fn add_pool(
             place: &place,
         });
         let faster = tiers.iter().take(tiers.len().saturating_sub(1)).map(|tier| tier.name.as_str());
+        let mut run = run_of(config, &place.runs_in);
+        let redis = parts.redis_port.map(|port| RedisConfig::new((place.address, port).into()));
+        run.edit_sections(|sections| sections.redis = redis);
         let node = DesiredNode {
-            run: run_of(config, &place.runs_in),
+            run,
             pool: pool_name.to_owned(),
             policy: policy_message(chosen.map(|(_, policy)| *policy), faster, policy.generation),
             tiers: v1::SetTiersRequest { generation: tiers_generation, tiers: settings.clone() },

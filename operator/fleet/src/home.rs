@@ -15,6 +15,7 @@ use thermocline_node_config::{Listen, NodeConfig};
 use thermocline_security::Files;
 
 use crate::event::Event;
+use crate::layers::sections;
 use crate::revision::Memory;
 
 /// Where a node is.
@@ -51,6 +52,16 @@ pub trait Placement {
     /// Why the disks that a node has can never be what these tiers declare, so that another node must take its place. `None` where
     /// they are that or can become it, and where it has none.
     fn misfit(&self, _node: &str, _tiers: &[ValidatedTier]) -> Option<String> {
+        None
+    }
+
+    /// As [`Place::host`], for an edge or a validator.
+    fn layer_host(&self, _node: &str) -> Option<String> {
+        None
+    }
+
+    /// The host that forwards connections to any ready Active node, if the platform has one.
+    fn load_balancer(&self) -> Option<String> {
         None
     }
 }
@@ -92,19 +103,21 @@ impl NodeRun {
     /// The platform's own [`Place::runs_in`].
     #[must_use]
     pub fn surroundings(&self) -> &str {
-        self.runs_in.strip_suffix(SECURED).unwrap_or(&self.runs_in)
+        let text = self.runs_in.strip_suffix(SECURED).unwrap_or(&self.runs_in);
+        text.split_once(sections::MARKER).map_or(text, |(own, _)| own)
     }
 
     /// How others reach it.
     #[must_use]
     pub fn reach(&self) -> Reach {
-        let host = self.config.shards.as_ref().and_then(|shards| shards.advertise.as_deref());
-        let at = |address: SocketAddr| match host {
-            Some(host) => format!("{host}:{}", address.port()),
-            None => address.to_string(),
-        };
         let Listen { kv, admin, http, peer: _ } = self.config.listen;
-        Reach { kv: at(kv), admin: at(admin), http: at(http) }
+        Reach { kv: self.reached_at(kv), admin: self.reached_at(admin), http: self.reached_at(http) }
+    }
+
+    /// `host:port` of one of its listeners, as others reach it.
+    pub(crate) fn reached_at(&self, listener: SocketAddr) -> String {
+        let host = self.config.shards.as_ref().map_or_else(|| self.sections().host, |shards| shards.advertise.clone());
+        host.map_or_else(|| listener.to_string(), |host| format!("{host}:{}", listener.port()))
     }
 }
 
@@ -265,6 +278,11 @@ pub trait Home: Placement + Send + Sync + 'static {
 
     /// Tells clients where the nodes are.
     fn publish(&self, runs: &[NodeRun]) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Makes the edges and validators among these nodes reachable, and limits their evictions. Every round calls it.
+    fn publish_layers(&self, _runs: &[&NodeRun]) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
 
     /// Tells whoever clears machines which nodes are to stay. Here nobody does.
     fn protect(&self, _protection: &Protection) -> impl Future<Output = Result<(), Self::Error>> + Send {

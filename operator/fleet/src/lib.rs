@@ -13,6 +13,7 @@
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
 //! - [`security`]: certificates and users, and their rollout to the nodes.
 //! - `backups`: Backups, their schedules, and the restore of a new cluster.
+//! - `layers`: Edge and Authority pools, and the archive.
 //! - [`controller`]: the loop that reads, decides, executes and tells.
 //! - [`local`]: the local home: objects as files, nodes as processes on 127.0.0.N.
 
@@ -26,6 +27,7 @@ pub mod event;
 mod followed;
 pub mod held_tiers;
 pub mod home;
+mod layers;
 pub mod local;
 pub mod migration;
 pub mod migrations;

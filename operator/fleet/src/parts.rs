@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{
-    MigrationPolicy, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier, ZONE_LABEL,
+    MigrationPolicy, PoolExtensions, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier,
+    ZONE_LABEL,
 };
 use thermocline_crds::validate::{self, Violation};
-use thermocline_crds::{Kind, Object, Validated};
+use thermocline_crds::{Extensible, Kind, Object, Validated};
 
 use crate::tier_settings::Annotated;
 
@@ -18,6 +19,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) uids: BTreeMap<&'a str, String>,
     pub(crate) tiers: BTreeMap<&'a str, ValidatedTier>,
     pub(crate) pools: BTreeMap<&'a str, ValidatedPool>,
+    pool_extensions: BTreeMap<&'a str, PoolExtensions>,
+    pub(crate) redis_port: Option<u16>,
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
     /// The objects of nodes, with whether they are to go and what they told last.
     pub(crate) nodes: BTreeMap<&'a str, &'a StorageNode>,
@@ -34,6 +37,8 @@ impl<'a> Parts<'a> {
             uids: BTreeMap::new(),
             tiers: BTreeMap::new(),
             pools: BTreeMap::new(),
+            pool_extensions: BTreeMap::new(),
+            redis_port: None,
             policies: Vec::new(),
             nodes: BTreeMap::new(),
             zones: BTreeMap::new(),
@@ -45,14 +50,16 @@ impl<'a> Parts<'a> {
                 parts.zones.insert((object.kind(), object.name()), zone);
             }
             match (object.validated(), object) {
-                (Ok(Validated::StorageCluster(cluster)), _) => {
+                (Ok(Validated::StorageCluster(cluster)), Object::StorageCluster(raw)) => {
+                    parts.redis_port = raw.extensions().listeners.redis;
                     parts.clusters.insert(object.name(), cluster);
                     parts.uids.insert(object.name(), object.metadata().uid.clone().unwrap_or_default());
                 }
                 (Ok(Validated::StorageTier(tier)), _) => {
                     parts.tiers.insert(object.name(), *tier);
                 }
-                (Ok(Validated::StoragePool(pool)), _) => {
+                (Ok(Validated::StoragePool(pool)), Object::StoragePool(raw)) => {
+                    parts.pool_extensions.insert(object.name(), raw.extensions());
                     parts.pools.insert(object.name(), pool);
                 }
                 (Ok(Validated::MigrationPolicy(policy)), Object::MigrationPolicy(raw)) => {
@@ -68,6 +75,11 @@ impl<'a> Parts<'a> {
             }
         }
         parts
+    }
+
+    /// The layer of a pool, and the settings of that layer.
+    pub(crate) fn extensions_of(&self, pool: &ValidatedPool) -> PoolExtensions {
+        self.pool_extensions.get(pool.name.as_str()).cloned().unwrap_or_default()
     }
 
     /// The zone of a node: its own, else that of its pool.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use thermocline_crds::v1alpha1::Layer;
 
 /// The nodes of a pool.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,24 @@ pub struct Roster {
     /// The one that has begun to go because it held records in a tier that was taken away, with that tier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     displaced: Option<(u32, String)>,
+    /// The layer of the nodes. `None` until the pool has been reconciled with this roster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) layer: Option<Layer>,
+    /// Set while this Authority pool may hold the only copy of some values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) link: Option<Link>,
+    /// The admin port of this Authority pool. It is part of the cell's membership, so it never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_port: Option<u16>,
+}
+
+/// The state of the link between the Active layer and its archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Link {
+    /// Values may be dropped from the Active layer.
+    Archiving,
+    /// A user has asked for all values to be copied back.
+    Recalling,
 }
 
 impl Roster {
@@ -119,6 +138,11 @@ pub fn of_pool<'a>(rosters: &'a mut Rosters, pool: &str) -> &'a mut Roster {
 /// The nodes on all rosters.
 pub fn listed(rosters: &Rosters) -> impl Iterator<Item = String> {
     rosters.iter().flat_map(|(pool, roster)| roster.numbers().map(|number| node_name(pool, number)))
+}
+
+/// Whether a node belongs to an Active pool, or to one whose layer is unknown.
+pub(crate) fn is_active(rosters: &Rosters, node: &str) -> bool {
+    pool_of(node).and_then(|pool| rosters.get(pool)?.layer).is_none_or(|layer| layer.is_active())
 }
 
 /// Whether a node was on its pool's roster and never will be again.

@@ -79,6 +79,19 @@ pub(crate) fn channel(dialer: &Dialer, uri: &str) -> Result<Channel, tonic::tran
     Ok(dialer.channel(endpoint))
 }
 
+/// Makes a unary call to a node's admin port, and waits at most [`CALL`].
+pub(crate) async fn call<T, F>(dialer: &Dialer, uri: &str, send: impl FnOnce(Channel) -> F) -> Result<T, String>
+where
+    F: Future<Output = tonic::Result<tonic::Response<T>>>,
+{
+    let channel = channel(dialer, uri).map_err(|error| error.to_string())?;
+    match tokio::time::timeout(CALL, send(channel)).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(status.message().to_owned()),
+        Err(_) => Err(format!("no response within {CALL:?}")),
+    }
+}
+
 impl Watches {
     pub(crate) fn dialling_with(dialer: Dialer) -> Self {
         Self { dialer, voices: Voices::default(), changed: Arc::default(), tasks: BTreeMap::new() }

@@ -22,7 +22,7 @@ pub const FINGERPRINT: &str = "thermocline.dev/fingerprint";
 /// The labels of what belongs to a cluster, and to a node of it.
 pub fn labels(cluster: &str, node: Option<&str>) -> BTreeMap<String, String> {
     let common = [
-        ("app.kubernetes.io/name", "thermocline"),
+        (NAME_LABEL, "thermocline"),
         ("app.kubernetes.io/instance", cluster),
         ("app.kubernetes.io/managed-by", "thermocline-operator"),
         (CLUSTER_LABEL, cluster),
@@ -34,6 +34,28 @@ pub fn labels(cluster: &str, node: Option<&str>) -> BTreeMap<String, String> {
 /// The service that gives each node a name.
 pub fn nodes_service(cluster: &str) -> String {
     format!("{cluster}-nodes")
+}
+
+/// The label that tells the pods of Active nodes from those of edges and validators. The selectors of existing clusters have it,
+/// so their Services and disruption budget leave the latter out.
+pub const NAME_LABEL: &str = "app.kubernetes.io/name";
+
+/// The labels of the pods of a cluster's edges and validators, or of those of one pool.
+pub fn layer_labels(cluster: &str, pool: Option<&str>) -> BTreeMap<String, String> {
+    let mut labels = labels(cluster, None);
+    labels.insert(NAME_LABEL.to_owned(), "thermocline-layers".to_owned());
+    labels.extend(pool.map(|pool| (POOL_LABEL.to_owned(), pool.to_owned())));
+    labels
+}
+
+/// The headless Service that gives each edge and validator a DNS name.
+pub fn layers_service(cluster: &str) -> String {
+    format!("{cluster}-layers")
+}
+
+/// The Service of an Edge pool, and the PodDisruptionBudget of an Edge or Authority pool.
+pub fn of_pool(cluster: &str, pool: &str) -> String {
+    format!("{cluster}-{pool}")
 }
 
 /// The Service for clients outside Kubernetes.

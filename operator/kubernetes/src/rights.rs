@@ -14,7 +14,6 @@ use thermocline_crds::v1alpha1::{
 };
 
 const FOLLOW: &str = "get, list, watch";
-const KEEP: &str = "get, list, watch, create, patch";
 const OWN: &str = "get, list, watch, create, patch, delete";
 
 /// The rules of its three roles, as YAML: where the stores are, of the whole cluster, and where its lease is.
@@ -38,7 +37,7 @@ pub fn rights() -> String {
         rule::<Secret>("", "get, create, patch"),
         rule::<Service>("", OWN),
         rule::<NetworkPolicy>("", OWN),
-        rule::<PodDisruptionBudget>("", KEEP),
+        rule::<PodDisruptionBudget>("", OWN),
         rule::<Event>("", "create, patch"),
     ];
     let machines = [

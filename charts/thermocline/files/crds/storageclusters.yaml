@@ -106,7 +106,7 @@ spec:
                 - Buffered
                 type: string
               externalService:
-                description: 'Service `CLUSTER-external`, which exposes the client port outside Kubernetes. Default: no such Service. Kubernetes only.'
+                description: 'Service `CLUSTER-external`, which exposes the client port and the Redis port outside Kubernetes. Default: no such Service. Kubernetes only.'
                 properties:
                   annotations:
                     additionalProperties:
@@ -144,7 +144,7 @@ spec:
                   http: 7402
                   kv: 7400
                   peer: 7403
-                description: Ports on which each node listens, on its own address. The four ports must differ.
+                description: Ports on which each node listens, on its own address. The ports must differ.
                 properties:
                   admin:
                     default: 7401
@@ -174,17 +174,24 @@ spec:
                     maximum: 65535.0
                     minimum: 1024.0
                     type: integer
+                  redis:
+                    description: 'Port of the Redis protocol on the Active nodes, usually 6379. Default: the protocol is off.'
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    type: integer
                 type: object
                 x-kubernetes-validations:
                 - message: 'listeners must have different ports: kv, admin, http and peer'
                   rule: self.kv != self.admin && self.kv != self.http && self.admin != self.http && self.peer != self.kv && self.peer != self.admin && self.peer != self.http
+                - message: redis must differ from the ports of kv, admin, http and peer
+                  rule: '!has(self.redis) || !(self.redis in [self.kv, self.admin, self.http, self.peer])'
               networkPolicy:
                 description: |-
                   NetworkPolicy for the node pods. Only nodes reach the peer port, and only nodes and the operator reach the admin port.
                   Default: no NetworkPolicy. Kubernetes only.
                 properties:
                   clients:
-                    description: 'Sources that may reach the client port. Default: all pods in the cluster''s namespace.'
+                    description: 'Sources that may reach the client port and the Redis port. Default: all pods in the cluster''s namespace.'
                     items:
                       description: Pods, or a range of addresses.
                       properties:

@@ -56,7 +56,8 @@ spec:
                 default: false
                 description: |-
                   Drains and removes the node. A node with a new name replaces it, unless the pool was scaled down. Setting the
-                  field back to false before the node is removed cancels the drain.
+                  field back to false before the node is removed cancels the drain. A validator keeps its name instead: its volumes
+                  are deleted, and it rejoins its cell under a new key.
                 type: boolean
               pool:
                 description: Name of the StoragePool that the node belongs to. Immutable.

@@ -31,11 +31,46 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A group of identically configured nodes of one cluster. All pools of a cluster share its shards. Deleting a pool drains its nodes into the other pools and removes them. The nodes of the last pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.
+        description: A group of identically configured nodes of one cluster. All Active pools of a cluster share its shards. Deleting one drains its nodes into the others and removes them. The nodes of the last Active pool and of an Authority pool only stop, and their volumes are kept. The pool's label topology.kubernetes.io/zone sets the zone of its nodes, and the same label on a StorageNode overrides it.
         properties:
           spec:
             description: Desired state of the pool.
             properties:
+              archive:
+                description: |-
+                  Ships every committed change to an Authority pool. It applies to all Active pools of the cluster, because they share its
+                  shards. Adding it causes a rolling restart.
+                properties:
+                  coldAfter:
+                    default: 24h
+                    description: |-
+                      Age at which a value without recent reads is dropped from the Active layer, at least `1s`. Nothing is dropped while the
+                      MigrationPolicy has `mode: Paused` or disables ColdDataArchive.
+                    pattern: ^\+?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)){1,8})$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be at least 1s
+                      rule: duration(self) >= duration('1s')
+                  pool:
+                    description: 'Name of a StoragePool of the same cluster with `layer: Authority`.'
+                    pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
+                    type: string
+                  recall:
+                    default: false
+                    description: |-
+                      Copies all archived values back to the Active layer, which must have room for them. Removing `archive` or changing its
+                      `pool` takes effect only after such a recall.
+                    type: boolean
+                required:
+                - pool
+                type: object
+              cacheSize:
+                description: Cache capacity of each node of an Edge pool, at least `1Mi`. Defaults to a share of the memory limit.
+                pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be at least 1Mi
+                  rule: '(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity(''0'').add(int(self)) : quantity(self)).compareTo(quantity(''1Mi'')) >= 0'
               cluster:
                 description: Name of the StorageCluster that the pool belongs to. Immutable.
                 pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
@@ -43,6 +78,16 @@ spec:
                 x-kubernetes-validations:
                 - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
+              layer:
+                default: Active
+                description: |-
+                  Layer of the pool. `Active` nodes host the Raft shards. `Edge` nodes cache hot keys in memory. An `Authority` pool is a
+                  Byzantine fault-tolerant cell that keeps every version of the archived records. Immutable.
+                enum:
+                - Active
+                - Authority
+                - Edge
+                type: string
               podTemplate:
                 description: |-
                   PodTemplateSpec that is merged into the pods of the nodes, for labels, annotations, `nodeSelector`,
@@ -50,11 +95,17 @@ spec:
                   container is named `node`. A change causes a rolling restart. Kubernetes only.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              region:
+                description: |-
+                  Region whose clients an Edge pool serves, in the format of a label value. The edges of a region share their hot keys.
+                  Required in an Edge pool. It does not affect scheduling: use `podTemplate` for that.
+                pattern: ^[0-9A-Za-z]([-_.0-9A-Za-z]{0,61}[0-9A-Za-z])?$
+                type: string
               replicas:
                 default: 3
                 description: |-
                   Number of nodes in the pool. After a scale-up, the new nodes receive shard replicas. In a scale-down, the last
-                  nodes are drained before they are removed.
+                  nodes are drained before they are removed. An Authority pool has exactly 4.
                 format: int32
                 maximum: 32.0
                 type: integer
@@ -139,6 +190,7 @@ spec:
                 description: |-
                   Tiers of each node, in any order: their ranks order them. Tiers can be added and removed. On Kubernetes,
                   removing a tier replaces the nodes that hold records in it. A local cluster rejects the removal of such a tier.
+                  Required, except in an Edge pool, which has none.
                 items:
                   description: Reference to a StorageTier, with overrides for this pool.
                   properties:
@@ -169,11 +221,22 @@ spec:
                 x-kubernetes-list-type: map
             required:
             - cluster
-            - tiers
             type: object
             x-kubernetes-validations:
+            - message: 'layer cannot be changed: create a pool with another name'
+              rule: '(has(self.layer) ? self.layer : ''Active'') == (has(oldSelf.layer) ? oldSelf.layer : ''Active'')'
+            - message: tiers is required in an Active or Authority pool, and not allowed in an Edge pool
+              rule: has(self.tiers) == (self.layer != 'Edge')
             - message: 'too few nodes for the replication factor: replicas must be at least 3 for replication.data 2 (the default) or 3, at least 5 for data 5, and at least 1 for data 1, because each voter of a shard needs its own node'
-              rule: 'self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)'
+              rule: 'self.layer != ''Active'' || self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)'
+            - message: 'replicas must be 4 in an Authority pool: three data validators and one witness'
+              rule: self.layer != 'Authority' || self.replicas == 4
+            - message: an Edge pool needs a region and at least 1 replica
+              rule: self.layer != 'Edge' || (has(self.region) && self.replicas >= 1)
+            - message: region and cacheSize apply only to an Edge pool
+              rule: self.layer == 'Edge' || !(has(self.region) || has(self.cacheSize))
+            - message: archive and replication apply only to an Active pool
+              rule: self.layer == 'Active' || !(has(self.archive) || has(self.replication.shardSize) || self.replication.data != 2)
           status:
             description: Most recently observed state of the pool.
             properties:
@@ -227,6 +290,9 @@ spec:
                 format: int64
                 minimum: 0.0
                 type: integer
+              selector:
+                description: Label selector of the pool's pods, for the scale subresource. Kubernetes only.
+                type: string
             type: object
         required:
         - spec
@@ -241,6 +307,7 @@ spec:
     storage: true
     subresources:
       scale:
+        labelSelectorPath: .status.selector
         specReplicasPath: .spec.replicas
         statusReplicasPath: .status.replicas
       status: {}

@@ -1,11 +1,12 @@
-//! `delete`: an object; the last pool, if it holds data, only where somebody says that it is meant.
+//! `delete`: an object; the last Active pool or an Authority pool, if it holds data, only where somebody says that it is meant.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
     path::PathBuf,
 };
 
-use thermocline_crds::{Kind, Object};
+use thermocline_crds::v1alpha1::Layer;
+use thermocline_crds::{Extensible, Kind, Object};
 use thermocline_fleet::local::data_folders;
 
 use super::{Ended, fleet};
@@ -16,10 +17,10 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     let store = fleet::store(&layout);
     let deleting = || format!("deleting {kind}/{name}");
     let objects = store.list().map_err(fleet::failure(deleting()))?;
-    let exists = objects.iter().any(|object| object.kind() == kind && object.name() == name);
-    let is_pool = exists && kind == Kind::StoragePool;
-    let is_last = objects.iter().all(|object| object.kind() != kind || object.name() == name);
-    let folders = if is_pool && is_last { data_folders(&layout, name) } else { Vec::new() };
+    let layer = objects.iter().find(|object| object.kind() == kind && object.name() == name).and_then(layer_of);
+    let is_drained =
+        layer == Some(Layer::Active) && objects.iter().filter_map(layer_of).filter(Layer::is_active).count() > 1;
+    let folders = if layer.is_some() && !is_drained { data_folders(&layout, name) } else { Vec::new() };
     if !folders.is_empty() && !yes {
         let about = about(name, keys(&objects, name), &folders);
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -41,13 +42,20 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
             listed(&folders)
         ));
     }
-    if is_pool && !is_last {
+    if is_drained {
         context.printer.remark(
             "the pool's nodes will be drained into the other pools and removed; `thermoctl get tcn` shows the progress",
         );
     }
     fleet::remind(context, &layout);
     Ok(ExitCode::Success)
+}
+
+fn layer_of(object: &Object) -> Option<Layer> {
+    match object {
+        Object::StoragePool(pool) => Some(pool.extensions().layer),
+        _ => None,
+    }
 }
 
 /// The keys of a pool, as its nodes told last.

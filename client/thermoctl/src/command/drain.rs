@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thermocline_crds::v1alpha1::StorageNode;
+use thermocline_crds::v1alpha1::{LAYER_LABEL, StorageNode};
 use thermocline_crds::{Kind, Object, condition};
 use thermocline_fleet::local::SupervisorRecord;
 
@@ -18,12 +18,19 @@ pub(super) async fn run(context: &Context, arguments: &DrainArguments) -> Ended 
     let store = fleet::store(&layout);
     let mut object = find(&store.list().map_err(fleet::failure("reading the nodes"))?, node)?;
     object.spec.offline = !cancel;
+    // A validator is rebuilt under its name, so it never disappears.
+    let layer = object.metadata.labels.as_ref().and_then(|labels| labels.get(LAYER_LABEL));
+    let is_validator = layer.is_some_and(|layer| layer == "Authority");
     let attempted = || format!("draining {node}");
     store.apply(vec![Object::StorageNode(object)]).map_err(fleet::failure(attempted()))?;
     fleet::remind(context, &layout);
     // Without a supervisor it would be waited for in vain.
-    if *cancel || *no_wait || SupervisorRecord::alive(&layout).is_none() {
-        let does = if *cancel { "is no longer draining" } else { "is draining" };
+    if *cancel || *no_wait || is_validator || SupervisorRecord::alive(&layout).is_none() {
+        let does = match (cancel, is_validator) {
+            (true, _) => "is no longer draining",
+            (false, true) => "will be rebuilt from the other validators",
+            (false, false) => "is draining",
+        };
         let answer = serde_json::json!({ "node": node, "offline": !cancel });
         context
             .printer

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use thermocline_crds::{AuxiliaryKind, Kind, Object, v1alpha1::Tiering, validate};
+use thermocline_crds::{AuxiliaryKind, Extensible, Kind, Object, v1alpha1::Tiering, validate};
 use thermocline_fleet::chain;
 use thermocline_fleet::event::EventType;
 use thermocline_fleet::home::Change;
@@ -208,7 +208,9 @@ pub(super) fn refuse_idle(context: &Context, policies: &[Object]) -> Result<(), 
 
 /// Why a policy would govern nothing beside what is there; `None` where it would, or where there is no pool yet.
 fn idle(new: &Object, all: &[Object]) -> Option<String> {
-    let of_pools = all.iter().filter(|object| object.kind() == Kind::StoragePool).map(|pool| idle_in(pool, new, all));
+    let is_active =
+        |object: &&Object| matches!(object, Object::StoragePool(pool) if pool.extensions().layer.is_active());
+    let of_pools = all.iter().filter(is_active).map(|pool| idle_in(pool, new, all));
     let reasons: Vec<String> = of_pools.collect::<Option<_>>()?;
     (!reasons.is_empty()).then(|| reasons.join("; "))
 }

@@ -68,7 +68,7 @@ pub(super) fn run_in_pod(
 /// `host:kvport:adminport,...` of the store's nodes, as they tell it.
 fn endpoints(nodes: &Value, store: &str) -> String {
     let ours = nodes["items"].as_array().into_iter().flatten().filter(|node| node["spec"]["cluster"] == store);
-    let reached = ours.filter_map(|node| {
+    let reached = ours.filter(is_active).filter_map(|node| {
         let admin = node["status"]["adminAddress"].as_str()?.rsplit_once(':')?.1;
         Some(format!("{}:{admin}", node["status"]["kvAddress"].as_str()?))
     });
@@ -97,13 +97,18 @@ fn chosen(clusters: &Value, named: Option<&str>) -> Result<String, CommandError>
     }
 }
 
+/// Whether a pod or a StorageNode belongs to the Active layer.
+fn is_active(object: &&Value) -> bool {
+    object["metadata"]["labels"][thermocline_crds::v1alpha1::LAYER_LABEL].is_null()
+}
+
 /// The first pod that is ready.
 fn ready(pods: &Value) -> Option<&str> {
     let is_ready = |pod: &&Value| {
         let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         conditions.into_iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
     };
-    pods["items"].as_array()?.iter().find(is_ready)?["metadata"]["name"].as_str()
+    pods["items"].as_array()?.iter().filter(is_active).find(is_ready)?["metadata"]["name"].as_str()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-# expect: spec.tiers: is required
+# expect: tiers is required
 apiVersion: thermocline.dev/v1alpha1
 kind: StoragePool
 metadata:

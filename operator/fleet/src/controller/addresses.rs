@@ -33,11 +33,6 @@ impl Addresses {
         }
     }
 
-    /// The current address of a node.
-    pub(super) fn of(&self, node: &str) -> Option<IpAddr> {
-        self.current.get(node).map(|(address, _)| *address)
-    }
-
     /// A node other than `node` whose name may still resolve to its previous address.
     pub(super) fn stale_beside(&self, node: &str) -> Option<&str> {
         let mut others = self.current.iter().filter(|(other, _)| *other != node);
@@ -66,7 +61,6 @@ mod tests {
         addresses.update(at([1, 2]));
         assert_eq!(addresses.stale_beside("main-1"), None);
         addresses.update(at([3, 2]));
-        assert_eq!(addresses.of("main-0"), Some([10, 0, 0, 3].into()));
         assert_eq!([addresses.stale_beside("main-0"), addresses.stale_beside("main-1")], [None, Some("main-0")]);
         assert_eq!([addresses.is_unreported("main-1"), addresses.is_unreported("main-1")], [true, false]);
         tokio::time::advance(DNS_CACHE).await;

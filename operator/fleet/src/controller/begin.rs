@@ -21,7 +21,8 @@ impl<H: Home> Controller<H> {
         }
         // Also those of pools that are not declared now, where they could have the data.
         let counts = |node: &String| self.memory.has_begun || desired.nodes.contains_key(node);
-        let listed: Vec<String> = roster::listed(&self.memory.rosters).filter(counts).collect();
+        let is_active = |node: &String| roster::is_active(&self.memory.rosters, node);
+        let listed: Vec<String> = roster::listed(&self.memory.rosters).filter(is_active).filter(counts).collect();
         let nodes: Vec<&str> = listed.iter().map(String::as_str).collect();
         let Some(cluster) = super::secure::cluster(objects) else { return Ok(false) };
         let name = cluster.metadata.name.clone().unwrap_or_default();

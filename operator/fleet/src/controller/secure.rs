@@ -55,14 +55,16 @@ impl<H: Home> Controller<H> {
         observed: &BTreeMap<String, Observed>,
     ) -> Result<(), H::Error> {
         let Some(cluster) = cluster(objects) else { return Ok(()) };
-        let heard = self.watches.heard();
+        let mut heard = self.watches.heard();
+        heard.append(&mut self.layers.watches.heard());
         let target = |(name, node): (&String, &DesiredNode)| {
             let uri = runs(observed, name).then(|| self.admin_uri(&node.run_as_seen(observed.get(name))));
             let started =
                 heard.get(name).and_then(|(status, at)| at.checked_sub(Duration::from_millis(status.uptime_ms)));
             (name.clone(), Target { uri, started })
         };
-        let targets = desired.nodes.iter().filter(|(_, node)| node.run.is_secured()).map(target).collect();
+        let nodes = desired.nodes.iter().chain(&self.layers.nodes);
+        let targets = nodes.filter(|(_, node)| node.run.is_secured()).map(target).collect();
         self.security.deliver(targets);
         self.security.describe_users(&*self.home, cluster, (self.clock)()).await
     }

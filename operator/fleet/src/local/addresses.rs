@@ -24,7 +24,8 @@ pub fn taken_addresses<'a>(runs: impl Iterator<Item = &'a NodeRun>) -> Vec<Taken
     let mut taken = Vec::new();
     for run in runs {
         let listen = &run.config.listen;
-        for (listener, address) in [("kv", listen.kv), ("admin", listen.admin), ("http", listen.http)] {
+        let listeners = [("kv", listen.kv), ("admin", listen.admin), ("http", listen.http)];
+        for (listener, address) in listeners.into_iter().chain(run.redis().map(|address| ("redis", address))) {
             if let Err(error) = TcpListener::bind(address) {
                 taken.push(TakenAddress { node: run.name.clone(), listener, address, reason: error.kind() });
             }

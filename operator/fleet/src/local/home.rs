@@ -24,7 +24,7 @@ use super::node_process::NodeProcess;
 use super::object_store::{ObjectStore, StoreError};
 use super::one_machine::OneMachine;
 use super::process::{self, Started};
-use super::{AuxiliaryStore, SecretStore};
+use super::{AuxiliaryStore, NodeAddresses, SecretStore};
 use crate::event::Event;
 use crate::home::{Change, Ended, GOOD_RUN, Home, NodeRun, Observed, Place, Placement, Presence};
 use crate::revision::Memory;
@@ -251,6 +251,7 @@ impl LocalHome {
         }
         let mut command = Command::new(&self.program);
         command.args(NodeProcess::arguments(&self.layout, &run.name));
+        command.args(run.overrides().iter().map(|value| format!("--set={value}")));
         if run.is_secured() {
             let directory = self.layout.secrets().join(bundle_secret(&run.config.cluster));
             // The value of `--set` is YAML, and ends at a semicolon.
@@ -419,6 +420,10 @@ impl Home for LocalHome {
 
     async fn publish(&self, runs: &[NodeRun]) -> Result<(), LocalHomeError> {
         Ok(endpoints::write(&self.layout.endpoints(), runs)?)
+    }
+
+    async fn publish_layers(&self, runs: &[&NodeRun]) -> Result<(), LocalHomeError> {
+        NodeAddresses::write(&self.layout, runs).map_err(failed("write", &self.layout.layers()))
     }
 
     fn is_published(&self) -> bool {

@@ -48,7 +48,7 @@ pub(super) fn start_with(folder: &Path, run: &NodeRun) -> io::Result<()> {
     // One that cannot be read is nothing to go back to.
     let kept = read(folder).ok().flatten();
     let (before, ready) = (folder.join(BEFORE_FILE), folder.join(READY_FILE));
-    match kept.filter(|kept| run_of(kept.clone(), "").fingerprint != run.fingerprint) {
+    match kept.filter(|kept| run_of(kept.clone(), &run.runs_in).fingerprint != run.fingerprint) {
         Some(other) => {
             write(&before, &other)?;
             gone(fs::remove_file(ready))?;
@@ -72,7 +72,7 @@ pub(super) fn refresh(folder: &Path, run: &NodeRun) -> io::Result<()> {
         return Ok(());
     }
     let kept = read(folder).ok().flatten();
-    if kept.is_some_and(|kept| run_of(kept, "").fingerprint != run.fingerprint) {
+    if kept.is_some_and(|kept| run_of(kept, &run.runs_in).fingerprint != run.fingerprint) {
         return Ok(());
     }
     start_with(folder, run)

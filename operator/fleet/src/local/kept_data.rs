@@ -67,5 +67,5 @@ fn node_folders(layout: &Layout) -> Vec<PathBuf> {
 }
 
 fn has_store(kept: Option<&NodeConfig>) -> bool {
-    kept.is_some_and(|kept| kept.root.as_ref().is_none_or(|root| root.exists()))
+    kept.is_some_and(|kept| !kept.tiers.is_empty() && kept.root.as_ref().is_none_or(|root| root.exists()))
 }

@@ -137,6 +137,7 @@ impl Layout {
         }
         for file in [
             self.endpoints(),
+            self.layers(),
             self.events(),
             self.memory(),
             self.objects_lock(),
@@ -209,6 +210,12 @@ impl Layout {
     #[must_use]
     pub fn endpoints(&self) -> PathBuf {
         self.root.join("endpoints.yaml")
+    }
+
+    /// The addresses of the nodes of all layers.
+    #[must_use]
+    pub fn layers(&self) -> PathBuf {
+        self.root.join("layers.yaml")
     }
 
     /// The events.

@@ -10,6 +10,7 @@
 //! nodes/NAME/        node.yaml (node.before.yaml, see `kept_config`), node.log, ready.json, root/ and tiers/TIER/ of each node
 //! run/NAME.json      the process of each node: its id and when it started
 //! endpoints.yaml     where clients find the nodes
+//! layers.yaml        the addresses of all nodes, including edges, validators and Redis listeners
 //! events.jsonl       what happened, the last thousand or so
 //! memory.json        what the fleet must remember over a restart of itself
 //! supervisor.*       lock, process and log of the supervisor
@@ -28,6 +29,7 @@ mod kept_data;
 mod layout;
 mod lock;
 mod logs;
+mod node_addresses;
 mod node_process;
 mod object_store;
 mod one_machine;
@@ -44,6 +46,7 @@ pub use kept_data::data_folders;
 pub use layout::{HomeSettings, Layout, LayoutError, Purpose};
 pub use lock::{LockError, SupervisorLock, SupervisorRecord};
 pub use logs::last_words;
+pub use node_addresses::NodeAddresses;
 pub use node_process::NodeProcess;
 pub use object_store::{ObjectStore, StoreError};
 pub use one_machine::OneMachine;

@@ -207,4 +207,12 @@ impl<P: Placement> Placement for Secured<'_, P> {
     fn misfit(&self, node: &str, tiers: &[ValidatedTier]) -> Option<String> {
         self.inner.misfit(node, tiers)
     }
+
+    fn layer_host(&self, node: &str) -> Option<String> {
+        self.inner.layer_host(node)
+    }
+
+    fn load_balancer(&self) -> Option<String> {
+        self.inner.load_balancer()
+    }
 }

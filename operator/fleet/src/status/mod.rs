@@ -14,7 +14,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use thermocline_crds::condition::{self, ConditionType, Verdict};
 use thermocline_crds::quantity::ByteSize;
 use thermocline_crds::reasons::Reason;
-use thermocline_crds::v1alpha1::{MigrationStatus, StorageCluster, StorageNode, StorageNodeSpec, StoragePool};
+use thermocline_crds::v1alpha1::{
+    LAYER_LABEL, Layer, MigrationStatus, StorageCluster, StorageNode, StorageNodeSpec, StoragePool,
+};
 use thermocline_crds::{Kind, Object};
 use thermocline_node_config::memory_shortfall;
 use thermocline_planner::RefusalKind;
@@ -23,6 +25,7 @@ use thermocline_proto::v1;
 use crate::copies;
 use crate::desired::{Desired, DesiredNode};
 use crate::home::{Observed, Presence};
+use crate::layers::nodes::QUORUM;
 use crate::migration::Step;
 use crate::rebalance::Balance;
 use crate::reconcile::{Plan, serves};
@@ -88,8 +91,10 @@ pub fn told(objects: &[Object], view: View<'_>) -> Vec<Object> {
 }
 
 fn new_node(name: &str, node: &DesiredNode) -> StorageNode {
+    let layer = Some(node.run.layer()).filter(|layer| !layer.is_active());
+    let labels = layer.map(|layer| [(LAYER_LABEL.to_owned(), format!("{layer:?}"))].into());
     StorageNode {
-        metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
+        metadata: ObjectMeta { name: Some(name.to_owned()), labels, ..ObjectMeta::default() },
         spec: StorageNodeSpec {
             cluster: node.run.config.cluster.clone(),
             pool: node.pool.clone(),
@@ -152,6 +157,8 @@ impl View<'_> {
         self.set(to, ConditionType::Ready, ready, generation);
         let available = if up.is_empty() {
             said(false, Reason::NoNodeReady, "no node is serving")
+        } else if let Some(why) = self.outage(nodes) {
+            said(false, Reason::NodesNotReady, why)
         } else {
             said(true, Reason::AsDeclared, format!("{} of {} nodes are serving", up.len(), nodes.len()))
         };
@@ -174,6 +181,19 @@ impl View<'_> {
             said(true, reason, troubles.join("; "))
         };
         self.set(to, ConditionType::Degraded, degraded, generation);
+    }
+
+    /// Why a group of nodes is unavailable although some of them serve.
+    fn outage(&self, nodes: &[(&String, &DesiredNode)]) -> Option<&'static str> {
+        let serving = |layer| {
+            let of_layer: Vec<_> = nodes.iter().copied().filter(|(_, node)| node.run.layer() == layer).collect();
+            (!of_layer.is_empty()).then(|| self.serving(&of_layer).0.len())
+        };
+        match (serving(Layer::Active), serving(Layer::Authority)) {
+            (Some(0), _) => Some("no Active node is serving"),
+            (None, Some(..QUORUM)) => Some("fewer than 3 validators are serving"),
+            _ => None,
+        }
     }
 
     fn runs_as_declared(&self, name: &str, node: &DesiredNode) -> bool {
@@ -205,7 +225,8 @@ impl View<'_> {
                 continue;
             }
             let confirmed = self.statuses.get(*name).is_some_and(|status| {
-                status.policy_generation == node.policy.generation && status.tiers_generation == node.tiers.generation
+                let applied = (status.policy_generation, status.tiers_generation);
+                applied == (node.policy.generation, node.tiers.generation) || !node.run.layer().is_active()
             });
             if !self.runs_as_declared(name, node) || !confirmed {
                 waiting.push(format!("{name} is being reconciled with the spec"));
@@ -213,11 +234,12 @@ impl View<'_> {
         }
         // Until the cluster has begun nobody takes a key.
         let is_led = self.statuses.values().flat_map(|status| &status.shards).any(|shard| shard.leads);
+        let needs_no_shards = !nodes.is_empty() && nodes.iter().all(|(_, node)| !node.run.layer().is_active());
         let serving = copies::serving(self.statuses);
         let lacking = nodes.iter().map(|(name, node)| copies::lacking(node, self.statuses.get(*name), &serving));
         let lacking: usize = lacking.sum();
         match (is_led, lacking) {
-            _ if !waiting.is_empty() => {}
+            _ if !waiting.is_empty() || needs_no_shards => {}
             (false, _) => waiting.push("no shard has a leader yet".to_owned()),
             (true, 0) => {}
             (true, 1) => waiting.push("a shard has fewer replicas than declared".to_owned()),
@@ -234,7 +256,8 @@ impl View<'_> {
         status.observed_generation = generation;
         status.cluster_id = cluster.metadata.uid.clone();
         status.nodes = Some(format!("{}/{}", self.whole(&nodes), nodes.len()));
-        let reached = nodes.iter().map(|(name, node)| node.run_as_seen(self.observed.get(*name)).reach().kv);
+        let active = nodes.iter().filter(|(_, node)| node.run.layer().is_active());
+        let reached = active.map(|(name, node)| node.run_as_seen(self.observed.get(*name)).reach().kv);
         status.endpoints = reached.collect();
         status.pools = Some(count(pools.len() as u64));
         if let Some(balance) = self.balance {
@@ -277,7 +300,8 @@ impl View<'_> {
 
 /// Names the minimum where the nodes of a pool are given less memory. They run all the same.
 fn memory_too_small(nodes: &[(&String, &DesiredNode)]) -> Option<String> {
-    let limits = nodes.iter().filter_map(|(_, node)| node.run.config.memory_limit.as_ref()?.parse::<ByteSize>().ok());
+    let with_engine = nodes.iter().filter(|(_, node)| node.run.layer() != Layer::Edge);
+    let limits = with_engine.filter_map(|(_, node)| node.run.config.memory_limit.as_ref()?.parse::<ByteSize>().ok());
     let shortfall = memory_shortfall(limits.map(ByteSize::bytes).min()?)?;
     Some(format!("resources.limits.memory: {shortfall}"))
 }

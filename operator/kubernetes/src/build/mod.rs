@@ -1,6 +1,7 @@
 //! The objects of Kubernetes that a cluster's nodes are made of. Pure: the home applies what is built here.
 
 mod configuration;
+mod layers;
 mod network;
 mod place;
 mod pod;
@@ -13,12 +14,13 @@ mod surroundings;
 mod volumes;
 
 pub use configuration::{configuration, memory, node_config};
+pub use layers::{layer_budgets, layer_services};
 pub use network::{external_service, network_policy};
-pub use place::{dns_names, place};
+pub use place::{dns_names, place, qualified};
 pub use pod::{CONTAINER, NodePod, User, pod};
 pub use pruning::missing_annotations;
 pub use quota::QuotaExceeded;
-pub use services::{budget, services};
+pub use services::{budget, services, with_redis};
 pub use surroundings::Surroundings;
 pub use volumes::{ClaimNames, Fate, claims, fate, shortfall};
 

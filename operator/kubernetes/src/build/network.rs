@@ -9,11 +9,11 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use thermocline_crds::v1alpha1::{ExternalService, NetworkRules, NetworkSource, ServiceType};
 
 use super::Owner;
-use crate::names::{self, labels};
+use crate::names::{self, NAME_LABEL, labels};
 
 /// Ports are named, so that the policy stays right while `spec.listeners` changes. Metrics and probes are open to all.
-pub fn network_policy(owner: &Owner, rules: &NetworkRules, operator_namespace: &str) -> NetworkPolicy {
-    let nodes = selector(labels(&owner.cluster, None));
+pub fn network_policy(owner: &Owner, rules: &NetworkRules, operator_namespace: &str, has_redis: bool) -> NetworkPolicy {
+    let nodes = selector(labels(&owner.cluster, None).into_iter().filter(|(label, _)| label != NAME_LABEL));
     let operator = selector([("app.kubernetes.io/name".to_owned(), "thermocline-operator".to_owned())]);
     let mut ingress = vec![
         rule(&["kv", "admin", "peer"], Some(vec![pods(None, nodes.clone())])),
@@ -23,7 +23,8 @@ pub fn network_policy(owner: &Owner, rules: &NetworkRules, operator_namespace: &
     let clients = rules.clients.clone().unwrap_or_else(|| vec![NetworkSource::default()]);
     // A rule with an empty list of sources would admit everyone.
     if !clients.is_empty() {
-        ingress.push(rule(&["kv"], Some(clients.into_iter().map(peer).collect())));
+        let ports: &[&str] = if has_redis { &["kv", "redis"] } else { &["kv"] };
+        ingress.push(rule(ports, Some(clients.into_iter().map(peer).collect())));
     }
     let spec = NetworkPolicySpec {
         pod_selector: Some(nodes),
@@ -89,7 +90,7 @@ mod tests {
 
     fn client_sources(rules: Value) -> Value {
         let owner = Owner { namespace: "data".to_owned(), cluster: "demo".to_owned(), reference: None };
-        let policy = network_policy(&owner, &serde_json::from_value(rules).unwrap(), "system");
+        let policy = network_policy(&owner, &serde_json::from_value(rules).unwrap(), "system", false);
         json!(policy.spec.unwrap().ingress.unwrap()[3..].iter().map(|rule| &rule.from).collect::<Vec<_>>())
     }
 

@@ -22,7 +22,11 @@ pub fn place(namespace: &str, cluster: &str, node: &str, surroundings: Surroundi
 /// The names of a cluster's Services and pods, in every form that DNS resolves. `CLUSTER.NAMESPACE.svc` is the first.
 pub fn dns_names(namespace: &str, cluster: &str) -> Vec<String> {
     let nodes = nodes_service(cluster);
-    let qualified = |name: &str| [".svc", ".svc.cluster.local", ""].map(|suffix| format!("{name}.{namespace}{suffix}"));
-    let names = [cluster, &nodes, &format!("*.{nodes}")].map(qualified).into_iter().flatten();
+    let names = [cluster, &nodes, &format!("*.{nodes}")].map(|name| qualified(namespace, name)).into_iter().flatten();
     names.chain([cluster.to_owned(), nodes]).collect()
+}
+
+/// The forms of a name that resolve from other namespaces.
+pub fn qualified(namespace: &str, name: &str) -> [String; 3] {
+    [".svc", ".svc.cluster.local", ""].map(|suffix| format!("{name}.{namespace}{suffix}"))
 }

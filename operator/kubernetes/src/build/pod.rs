@@ -18,7 +18,7 @@ use thermocline_fleet::roster::pool_of;
 use thermocline_node_config::SECURITY_DIRECTORY_KEY;
 
 use super::configuration::{FILE, ZONE};
-use super::{ClaimNames, Owner, security};
+use super::{ClaimNames, Owner, layers, security};
 use crate::names::{FINGERPRINT, POOL_LABEL, labels, nodes_service};
 
 /// Where a node finds what it is told, its log, and its tiers.
@@ -119,6 +119,7 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
     if run.is_secured() {
         security::mount_bundle(&mut spec, &owner.cluster);
     }
+    layers::separate(&mut metadata, &mut spec, &owner.cluster, run);
     let built = Pod { metadata, spec: Some(spec), ..Pod::default() };
     let mut pod = with_processor(match made_of.template.clone() {
         None => built,
@@ -192,8 +193,13 @@ fn tolerated(taint: &str) -> Toleration {
 
 fn container(run: &NodeRun, made_of: &NodePod<'_>) -> Container {
     let listen = &run.config.listen;
-    let ports =
-        [("kv", Some(listen.kv)), ("admin", Some(listen.admin)), ("http", Some(listen.http)), ("peer", listen.peer)];
+    let ports = [
+        ("kv", Some(listen.kv)),
+        ("admin", Some(listen.admin)),
+        ("http", Some(listen.http)),
+        ("peer", listen.peer),
+        ("redis", run.redis()),
+    ];
     let port = |(name, at): (&str, Option<std::net::SocketAddr>)| {
         Some(ContainerPort {
             name: Some(name.to_owned()),
@@ -234,10 +240,12 @@ fn environment(run: &NodeRun) -> Vec<EnvVar> {
     let from = EnvVarSource { config_map_key_ref: Some(zone), ..EnvVarSource::default() };
     let plain =
         |name: &str, value: &str| EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None };
-    let secured = run.is_secured().then(|| format!(";{SECURITY_DIRECTORY_KEY}={}", security::DIRECTORY));
+    let zone = run.config.shards.as_ref().map(|_| r#"shards.zone="$(ZONE)""#.to_owned());
+    let secured = run.is_secured().then(|| format!("{SECURITY_DIRECTORY_KEY}={}", security::DIRECTORY));
+    let settings: Vec<String> = zone.into_iter().chain(secured).chain(run.overrides()).collect();
     vec![
         EnvVar { name: "ZONE".to_owned(), value: None, value_from: Some(from) },
-        plain(SETTINGS, &format!(r#"shards.zone="$(ZONE)"{}"#, secured.unwrap_or_default())),
+        plain(SETTINGS, &settings.join(";")),
         plain("THERMOCLINE_LOG_FORMAT", "json"),
     ]
 }
@@ -267,7 +275,7 @@ fn volumes(run: &NodeRun, made_of: &NodePod<'_>) -> Vec<Volume> {
         ConfigMapVolumeSource { name: run.name.clone(), items: Some(vec![file]), ..ConfigMapVolumeSource::default() };
     let told = Volume { name: CONFIGURATION_VOLUME.to_owned(), config_map: Some(told), ..Volume::default() };
     let tiers = tiers(run, made_of);
-    let root = (!tiers.contains(&made_of.root_tier)).then_some(made_of.root_tier);
+    let root = (run.config.root.is_some() && !tiers.contains(&made_of.root_tier)).then_some(made_of.root_tier);
     tiers.into_iter().chain(root).map(tier).chain([told]).collect()
 }
 
@@ -286,11 +294,8 @@ fn mounts(run: &NodeRun, made_of: &NodePod<'_>) -> Vec<VolumeMount> {
         ..VolumeMount::default()
     };
     let tiers = tiers(run, made_of).into_iter().map(|tier| mount(tier, format!("{TIERS}/{tier}"), Some("tier")));
-    let others = [
-        mount(made_of.root_tier, ROOT.to_owned(), Some("root")),
-        mount(CONFIGURATION_VOLUME, CONFIGURATION.to_owned(), None),
-    ];
-    tiers.chain(others).collect()
+    let root = run.config.root.as_ref().map(|_| mount(made_of.root_tier, ROOT.to_owned(), Some("root")));
+    tiers.chain(root).chain([mount(CONFIGURATION_VOLUME, CONFIGURATION.to_owned(), None)]).collect()
 }
 
 /// Nodes in one place are lost together. So a new one goes to where there are fewer of them; unless it may go anywhere, it waits for that.

@@ -35,6 +35,19 @@ pub fn services(owner: &Owner, listen: &Listen) -> [Service; 2] {
     [service(nodes_service(&owner.cluster), nodes), service(owner.cluster.clone(), clients)]
 }
 
+/// Adds the Redis port to a Service for clients. Its target is named, so that it leaves out pods that do not have it yet.
+pub fn with_redis(mut service: Service, port: Option<u16>) -> Service {
+    let port = port.map(|port| ServicePort {
+        name: Some("redis".to_owned()),
+        port: port.into(),
+        target_port: Some(IntOrString::String("redis".to_owned())),
+        app_protocol: Some("tcp".to_owned()),
+        ..ServicePort::default()
+    });
+    service.spec.get_or_insert_default().ports.get_or_insert_default().extend(port);
+    service
+}
+
 /// Keeps nodes from being evicted. As a number of those that stay: Kubernetes cannot count the others where no object with a scale
 /// owns them.
 pub fn budget(owner: &Owner, protection: &Protection) -> PodDisruptionBudget {

@@ -49,7 +49,8 @@ fn the_manifests_of_the_quick_start_become_these_objects() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart");
     let files = ["cluster", "tiers", "pool", "policy"]
         .map(|name| std::fs::read_to_string(format!("{folder}/{name}.yaml")).unwrap());
-    let objects = thermocline_crds::validate::manifest(&files.join("\n---\n")).unwrap();
+    // The released quick start had no Redis port.
+    let objects = thermocline_crds::validate::manifest(&files.join("\n---\n").replace("redis: 6379", "")).unwrap();
     let objects: Vec<_> = objects.into_iter().map(|located| located.object).collect();
     let desired = desired(&objects, &Pods, &mut Memory::default());
     assert_eq!(Vec::from_iter(desired.nodes.keys()), ["main-0", "main-1", "main-2"]);
@@ -217,4 +218,36 @@ fn a_configuration_is_read_as_it_was_written() {
     let written = configuration(&owner(), &node(), Some("zone-a")).unwrap();
     assert_eq!(node_config(&written), Some(node()));
     assert_eq!(written.data.unwrap()["zone"], "zone-a");
+}
+
+#[test]
+fn services_and_budgets_select_only_the_pods_of_their_layer() {
+    let objects = thermocline_crds::validate::manifest(include_str!("../../../../crds/tests/corpus/good/layers.yaml"));
+    let objects: Vec<_> = objects.unwrap().into_iter().map(|located| located.object).collect();
+    let nodes = desired(&objects, &Pods, &mut Memory::default()).nodes;
+    let (owner, runs) = (owner(), Vec::from_iter(nodes.values().map(|node| &node.run)));
+    let pod_of = |name: &str| pod(&owner, &nodes[name].run, &NodePod { root_tier: "hot", ..NodePod::default() });
+    let selected = |selector: Option<std::collections::BTreeMap<String, String>>| {
+        let matches = |name: &&str| {
+            let labels = pod_of(name).metadata.labels.unwrap();
+            selector.iter().flatten().all(|(label, value)| labels.get(label) == Some(value))
+        };
+        Vec::from_iter(["main-0", "edge-3", "ledger-5"].into_iter().filter(matches)).join(" ")
+    };
+    let all = services(&owner, &node().listen).into_iter().chain(layer_services(&owner, &runs));
+    let all =
+        all.map(|service| format!("{}: {}", service.metadata.name.unwrap(), selected(service.spec.unwrap().selector)));
+    assert_eq!(
+        Vec::from_iter(all),
+        ["demo-nodes: main-0", "demo: main-0", "demo-layers: edge-3 ledger-5", "demo-edge: edge-3"]
+    );
+    let budgets = layer_budgets(&owner, &runs).into_iter().map(|budget| budget.spec.unwrap());
+    let budgets = budgets.map(|spec| (selected(spec.selector.unwrap().match_labels), spec.min_available));
+    assert_eq!(serde_json::json!(Vec::from_iter(budgets)), serde_json::json!([["edge-3", 1], ["ledger-5", 3]]));
+    let policy = network_policy(&owner, &serde_json::from_str("{}").unwrap(), "system", true).spec.unwrap();
+    assert_eq!(selected(policy.pod_selector.unwrap().match_labels), "main-0 edge-3 ledger-5");
+    assert_eq!(serde_json::json!(policy.ingress)[3]["ports"][1]["port"], "redis");
+    assert!(
+        pod_of("edge-3").spec.unwrap().volumes.unwrap().iter().all(|volume| volume.persistent_volume_claim.is_none())
+    );
 }

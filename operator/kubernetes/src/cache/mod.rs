@@ -47,7 +47,7 @@ pub type ClusterKey = (String, String);
 pub struct Cache {
     pub(crate) clusters: Watched<Extended<StorageCluster>>,
     pub(crate) tiers: Watched<StorageTier>,
-    pub(crate) pools: Watched<StoragePool>,
+    pub(crate) pools: Watched<Extended<StoragePool>>,
     pub(crate) nodes: Watched<StorageNode>,
     pub(crate) policies: Watched<MigrationPolicy>,
     pub(crate) migrations: Watched<Migration>,
@@ -107,7 +107,7 @@ impl Cache {
         let cache = Self {
             clusters: follow!(Extended<StorageCluster>, all(), |cluster| Some(cluster.name_any())),
             tiers: follow!(StorageTier, all(), |tier| Some(tier.spec.cluster.clone())),
-            pools: follow!(StoragePool, all(), |pool| Some(pool.spec.cluster.clone())),
+            pools: follow!(Extended<StoragePool>, all(), |pool| Some(pool.spec.cluster.clone())),
             nodes: follow!(StorageNode, all(), |node| Some(node.spec.cluster.clone())),
             policies: follow!(MigrationPolicy, all(), |policy| Some(policy.spec.cluster.clone())),
             migrations: follow!(Migration, all(), |migration| Some(migration.spec.cluster.clone())),

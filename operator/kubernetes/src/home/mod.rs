@@ -2,9 +2,11 @@
 
 mod auxiliary;
 mod error;
+mod layers;
 mod network;
 mod objects;
 mod observe;
+mod placement;
 mod pods;
 mod secrets;
 mod sightings;
@@ -26,18 +28,18 @@ use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use thermocline_crds::v1alpha1::{StorageCluster, StorageNode, ValidatedPool, ValidatedTier};
+use thermocline_crds::v1alpha1::{StorageCluster, StorageNode};
 use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
 use thermocline_fleet::desired::run_of;
 use thermocline_fleet::event::{Event, EventType as Told};
-use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Place, Placement, Protection};
+use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Protection};
 use thermocline_fleet::revision::Memory;
 use thermocline_fleet::roster::{Roster, place_of};
 use thermocline_node_config::NodeConfig;
 use thermocline_security::Files;
 use tokio::time::Instant;
 
-use crate::build::{self, Owner, Surroundings};
+use crate::build::{self, Owner};
 use crate::cache::{Cache, ClusterKey};
 use crate::events::{self, Events};
 use crate::metrics::Metrics;
@@ -255,17 +257,6 @@ fn is_of_a_namespace_that_goes(status: &kube::core::Status) -> bool {
     causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")
 }
 
-impl Placement for KubernetesHome {
-    fn place(&self, node: &str, _: u32, pool: &ValidatedPool) -> Place {
-        let surroundings = Surroundings { image: self.image(), template: pool.pod_template.as_deref().cloned() };
-        build::place(&self.namespace, &self.cluster, node, surroundings)
-    }
-
-    fn misfit(&self, node: &str, tiers: &[ValidatedTier]) -> Option<String> {
-        self.misfit_of(node, tiers)
-    }
-}
-
 impl Home for KubernetesHome {
     type Error = HomeError;
 
@@ -408,13 +399,17 @@ impl Home for KubernetesHome {
 
     async fn publish(&self, runs: &[NodeRun]) -> Result<(), HomeError> {
         let Some(run) = runs.first() else { return Ok(()) };
-        let owner = self.owner();
-        for service in build::services(&owner, &run.config.listen) {
+        let [nodes, clients] = build::services(&self.owner(), &run.config.listen);
+        for service in [nodes, build::with_redis(clients, run.redis().map(|address| address.port()))] {
             self.may_make(&service).await?;
             let written = self.put(&service).await?;
             self.cache.services.catch_up(&written.metadata.into_response_partial()).await;
         }
         Ok(())
+    }
+
+    async fn publish_layers(&self, runs: &[&NodeRun]) -> Result<(), HomeError> {
+        self.apply_layer_objects(runs).await
     }
 
     async fn protect(&self, protection: &Protection) -> Result<(), HomeError> {
@@ -497,7 +492,7 @@ impl Home for KubernetesHome {
     }
 
     fn dns_names(&self) -> Vec<String> {
-        build::dns_names(&self.namespace, &self.cluster)
+        [build::dns_names(&self.namespace, &self.cluster), self.layer_dns_names()].concat()
     }
 
     async fn event(&self, event: Event) -> Result<(), HomeError> {

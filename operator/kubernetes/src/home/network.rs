@@ -41,9 +41,10 @@ impl KubernetesHome {
             return;
         }
         let (spec, owner, operator) = (cluster.extensions(), self.owner(), self.client.default_namespace());
-        let policy = spec.network_policy.map(|rules| build::network_policy(&owner, &rules, operator));
+        let (kv, redis) = (cluster.spec.listeners.kv, spec.listeners.redis);
+        let policy = spec.network_policy.map(|rules| build::network_policy(&owner, &rules, operator, redis.is_some()));
         let service =
-            spec.external_service.map(|service| build::external_service(&owner, service, cluster.spec.listeners.kv));
+            spec.external_service.map(|service| build::with_redis(build::external_service(&owner, service, kv), redis));
         let outcome = async {
             self.apply_or_delete(policies, &policy_name, policy).await?;
             self.apply_or_delete(services, &service_name, service).await
@@ -52,7 +53,7 @@ impl KubernetesHome {
         *self.network.lock() = NetworkState { applied: problem.is_none().then(observe), problem };
     }
 
-    async fn apply_or_delete<K>(
+    pub(super) async fn apply_or_delete<K>(
         &self,
         cache: &Watched<PartialObjectMeta<K>>,
         name: &str,

@@ -17,7 +17,7 @@ use thermocline_fleet::status;
 
 use super::{HomeError, KubernetesHome, failed};
 use crate::cache::{ClusterKey, Watched};
-use crate::names::{CLUSTER_ID_LABEL, MANAGER};
+use crate::names::{CLUSTER_ID_LABEL, CLUSTER_LABEL, MANAGER, POOL_LABEL};
 
 /// What all of our kinds are.
 pub(super) trait Ours:
@@ -37,7 +37,7 @@ impl Ours for StorageUser {}
 impl Ours for Backup {}
 impl Ours for BackupSchedule {}
 impl Ours for StorageTier {}
-impl Ours for StoragePool {}
+impl Ours for Extended<StoragePool> {}
 impl Ours for StorageNode {}
 impl Ours for MigrationPolicy {}
 impl Ours for Migration {}
@@ -50,7 +50,7 @@ impl KubernetesHome {
         objects.extend(cluster.map(|cluster| Object::StorageCluster(self.with_the_id_of_its_data(&cluster))));
         let key = self.key();
         objects.extend(of(&self.cache.tiers, &key, Object::StorageTier));
-        objects.extend(of(&self.cache.pools, &key, Object::StoragePool));
+        objects.extend(of(&self.cache.pools, &key, |pool| Object::StoragePool(pool.into_inner())));
         objects.extend(of(&self.cache.nodes, &key, Object::StorageNode));
         objects.extend(of(&self.cache.policies, &key, Object::MigrationPolicy));
         objects.extend(of(&self.cache.migrations, &key, Object::Migration));
@@ -90,7 +90,7 @@ impl KubernetesHome {
         match object {
             Object::StorageCluster(object) => self.tell(&self.cache.clusters, &object.into()).await,
             Object::StorageTier(object) => self.tell(&self.cache.tiers, &object).await,
-            Object::StoragePool(object) => self.tell(&self.cache.pools, &object).await,
+            Object::StoragePool(object) => self.tell(&self.cache.pools, &object.into()).await,
             Object::MigrationPolicy(object) => self.tell(&self.cache.policies, &object).await,
             Object::Migration(object) => {
                 let before = self.cache.migrations.get(&self.namespace, &object.name_any());
@@ -101,7 +101,9 @@ impl KubernetesHome {
             }
             Object::StorageNode(mut object) => {
                 if self.cache.nodes.get(&self.namespace, &object.name_any()).is_none() {
+                    let labels = std::mem::take(object.labels_mut());
                     object.metadata = self.owner().metadata(object.name_any(), Some(&object.name_any()));
+                    object.labels_mut().extend(labels);
                     self.make(&self.cache.nodes, &object).await?;
                 }
                 self.tell(&self.cache.nodes, &object).await
@@ -150,6 +152,9 @@ impl KubernetesHome {
         let name = object.name_any();
         let text = |source| HomeError::Text { name: name.clone(), source };
         let mut whole = serde_json::to_value(object).map_err(text)?;
+        if K::kind(&()) == Kind::StoragePool.as_str() {
+            whole["status"]["selector"] = format!("{CLUSTER_LABEL}={},{POOL_LABEL}={name}", self.cluster).into();
+        }
         let patch = serde_json::json!({
             "apiVersion": K::api_version(&()), "kind": K::kind(&()),
             "metadata": {"name": name}, "status": whole["status"].take(),

@@ -20,7 +20,7 @@ impl KubernetesHome {
             let_go: self.tiers_to_let_go(run),
             is_settled: self.claims_of(&run.name).iter().any(|claim| observe::is_bound(claim)),
             spread: self.pool_of(&run.name).map(|pool| pool.spread).unwrap_or_default(),
-            replaces: self.leaving(),
+            replaces: self.leaving().filter(|_| run.layer().is_active()),
             claims: self.claim_names(&run.name),
             user,
             template,

@@ -89,7 +89,7 @@ impl KubernetesHome {
     /// The pool that a node is of, where it can be followed.
     pub(super) fn pool_of(&self, node: &str) -> Option<ValidatedPool> {
         let pool = self.cache.pools.get(&self.namespace, pool_of(node)?)?;
-        ValidatedPool::try_from(&*pool).ok().filter(|pool| pool.cluster.as_str() == self.cluster)
+        ValidatedPool::try_from(&**pool).ok().filter(|pool| pool.cluster.as_str() == self.cluster)
     }
 
     /// The tiers of a node, as they are in its pool.

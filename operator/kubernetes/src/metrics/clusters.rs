@@ -23,7 +23,7 @@ const CLUSTER: [&str; 2] = ["namespace", "cluster"];
 pub struct Objects {
     pub clusters: Vec<Arc<thermocline_crds::Extended<StorageCluster>>>,
     pub tiers: Vec<Arc<StorageTier>>,
-    pub pools: Vec<Arc<StoragePool>>,
+    pub pools: Vec<Arc<thermocline_crds::Extended<StoragePool>>>,
     pub nodes: Vec<Arc<StorageNode>>,
     pub migrations: Vec<Arc<Migration>>,
     pub schedules: Vec<Arc<BackupSchedule>>,

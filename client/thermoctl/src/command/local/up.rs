@@ -11,7 +11,7 @@ use std::{
 use thermocline_crds::{Kind, Object, validate};
 use thermocline_fleet::{
     desired,
-    local::{HomeSettings, Layout, NodeProcess, OneMachine, Purpose, SupervisorRecord, taken_addresses},
+    local::{HomeSettings, Layout, NodeAddresses, NodeProcess, OneMachine, Purpose, SupervisorRecord, taken_addresses},
     revision::Memory,
 };
 
@@ -180,6 +180,10 @@ fn spawn_supervisor(layout: &Layout) -> Result<std::process::Child, CommandError
         .map_err(|source| CommandError::Read { path: program, source })
 }
 
+fn addresses(layout: &Layout) -> Result<Vec<NodeAddresses>, CommandError> {
+    NodeAddresses::read(layout).map_err(|source| CommandError::Read { path: layout.layers(), source })
+}
+
 fn tell_next_steps(context: &Context, layout: &Layout) -> Ended {
     let endpoints = thermocline_client::Endpoints::read(&layout.endpoints())?;
     let nodes: Vec<serde_json::Value> = endpoints
@@ -187,15 +191,23 @@ fn tell_next_steps(context: &Context, layout: &Layout) -> Ended {
         .iter()
         .map(|node| serde_json::json!({ "name": node.name, "kv": node.kv, "admin": node.admin, "http": node.http }))
         .collect();
-    let answer = serde_json::json!({ "home": layout.root(), "nodes": nodes });
+    let all = addresses(layout)?;
+    let redis: Vec<_> = all.iter().filter_map(|node| node.redis).collect();
+    let layered: Vec<_> = all.iter().filter(|node| !node.layer.is_active()).collect();
+    let answer = serde_json::json!({ "home": layout.root(), "nodes": nodes, "layers": layered, "redis": redis });
     context.printer.print(&answer, |_| {
         let rows = endpoints.nodes().iter().map(|node| {
             vec![node.name.clone(), node.kv.clone(), node.admin.clone(), node.http.clone().unwrap_or_default()]
         });
+        let rows = rows.chain(layered.iter().map(|node| {
+            vec![format!("{} ({:?})", node.name, node.layer), node.kv.clone(), node.admin.clone(), node.http.clone()]
+        }));
+        let redis = redis.first().map(|at| format!("  redis-cli -h {} -p {} get greeting\n", at.ip(), at.port()));
+        let redis = redis.unwrap_or_default();
         let table = context.printer.table(&["NODE", "KV", "ADMIN", "HTTP"], rows.collect());
         let flag = home_flag(context, layout);
         format!(
-            "{table}\nThe cluster is ready; its state is in {}. Try:\n  thermoctl put{flag} greeting hello\n  thermoctl get{flag} greeting\n  thermoctl get{flag} all\n  thermoctl tiers{flag}\n  thermoctl top{flag}\n  thermoctl local down{flag}\n",
+            "{table}\nThe cluster is ready; its state is in {}. Try:\n  thermoctl put{flag} greeting hello\n  thermoctl get{flag} greeting\n{redis}  thermoctl get{flag} all\n  thermoctl tiers{flag}\n  thermoctl top{flag}\n  thermoctl local down{flag}\n",
             layout.root().display()
         )
     })?;

@@ -1,0 +1,5 @@
+# expect: apply only to an Active pool
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: main}
+spec: {cluster: demo, layer: Edge, region: eu, archive: {pool: ledger}}

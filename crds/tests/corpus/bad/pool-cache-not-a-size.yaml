@@ -1,0 +1,5 @@
+# expect: spec.cacheSize
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: main}
+spec: {cluster: demo, layer: Edge, region: eu, cacheSize: large}

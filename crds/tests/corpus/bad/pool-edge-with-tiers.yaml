@@ -1,0 +1,5 @@
+# expect: not allowed in an Edge pool
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: main}
+spec: {cluster: demo, layer: Edge, region: eu, tiers: [{name: hot}]}

@@ -1,0 +1,5 @@
+# expect: at least 1 replica
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: main}
+spec: {cluster: demo, layer: Edge, region: eu, replicas: 0}

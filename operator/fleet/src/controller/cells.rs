@@ -1,0 +1,151 @@
+//! The part of a round that bootstraps Authority cells, changes their epochs, and rebuilds validators on empty disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use thermocline_crds::v1alpha1::Layer;
+use thermocline_crds::{Kind, Object};
+use thermocline_proto::authority::v1::validator_admin_client::ValidatorAdminClient;
+use thermocline_proto::authority::v1::{GetStatusRequest, Membership, ValidatorStatus};
+
+use super::layers::is_stranded;
+use super::{Controller, runs};
+use crate::desired::DesiredNode;
+use crate::home::{Home, Observed, Presence};
+use crate::layers::cell::{Cell, Validator};
+use crate::layers::nodes;
+use crate::watch::call;
+
+pub(super) const QUARANTINED: &str =
+    "the validator is quarantined: its state differs from the attested one, and is being rebuilt";
+
+#[derive(Default)]
+pub(super) struct Cells {
+    /// The validators that the last reports showed as quarantined.
+    pub(super) quarantined: BTreeSet<String>,
+    /// The validators that must not be started in this round, and why.
+    pub(super) withheld: BTreeMap<String, String>,
+    /// By pool, the validator that is being stopped for a rebuild, and the cause.
+    rebuilding: BTreeMap<String, (String, &'static str)>,
+    /// By pool, the epoch that was declared and has not started yet.
+    declared: BTreeMap<String, u64>,
+}
+
+impl<H: Home> Controller<H> {
+    pub(super) async fn reconcile_cells(
+        &mut self,
+        objects: &mut Vec<Object>,
+        observed: &BTreeMap<String, Observed>,
+    ) -> Result<(), H::Error> {
+        let reported = std::mem::take(&mut self.layers.cells.quarantined);
+        self.layers.cells.withheld.clear();
+        for pool in self.layers.pools(Layer::Authority) {
+            let cell = self.observe_cell(&pool).await;
+            let names = cell.validators.iter().map(|validator| validator.name.clone());
+            self.layers.cells.quarantined.extend(names.filter(|name| cell.is_quarantined(name)));
+            self.declare_membership(&pool, &cell).await;
+            self.choose_rebuild(&pool, &cell, objects, observed).await;
+            self.rebuild(&pool, objects, observed).await?;
+        }
+        for name in self.layers.cells.quarantined.difference(&reported) {
+            self.warn(Kind::StorageNode, name, "Quarantined", QUARANTINED).await;
+        }
+        Ok(())
+    }
+
+    async fn observe_cell(&self, pool: &str) -> Cell {
+        let nodes = nodes::of_pool(&self.layers.nodes, pool);
+        let reports = join_all(nodes.iter().map(|node| self.validator_status(&node.run.name))).await;
+        let mut cell = Cell::default();
+        for (DesiredNode { run, .. }, report) in nodes.into_iter().zip(reports) {
+            let config = run.sections().authority.unwrap_or_default();
+            cell.validators.push(Validator {
+                name: run.name.clone(),
+                address: run.reach().admin,
+                witness: config.witness,
+                report,
+            });
+            cell.id = config.cell;
+        }
+        cell
+    }
+
+    async fn validator_status(&self, name: &str) -> Option<ValidatorStatus> {
+        let uri = self.layers.watches.heard_at(name)?;
+        let send = |channel| async { ValidatorAdminClient::new(channel).get_status(GetStatusRequest {}).await };
+        call(&self.security.dialer, &uri, send).await.ok().filter(|report| report.name == name)
+    }
+
+    async fn declare_membership(&mut self, pool: &str, cell: &Cell) {
+        let Some(wanted) = cell.wanted() else { return };
+        if cell.current() != Some(&wanted) {
+            self.layers.cells.declared.insert(pool.to_owned(), wanted.epoch);
+        } else if self.layers.cells.declared.remove(pool) == Some(wanted.epoch) {
+            self.note(Kind::StoragePool, pool, "EpochStarted", &format!("the cell entered epoch {}", wanted.epoch))
+                .await;
+        }
+        for validator in cell.validators.iter().filter(|validator| validator.lacks(&wanted)) {
+            if let Err(reason) = self.set_membership(&validator.name, wanted.clone()).await {
+                self.failed(Kind::StorageNode, &validator.name, "MembershipRefused", &reason).await;
+            }
+        }
+    }
+
+    async fn set_membership(&self, name: &str, membership: Membership) -> Result<(), String> {
+        let uri = self.layers.watches.heard_at(name).ok_or("the validator is unreachable")?;
+        let send = |channel| async { ValidatorAdminClient::new(channel).set_membership(membership).await };
+        call(&self.security.dialer, &uri, send).await.map(drop)
+    }
+
+    /// Selects at most one validator, and cancels its rebuild if the cell can no longer spare it.
+    async fn choose_rebuild(
+        &mut self,
+        pool: &str,
+        cell: &Cell,
+        objects: &[Object],
+        observed: &BTreeMap<String, Observed>,
+    ) {
+        let mut chosen = self.layers.cells.rebuilding.remove(pool).filter(|(name, _)| cell.can_spare(name));
+        for Validator { name, report, .. } in &cell.validators {
+            let presence = observed.get(name).map(|seen| &seen.presence);
+            let cause = if !runs(observed, name) && self.has_lost_disks(name, objects).await {
+                let why =
+                    "its disks are missing, and it cannot be rebuilt until the other three validators are healthy";
+                self.layers.cells.withheld.insert(name.clone(), why.to_owned());
+                "its disks are missing"
+            } else if report.is_none() && is_stranded(observed, name) && presence != Some(&Presence::Stopping) {
+                "its host is lost"
+            } else if self.layers.nodes.get(name).is_some_and(|node| node.offline) {
+                "spec.offline is set"
+            } else {
+                continue;
+            };
+            chosen = chosen.or_else(|| cell.can_spare(name).then(|| (name.clone(), cause)));
+        }
+        self.layers.cells.rebuilding.extend(chosen.map(|chosen| (pool.to_owned(), chosen)));
+    }
+
+    /// Stops the chosen validator, and then deletes its disks and its object. Its next start generates a new key.
+    async fn rebuild(
+        &mut self,
+        pool: &str,
+        objects: &mut Vec<Object>,
+        observed: &BTreeMap<String, Observed>,
+    ) -> Result<(), H::Error> {
+        let Some((name, cause)) = self.layers.cells.rebuilding.get(pool).cloned() else { return Ok(()) };
+        let message = format!("rebuilding the validator under a new key, because {cause}");
+        self.layers.cells.withheld.insert(name.clone(), message.clone());
+        match observed.get(&name).map(|seen| &seen.presence) {
+            Some(Presence::Running { .. }) => return self.home.stop(&name).await,
+            Some(Presence::Stopping) => return Ok(()),
+            Some(Presence::Absent { .. }) | None => {}
+        }
+        self.warn(Kind::StoragePool, pool, "RebuildingValidator", &format!("{name}: {message}")).await;
+        self.home.discard(&name).await?;
+        self.home.forget_node(&name).await?;
+        objects.retain(|object| (object.kind(), object.name()) != (Kind::StorageNode, name.as_str()));
+        self.layers.nodes.entry(name).and_modify(|node| node.offline = false);
+        self.layers.cells.rebuilding.remove(pool);
+        Ok(())
+    }
+}
