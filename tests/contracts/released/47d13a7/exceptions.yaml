@@ -117,3 +117,21 @@ crds:
       -> ["(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity('0').add(int(self)) :
       quantity(self)).compareTo(quantity('4Ki')) >= 0"]
     reason: *same-bound
+  - change: >-
+      StoragePool.v1alpha1.spec | rule ["self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)"]
+      -> ["(has(self.layer) ? self.layer : 'Active') == (has(oldSelf.layer) ? oldSelf.layer : 'Active')",
+      "has(self.tiers) == (self.layer != 'Edge')",
+      "self.layer != 'Active' || self.replicas >= self.replication.data + (self.replication.data == 2 ? 1 : 0)",
+      "self.layer != 'Authority' || self.replicas == 4",
+      "self.layer != 'Edge' || (has(self.region) && self.replicas >= 1)",
+      "self.layer == 'Active' || !(has(self.archive) || has(self.replication.shardSize) || self.replication.data != 2)",
+      "self.layer == 'Edge' || !(has(self.region) || has(self.cacheSize))"]
+    reason: A pool without the new fields has layer Active. For it, these rules require tiers and enough replicas, as before.
+  - change: >-
+      StorageCluster.v1alpha1.spec.listeners | rule []
+      -> ["!has(self.redis) || !(self.redis in [self.kv, self.admin, self.http, self.peer])"]
+    reason: The rule restricts only the new field.
+  - change: >-
+      StoragePool.v1alpha1 | subresource [scale {"specReplicasPath":".spec.replicas","statusReplicasPath":".status.replicas"}]
+      -> [scale {"labelSelectorPath":".status.selector","specReplicasPath":".spec.replicas","statusReplicasPath":".status.replicas"}]
+    reason: The scale subresource gains the selector that a HorizontalPodAutoscaler needs.
