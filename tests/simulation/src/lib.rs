@@ -7,8 +7,10 @@
 //! not: replicas, their leaders' jobs, their messages and encodings are real; the engine, its log store, connections and the
 //! node's services are not.
 
+mod bank;
 mod clients;
 mod disk;
+mod dispatch;
 mod faults;
 mod flaw;
 pub mod invariant;

@@ -11,6 +11,7 @@ use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::command::{Freeze, Thaw, Write};
 use thermocline_shard::host::{Consistency, FrozenShard, Indexed};
 use thermocline_shard::machine::{self, ExportedData, Snapshot, StoredRecord};
+use thermocline_shard::operation::{Operation, Outcome};
 use thermocline_shard::raft::{SnapshotMeta, Vote, message};
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardId};
 
@@ -52,6 +53,8 @@ pub enum Call {
     Write(ShardId, Write),
     /// A client reads.
     Read(Bytes, Consistency),
+    /// A step of a transaction.
+    Execute(Box<Operation>),
 }
 
 /// What is answered.
@@ -83,6 +86,10 @@ pub enum Answer {
     Route(Route),
     /// What came of a write.
     Written(machine::Answer),
+    /// What came of an operation.
+    Executed(Outcome),
+    /// Nothing was done: a second shard starts at this key.
+    SpansShards(Bytes),
     /// What a read found.
     Found(Option<StoredRecord>),
     /// Nothing was done; the leader's node, if it is known.
@@ -134,6 +141,7 @@ impl Call {
             Self::Freeze(shard, freeze) => ("freeze", format!("{shard} {freeze:?}").into_bytes()),
             Self::Thaw(shard, thaw) => ("thaw", format!("{shard} {thaw:?}").into_bytes()),
             Self::Indexed(key) => ("indexed", key.to_vec()),
+            Self::Execute(operation) => ("execute", operation.encode_to_vec()),
             Self::Route(key) => ("route", key.to_vec()),
             Self::Write(shard, write) => ("write", format!("{shard} {write:?}").into_bytes()),
             Self::Read(key, consistency) => ("read", format!("{key:?} {consistency:?}").into_bytes()),

@@ -11,9 +11,11 @@ use parking_lot::Mutex;
 use thermocline_shard::NodeId;
 use thermocline_shard::host::{Host, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
+use thermocline_shard::transaction::Resolver;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::disk::Disk;
+use crate::dispatch::Dispatcher;
 use crate::flaw::Flaw;
 use crate::message::Answer;
 use crate::network::{Body, Broken, Network, Packet};
@@ -38,6 +40,8 @@ pub struct Node {
     pub store: Arc<Store>,
     /// What a write to its logs takes, in milliseconds.
     pub latency: u64,
+    /// Whether it resolves abandoned transactions.
+    pub resolves: bool,
     folder: PathBuf,
     network: Arc<Network>,
     observer: Arc<Observer>,
@@ -83,6 +87,7 @@ impl Node {
             disk,
             store,
             latency,
+            resolves: false,
             folder,
             network,
             observer,
@@ -123,12 +128,16 @@ impl Node {
         let (opened, reason) = (Arc::clone(&service), Arc::clone(&failed));
         let (observer, flaw) = (Arc::clone(&self.observer), self.flaw);
         let leaders = Leaders::new(wire.clone(), self.all.clone());
+        let shards = self.resolves.then(|| Dispatcher::new(self.id, self.all.clone(), Arc::clone(&self.network)));
         runtime.spawn(async move {
             match Host::open(place, wire.clone()).await {
                 Ok(host) => {
                     host.drive(Arc::new(wire), Arc::new(SendRates::default()));
                     tokio::spawn(sweep(Arc::clone(&host), leaders));
-                    *opened.lock() = Some(Arc::new(Service { host, observer, flaw }));
+                    *opened.lock() = Some(Arc::new(Service { host: Arc::clone(&host), observer, flaw }));
+                    if let Some(shards) = shards {
+                        Resolver::default().run(&shards, || host.all()).await;
+                    }
                 }
                 Err(error) => *reason.lock() = Some(error.to_string()),
             }

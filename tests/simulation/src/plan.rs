@@ -19,6 +19,8 @@ pub struct Plan {
     pub nodes: u64,
     /// Clients there are.
     pub clients: u64,
+    /// Clients that make transfers across shards.
+    pub tellers: u64,
     /// What a client waits between two calls, in milliseconds at most.
     pub pause: u64,
     /// The network where nothing is wrong with it.
@@ -46,6 +48,7 @@ impl Plan {
             seed,
             trouble: seconds * 1000,
             flaw: None,
+            tellers: 0,
             nodes: chance.random_range(4..=5),
             clients: chance.random_range(4..=8),
             pause: chance.random_range(20..=80),

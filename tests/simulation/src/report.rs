@@ -26,6 +26,8 @@ pub struct Report {
     pub answered: usize,
     /// Writes whose outcome nobody was told.
     pub open: usize,
+    /// Bank transfers that committed, and those with an unknown outcome.
+    pub transactions: (u64, u64),
     /// What was seen.
     pub sights: Sights,
     /// What was asked for.
@@ -55,6 +57,7 @@ impl fmt::Display for Report {
             asked.transfers,
             asked.purges,
         )?;
+        writeln!(formatter, "committed={} abandoned={}", self.transactions.0, self.transactions.1)?;
         write!(
             formatter,
             "kills={} power-losses={} pauses={} cuts={} others={}",

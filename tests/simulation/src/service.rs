@@ -10,6 +10,7 @@ use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::command::Write;
 use thermocline_shard::host::{Consistency, Host, HostError, Indexed, MergingError, ReadError, Resident, WriteError};
 use thermocline_shard::machine::ShardStore;
+use thermocline_shard::operation::{self, Obstacle, Operation, Outcome, blocked};
 use thermocline_shard::raft::message;
 use thermocline_shard::{NodeId, ReplicaId, ShardId};
 
@@ -76,6 +77,7 @@ impl Service {
                 thawed.map(Answer::Thawed).map_err(|error| not_merged(&error))
             }
             Call::Indexed(key) => Ok(self.indexed(&key)),
+            Call::Execute(operation) => Ok(self.execute(*operation).await.unwrap_or(Answer::Elsewhere)),
             Call::Route(key) => Ok(self.route(&key)),
             Call::Write(shard, write) => Ok(self.write(shard, write).await),
             Call::Read(key, consistency) => Ok(self.read(&key, consistency).await),
@@ -169,6 +171,23 @@ impl Service {
             Err(WriteError::NotLeader { leader, .. }) => Answer::NotLeader(node_of(&resident, leader)),
             Err(WriteError::Busy { .. }) => Answer::NotLeader(None),
             Err(error @ WriteError::Stopped { .. }) => stopped(error),
+        }
+    }
+
+    /// `None` if the operation had no effect and is to be sent again.
+    async fn execute(&self, operation: Operation) -> Option<Answer> {
+        let keys = operation::extent(operation.kind.as_ref()?)?;
+        let resident = self.host.owner(keys.start())?;
+        let descriptor = resident.descriptor()?;
+        if let Some(end) = descriptor.range.end().filter(|end| *end > keys.start() && keys.contains(end)) {
+            return Some(Answer::SpansShards(Bytes::copy_from_slice(end)));
+        }
+        let passing = [Obstacle::Frozen, Obstacle::Locked, Obstacle::OutOfRange].map(blocked);
+        match resident.execute(Operation { epoch: descriptor.epoch.0, ..operation }).await {
+            Ok(Outcome::WrongEpoch(_)) | Err(WriteError::Busy { .. }) => None,
+            Ok(outcome) => (!passing.contains(&outcome)).then_some(Answer::Executed(outcome)),
+            Err(WriteError::NotLeader { leader, .. }) => Some(Answer::NotLeader(node_of(&resident, leader))),
+            Err(error @ WriteError::Stopped { .. }) => Some(stopped(error)),
         }
     }
 

@@ -13,7 +13,9 @@ use thermocline_shard::machine::ShardStore;
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 use tokio::runtime::Runtime;
 
+use crate::bank::Bank;
 use crate::clients::{CLIENTS, Client, History};
+use crate::dispatch::Dispatcher;
 use crate::faults::Faults;
 use crate::invariant::{Held, Outcome, Violation, linearizable};
 use crate::network::{Body, Network, Packet};
@@ -43,6 +45,7 @@ pub struct World {
     nodes: BTreeMap<NodeId, Node>,
     clients: Runtime,
     history: Arc<History>,
+    bank: Arc<Bank>,
     network: Arc<Network>,
     observer: Arc<Observer>,
     trace: Arc<Trace>,
@@ -77,6 +80,7 @@ impl World {
             nodes,
             clients: paused_runtime()?,
             history: Arc::default(),
+            bank: Arc::default(),
             network: Arc::clone(&network),
             observer,
             trace,
@@ -114,11 +118,19 @@ impl World {
         self.come_to_rest()?;
         self.read_all()?;
         self.judge_histories()?;
-        self.judge_copies()
+        self.judge_copies()?;
+        self.bank.audit(|key| {
+            let owns = |range: KeyRange| range.contains(key);
+            let led = leaders(&self.nodes)
+                .into_values()
+                .find(|led| led.resident.descriptor().is_some_and(|shard| owns(shard.range)))?;
+            self.nodes.get(&led.node)?.store.look(key).ok()?
+        })
     }
 
     fn begin(&mut self) -> Held {
         for node in self.nodes.values_mut() {
+            node.resolves = self.plan.tellers > 0;
             node.start().map_err(|error| broken(&error))?;
         }
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
@@ -126,6 +138,11 @@ impl World {
             let (network, history) = (Arc::clone(&self.network), Arc::clone(&self.history));
             let client = Client::new(number, self.plan.seed, nodes.clone(), network, history, self.plan.pause);
             self.clients.spawn(client.run());
+        }
+        for number in 0..self.plan.tellers {
+            let shards = Dispatcher::new(CLIENTS, nodes.clone(), Arc::clone(&self.network));
+            self.clients
+                .spawn(Arc::clone(&self.bank).teller(shards, generator(self.plan.seed, &format!("teller {number}"))));
         }
         self.until("the first node opens", GROWN, |world| {
             let host = world.nodes.get(&FIRST_NODE)?.host()?;
@@ -224,6 +241,7 @@ impl World {
 
     /// All changes of members end, and all replicas have everything.
     fn come_to_rest(&mut self) -> Held {
+        self.bank.close();
         // As long as clients write, near is enough.
         self.rest(50)?;
         self.history.stop();
@@ -268,6 +286,10 @@ impl World {
         led.into_iter().find_map(|(shard, led)| {
             if let Some(frozen) = led.resident.view().jobs.frozen() {
                 return Some(format!("{shard} is {frozen:?}"));
+            }
+            let (locks, decisions) = (led.resident.ledger().locks(), led.resident.ledger().decisions());
+            if locks + decisions > 0 {
+                return Some(format!("{shard} has {locks} locks and {decisions} decisions"));
             }
             if led.group.is_joint() {
                 return Some(format!("the members of {shard} are changing: {:?}", led.group.voters));
@@ -377,6 +399,7 @@ impl World {
             millis: self.now,
             answered: all().filter(|one| one.answered.is_some()).count(),
             open: all().filter(|one| one.answered.is_none()).count(),
+            transactions: self.bank.counts(),
             sights: self.observer.sights(),
             asked: self.operator.asked(),
             done: self.done.len(),

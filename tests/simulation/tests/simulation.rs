@@ -20,7 +20,12 @@ struct Run {
 
 impl Run {
     fn of(seed: u64, seconds: u64, flaw: Option<Flaw>, environment: &[(&str, &str)]) -> Self {
+        Self::with_tellers(0, seed, seconds, flaw, environment)
+    }
+
+    fn with_tellers(tellers: u64, seed: u64, seconds: u64, flaw: Option<Flaw>, environment: &[(&str, &str)]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_simulate-replicas"));
+        command.args(["--tellers", &tellers.to_string()]);
         command.args(["--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
         if let Some(flaw) = flaw {
             command.args(["--flaw", flaw.name()]);
@@ -89,6 +94,17 @@ fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
         "purges",
     ] {
         assert!(all(figure) >= 2, "the fixed seeds have too few of {figure}");
+    }
+}
+
+#[test]
+fn transfers_across_shards_keep_the_total_and_leave_no_lock() {
+    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
+    let runs: Vec<Run> = FIXED.iter().take(count).map(|seed| Run::with_tellers(4, *seed, SECONDS, None, &[])).collect();
+    runs.iter().for_each(|run| assert_eq!(run.status, 0, "{}", run.said));
+    for (figure, least) in [("committed", 100), ("abandoned", 5), ("splits", 2), ("done", 7), ("kills", 1), ("cuts", 1)]
+    {
+        assert!(runs.iter().map(|run| run.figure(figure)).sum::<u64>() >= least, "too few of {figure}");
     }
 }
 

@@ -5,6 +5,7 @@
 //! `HISTORY_SEED` repeats a schedule of faults, the calls and what is asked of shards; `HISTORY_SECONDS` lengthens each run.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod bank;
 mod copies;
 mod hand;
 mod media;
@@ -108,6 +109,26 @@ async fn a_cluster_stays_linearizable_while_devices_and_clocks_fail_and_its_shar
     let _alone = ALONE.lock().await;
     let palette = Palette { full: 2, slow: 2, clocks: 1, kills: 1, pairs: 1, ..faults() };
     must_hold(1, run("cluster-devices", SHORT_SECONDS, palette)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_across_shards_keep_the_total_under_kills_partitions_splits_and_moves() {
+    let _alone = ALONE.lock().await;
+    let (members, hosts) = Members::start(5).await;
+    let (hand, stop) = (members.hand.clone(), Arc::new(AtomicBool::new(false)));
+    hand.begin(&hosts).await;
+    let bank = bank::Bank::open(&hand, hand::clients(&hosts, 3).await, &stop).await;
+    let stirring = tokio::spawn(stirring::stir(hand.clone(), seed(), "bank", Arc::clone(&stop)));
+    // Plain writes take another path in a shard that has seen a transaction, so their history is checked here too.
+    let run = run("bank", 30, Palette { kills: 2, pairs: 1, islands: 1, clocks: 1, ..faults() });
+    let (mut counts, _, members) = run.must_be_linearizable(hand::clients(&hosts, CLIENTS).await, members).await;
+    stop.store(true, Ordering::SeqCst);
+    counts.extend(stirring.await.unwrap());
+    let _members = members.must_all_serve().await;
+    counts.extend(bank.close().await);
+    copies::must_be_equal(&hand, &hand.must_come_to_rest().await).await;
+    println!("bank: {counts}");
+    Minimums(Counts::of([("transfers", 20)])).check(&counts).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,9 @@ struct Arguments {
     /// Simulated seconds during which things go wrong.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
+    /// Clients that make bank transfers across shards.
+    #[arg(long, default_value_t = 0)]
+    tellers: u64,
     /// A bug that the run is to find.
     #[arg(long, value_enum)]
     flaw: Option<Flaw>,
@@ -37,9 +40,9 @@ fn main() -> ExitCode {
     }
     // Last, so that what was drawn before does not matter.
     chance::begin(arguments.seed);
-    let Arguments { seed, seconds, flaw, trace } = arguments;
+    let Arguments { seed, seconds, tellers, flaw, trace } = arguments;
     let mut plan = Plan::drawn(seed, seconds);
-    plan.flaw = flaw;
+    (plan.flaw, plan.tellers) = (flaw, tellers);
     let report = match World::new(plan, trace.as_deref()).map(World::run) {
         Ok(report) => report,
         Err(error) => {
@@ -52,6 +55,8 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let flaw = flaw.map(|flaw| format!(" --flaw {}", flaw.name())).unwrap_or_default();
-    println!("again: cargo run -p thermocline-simulation-tests -- --seed {seed} --seconds {seconds}{flaw}");
+    println!(
+        "again: cargo run -p thermocline-simulation-tests -- --seed {seed} --seconds {seconds} --tellers {tellers}{flaw}"
+    );
     ExitCode::from(1)
 }
