@@ -23,6 +23,8 @@ mod number;
 mod program;
 mod records;
 mod reply;
+#[cfg(test)]
+mod tests;
 mod transaction;
 mod wire;
 

@@ -19,12 +19,12 @@ pub(crate) fn parse_double(text: &[u8]) -> Option<f64> {
     (!value.is_nan() && !out_of_range).then_some(value)
 }
 
-/// Parses a score bound or an element of `SORT`, where Redis allows leading spaces and takes the empty string as 0.
-pub(crate) fn parse_double_leniently(text: &[u8]) -> Option<f64> {
+/// Parses the bound of a score range, where Redis allows overflow and takes the empty string as 0.
+pub(crate) fn parse_bound(text: &[u8]) -> Option<f64> {
     if text.is_empty() {
         return Some(0.0);
     }
-    str::from_utf8(text.trim_ascii_start()).ok()?.parse().ok().filter(|value: &f64| !value.is_nan())
+    str::from_utf8(text).ok()?.parse().ok().filter(|value: &f64| !value.is_nan())
 }
 
 /// The shortest text that parses back to `value`, in scientific notation where Valkey uses it.

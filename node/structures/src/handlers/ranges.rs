@@ -11,7 +11,7 @@ use crate::collection::{Collection, Position, Score, Window};
 use crate::command::{Command, read, write};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::SortedSet;
-use crate::number::{index_range, parse_double_leniently, parse_integer};
+use crate::number::{index_range, parse_bound, parse_integer};
 use crate::transaction::Transaction;
 
 const COUNTS: &str = "Takes time proportional to the count.";
@@ -68,7 +68,7 @@ impl LexBound {
 fn score_bound(text: &[u8], upper: bool) -> Result<Position> {
     const INVALID: Error = Error::new("ERR min or max is not a float");
     let (exclusive, number) = text.strip_prefix(b"(").map_or((false, text), |number| (true, number));
-    let score = Score::new(parse_double_leniently(number).ok_or(INVALID)?);
+    let score = Score::new(parse_bound(number).ok_or(INVALID)?);
     Ok(if exclusive == upper { Position::before(score) } else { Position::after(score) })
 }
 

@@ -13,8 +13,7 @@ use crate::number::format_double;
 use crate::transaction::Transaction;
 
 pub(super) const NOT_FINITE: Error = Error::new("ERR increment would produce NaN or Infinity");
-pub(super) const DECIMAL_ARITHMETIC: &str =
-    "Adds in decimal with 17 places (as doubles beyond 1e21), not in `long double`, so the last digits can differ.";
+pub(super) const DECIMAL_ARITHMETIC: &str = "Adds in decimal with 17 places (as doubles beyond 1e21), not in `long double`, so the last digits can differ. Rejects hexadecimal floats.";
 pub(super) const SAMPLING: &str = "In a large collection, one call samples among members with neighbouring hashes.";
 /// `COUNT` is a hint; capping it keeps a scan within the work limit.
 const MAX_SCAN_COUNT: usize = 10_000;

@@ -9,7 +9,7 @@ use crate::command::MovableKeys::SortDestination;
 use crate::command::{Command, read, write};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
-use crate::number::parse_double_leniently;
+use crate::number::parse_double;
 use crate::transaction::Transaction;
 
 const DIFFERENCES: &str =
@@ -81,7 +81,7 @@ fn sort(tx: &mut Transaction<'_>, mut args: Args<'_>, may_store: bool) -> Result
 
 fn sorted_numerically(elements: Vec<Bytes>) -> Result<Vec<Bytes>> {
     const NOT_NUMERIC: Error = Error::new("ERR One or more scores can't be converted into double");
-    let scored = elements.into_iter().map(|element| Some((Score::new(parse_double_leniently(&element)?), element)));
+    let scored = elements.into_iter().map(|element| Some((Score::new(parse_double(&element)?), element)));
     let mut scored = scored.collect::<Option<Vec<_>>>().ok_or(NOT_NUMERIC)?;
     scored.sort();
     Ok(scored.into_iter().map(|(_, element)| element).collect())

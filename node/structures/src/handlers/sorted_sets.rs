@@ -16,8 +16,9 @@ use crate::transaction::Transaction;
 const LINEAR: &str = "Takes time proportional to the rank.";
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("zadd", -4, |tx, args| zadd(tx, args, false))
-        .differs("A score of `-0` is stored as `0`. Hexadecimal floats are rejected, here and in all other commands."),
+    write("zadd", -4, |tx, args| zadd(tx, args, false)).differs(
+        "A score of `-0` is stored as `0`. Scores are printed with the fewest digits that identify the double.",
+    ),
     read("zcard", 2, |tx, args| shared::len(tx, args, SortedSet)),
     write("zincrby", 4, |tx, args| zadd(tx, args, true)),
     write("zmpop", -4, zmpop).movable(CountedAt(1)),

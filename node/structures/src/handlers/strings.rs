@@ -121,8 +121,9 @@ fn getex(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     while args.more() {
         expiry.parse_one(&mut args, "persist")?;
     }
+    let deadline = expiry.deadline(tx.now_ms, args.command)?;
     let Some(entry) = load(tx, key)? else { return Ok(Reply::Null) };
-    match expiry.deadline(tx.now_ms, args.command)? {
+    match deadline {
         Some(deadline) => put_until(tx, key, entry.clone(), deadline)?,
         None if expiry.flag && entry.expires_at_ms != 0 => tx.put(key, plain(&entry.value))?,
         None => {}

@@ -1,0 +1,96 @@
+//! Atomicity, watches and limits.
+
+use bytes::Bytes;
+
+use super::{Database, NOW_MS, program};
+use crate::{Effects, Entry, Records, check_key, glob_matches, glob_prefix, run};
+
+struct Broken;
+
+impl Records for Broken {
+    type Error = &'static str;
+
+    fn get(&mut self, _: &[u8]) -> Result<Option<Entry>, Self::Error> {
+        Err("disk failure")
+    }
+
+    fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<(Bytes, Entry)>, Self::Error> {
+        Err("disk failure")
+    }
+
+    fn owns(&self, _: &[u8]) -> bool {
+        true
+    }
+}
+
+#[test]
+fn plain_sets_read_nothing_and_a_failed_read_aborts_the_program() {
+    let run = |script| run(&program(0, script).encode(), NOW_MS, &mut Broken).map(|effects| effects.changes.len());
+    assert_eq!(run("SET a 1; SET b 1 EX 5; SETEX c 5 1; MSET d 1 e 1; INCR a"), Ok(5));
+    assert_eq!(run("SET a 1; GET b"), Err("disk failure"));
+}
+
+#[test]
+fn a_failed_command_changes_nothing_and_later_ones_run() {
+    for len in [2, 200] {
+        let reply = Database::filled(len).call("LPUSH l first; LMOVE l h LEFT LEFT; LPOP l 2");
+        assert!(reply.contains("-WRONGTYPE") && reply.ends_with("*2 first m0"), "{reply}");
+    }
+}
+
+#[test]
+fn a_watch_sees_a_change_to_one_element() {
+    let mut database = Database::filled(200);
+    let mut watching = program(0, "SET out 1");
+    watching.watch("h".into(), Some(database.memory.entries[&b"h"[..]].version));
+    watching.watch("absent".into(), None);
+    assert_eq!(run(&watching.encode(), NOW_MS, &mut database.memory).unwrap().reply, "+OK\r\n");
+    for change in ["HSET h m7 8", "SET absent 1"] {
+        let mut changed = database.clone();
+        changed.call(change);
+        assert_eq!(run(&watching.encode(), NOW_MS, &mut changed.memory), Ok(Effects::default()));
+    }
+}
+
+#[test]
+fn each_limit_has_its_own_error() {
+    let mut database = Database::filled(1);
+    database.call(&format!("SET big {}", "x".repeat(8 << 20)));
+    for (script, cause, writes) in [
+        ("APPEND big x", "value exceeds", 0),
+        ("SETRANGE new 9223372036854775807 x", "value exceeds", 0),
+        ("MGET big big big big big big big big big", "reply exceeds", 0),
+        ("COPY big a; COPY big b; COPY big c; COPY big d", "changes exceed", 3),
+        ("SRANDMEMBER s -9223372036854775807", "work limit", 0),
+        ("LCS big big", "work limit", 0),
+        ("MSET fine 1  1", "empty key", 0),
+        (&format!("SET {} 1", "k".repeat(4097)), "key exceeds", 0),
+        (&format!("SET h{}\x01TCE 1", "\0".repeat(32)), "reserved", 0),
+        ("SORT l BY weight:*", "does not support", 0),
+    ] {
+        let reply = database.call(script);
+        assert!(reply.contains(cause), "{script}: {reply:.100}");
+        assert_eq!(database.writes, writes, "{script}");
+    }
+    assert!(check_key(b"\xff\xff").is_err() && check_key(b"\xff\xfe").is_ok());
+}
+
+#[test]
+fn float_increments_are_decimal() {
+    for (a, b, sum) in [
+        ("0.1", "0.2", "0.3"),
+        ("5.0e3", "-5000", "0"),
+        ("-.5", "1e-30", "-0.5"),
+        ("1e22", "0", "10000000000000000000000"),
+    ] {
+        assert_eq!(Database::default().call(&format!("SET k {a}; INCRBYFLOAT k {b}")), format!("+OK {sum}"));
+    }
+}
+
+#[test]
+fn globs_match_without_exponential_backtracking() {
+    assert!(glob_matches(b"a\\*[^b-d]?*z", b"a*exzz"));
+    assert!(!glob_matches(b"a\\*[^b-d]?*z", b"a*cxzz"));
+    assert!(!glob_matches(("a*".repeat(100) + "b").as_bytes(), &[b'a'; 1000]));
+    assert_eq!(glob_prefix(b"a\\*b[c]*"), b"a*b");
+}
