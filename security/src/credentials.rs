@@ -74,6 +74,12 @@ impl Credentials {
         Self { login: Some(Login { user: user.into(), password: password.into() }), ..self }
     }
 
+    /// The user and password, if set.
+    #[must_use]
+    pub const fn login(&self) -> Option<&Login> {
+        self.login.as_ref()
+    }
+
     /// Whether admin calls belong on the client port, because the admin port of a secured node needs a client certificate.
     #[must_use]
     pub const fn administers_on_client_port(&self) -> bool {

@@ -1,12 +1,14 @@
 //! Opens gRPC channels. tonic's own TLS fixes the certificates when a channel is created, so they could not be rotated.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -90,6 +92,13 @@ impl Dialer {
                 Ok::<_, BoxError>(TokioIo::new(TlsConnector::from(config).connect(server_name, stream).await?))
             }
         }))
+    }
+
+    /// Starts TLS on a connection for a protocol other than gRPC. Fails unless the dialer [uses TLS](Self::uses_tls).
+    pub async fn start_tls(&self, stream: TcpStream) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>> {
+        let mut tls = self.current_tls().await.ok_or_else(|| io::Error::other("no CA certificate is configured"))?;
+        Arc::make_mut(&mut tls.config).alpn_protocols.clear();
+        TlsConnector::from(tls.config).connect(tls.server_name, stream).await
     }
 
     /// Adds the login to a channel's requests.
