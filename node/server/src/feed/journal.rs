@@ -1,0 +1,32 @@
+//! Sizes and opens the node's journal.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use thermocline_engine::Engine;
+use thermocline_shard::feed::Journal;
+use thermocline_shard::offload;
+
+use crate::cluster::log_room;
+
+const SPOOL_DIRECTORY: &str = "archive-spool";
+
+/// A node with an archive also spools its changes under `root`. If it cannot, it serves anyway: the archive then resyncs after a gap.
+pub(crate) fn open_journal(memory_limit: u64, engine: &Engine, root: &Path, has_archive: bool) -> Arc<Journal> {
+    let in_memory = || Journal::new((memory_limit / 64).clamp(4 << 20, 64 << 20) as usize);
+    let directory = root.join(SPOOL_DIRECTORY);
+    let opened = offload::blocking(|| {
+        if has_archive {
+            return in_memory().with_spool(&directory, (log_room(engine) / 2).clamp(16 << 20, 2 << 30));
+        }
+        match std::fs::remove_dir_all(&directory) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(in_memory()),
+        }
+    });
+    Arc::new(opened.unwrap_or_else(|error| {
+        tracing::error!(?directory, %error, "cannot use the archive spool; changes are kept in memory only");
+        in_memory()
+    }))
+}

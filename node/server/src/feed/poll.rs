@@ -1,0 +1,66 @@
+//! A poll and its result, checked. `feed.proto` describes the fields.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1::{FeedChange, FeedCursor, FeedPage, FeedPoll, FeedStep};
+use thermocline_shard::NodeId;
+use thermocline_shard::feed::{Cursor, Span};
+use tokio::time::Instant;
+use tonic::Status;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Poll {
+    pub(crate) cursor: Cursor,
+    pub(crate) step: FeedStep,
+    pub(crate) wait: Duration,
+    pub(crate) bulk: bool,
+    pub(crate) keys_only: bool,
+}
+
+impl Poll {
+    pub(super) fn decode(message: &FeedPoll) -> Result<Self, Status> {
+        let (cursor, wait) = (cursor_of(message.cursor.as_ref())?, Duration::from_millis(message.wait_ms.into()));
+        Ok(Self { cursor, step: message.step(), wait, bulk: message.bulk, keys_only: message.keys_only })
+    }
+
+    pub(super) fn encode(&self) -> FeedPoll {
+        FeedPoll {
+            cursor: Some(self.cursor.encode()),
+            step: self.step.into(),
+            wait_ms: u32::try_from(self.wait.as_millis()).unwrap_or(u32::MAX),
+            bulk: self.bulk,
+            keys_only: self.keys_only,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Polled {
+    pub(crate) cursor: Cursor,
+    pub(crate) changes: Vec<FeedChange>,
+    pub(crate) shard_end: Bytes,
+    /// The ranges with a position have every write that was acknowledged before this time.
+    pub(crate) complete_at: Option<Instant>,
+    /// A range that needs a resync.
+    pub(crate) missing: Option<Span>,
+    pub(crate) server: NodeId,
+}
+
+impl Polled {
+    /// The poll was `sent` before the server received it, so network delay only makes `complete_at` earlier.
+    pub(super) fn decode(page: FeedPage, server: NodeId, sent: Instant) -> Result<Self, Status> {
+        Ok(Self {
+            cursor: cursor_of(page.cursor.as_ref())?,
+            changes: page.changes,
+            shard_end: Bytes::copy_from_slice(&page.shard_end),
+            complete_at: page.complete_after_us.map(|micros| sent + Duration::from_micros(micros).min(sent.elapsed())),
+            missing: page.missing.as_ref().and_then(Cursor::decode).map(|cursor| cursor.span()),
+            server,
+        })
+    }
+}
+
+fn cursor_of(message: Option<&FeedCursor>) -> Result<Cursor, Status> {
+    message.and_then(Cursor::decode).ok_or_else(|| Status::invalid_argument("the feed cursor is malformed"))
+}
