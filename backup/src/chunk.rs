@@ -48,7 +48,7 @@ impl Chunker {
 pub(crate) fn diff(base: &Chunk, new: &Chunk) -> Chunk {
     let lacks = |chunk: &Chunk, record: &Record| {
         let found = chunk.records.binary_search_by(|other| other.key.cmp(&record.key));
-        !found.is_ok_and(|position| chunk.records[position].value == record.value)
+        !found.is_ok_and(|position| chunk.records[position] == *record)
     };
     Chunk {
         records: new.records.iter().filter(|record| lacks(base, record)).cloned().collect(),

@@ -30,6 +30,12 @@ pub(crate) struct Record {
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
+    /// Unix time; 0 means never.
+    #[prost(uint64, tag = "3")]
+    pub expires_at_ms: u64,
+    /// A `thermocline.v1.RecordType`.
+    #[prost(int32, tag = "4")]
+    pub r#type: i32,
 }
 
 /// Records in key order, or a patch to such a chunk.

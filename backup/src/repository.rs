@@ -149,7 +149,11 @@ impl Repository {
             return Err(self.damaged(&chunk.base, "its number of records differs from the index".to_owned()));
         }
         let placed = records.into_iter().zip(chunk.ranks).zip(chunk.reads);
-        Ok(placed.map(|((Record { key, value }, rank), reads)| TieredRecord { key, value, rank, reads }).collect())
+        let tiered = |((record, rank), reads)| {
+            let Record { key, value, expires_at_ms, r#type } = record;
+            TieredRecord { key, value, rank, reads, expires_at_ms, r#type }
+        };
+        Ok(placed.map(tiered).collect())
     }
 
     fn damaged(&self, object: &ObjectRef, problem: String) -> Error {

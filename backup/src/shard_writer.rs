@@ -101,7 +101,9 @@ async fn store_chunk(
     let (ranks, reads) = records.iter().map(|record| (record.rank, record.reads)).unzip();
     let bytes: u64 = records.iter().map(chunk::payload).sum();
     let count = records.len() as u64;
-    let records = records.into_iter().map(|TieredRecord { key, value, .. }| Record { key, value }).collect();
+    let unplaced =
+        |TieredRecord { key, value, expires_at_ms, r#type, .. }| Record { key, value, expires_at_ms, r#type };
+    let records = records.into_iter().map(unplaced).collect();
     let chunk = Chunk { records, dropped: Vec::new() };
     let (whole, chunk) = spawn_blocking(move || (seal(&chunk), chunk)).await?;
     let sha256 = whole.reference.sha256.clone();

@@ -20,7 +20,7 @@ type Records = BTreeMap<u64, TieredRecord>;
 fn record(number: u64, seed: u64) -> (u64, TieredRecord) {
     let words = (0..128).map(|word| xxh3_64_with_seed(&(number << 8 | word).to_le_bytes(), seed));
     let value = words.flat_map(u64::to_le_bytes).collect();
-    (number, TieredRecord { key: format!("key{number:08}").into(), value, rank: 0, reads: 0 })
+    (number, TieredRecord { key: format!("key{number:08}").into(), value, ..TieredRecord::default() })
 }
 
 fn records(count: u64, seed: u64) -> Records {
@@ -82,6 +82,16 @@ async fn a_backup_uploads_only_changes_and_outlives_the_backups_that_it_builds_o
         repository.delete(&name.parse().unwrap()).await.unwrap();
     }
     assert!(repository.collect_garbage("test").await.unwrap().unwrap() > 0);
+    assert_newest_is(&repository, &data).await;
+}
+
+#[tokio::test]
+async fn a_patch_carries_a_change_of_only_the_expiry_or_the_type() {
+    let ((_directory, repository), mut data) = (open(None), records(100, 0));
+    let full = store(&repository, 1, &data).await;
+    data.get_mut(&2).unwrap().expires_at_ms = 1234;
+    data.get_mut(&4).unwrap().set_type(thermocline_proto::v1::RecordType::Collection);
+    assert!(store(&repository, 2, &data).await < full / 10);
     assert_newest_is(&repository, &data).await;
 }
 

@@ -1,16 +1,20 @@
 //! Streams a range of a shard from one snapshot. Later splits, moves and leader changes do not affect the stream.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_engine::{Engine, EngineError, KeyRange, RangeSnapshot, TieredRecord};
+use thermocline_engine::{Engine, EngineError, KeyRange, RangeSnapshot, RecordType, TieredRecord};
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::host::{Consistency, Resident};
+use thermocline_shard::operation::{api_type, is_expired};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{BackupsService, blocking, unavailable};
+use crate::service::kv::visibility::STUBS_PER_FETCH;
+use crate::store::Store;
 
 const MESSAGE_BYTES: usize = 2 << 20;
 
@@ -19,6 +23,8 @@ type Item = Result<v1::ExportShardResponse, Status>;
 struct Export {
     snapshot: RangeSnapshot,
     from: Vec<u8>,
+    /// Records that had expired by this time are left out.
+    now_ms: u64,
     estimated_records: u64,
     end: v1::ExportEnd,
 }
@@ -32,15 +38,20 @@ impl BackupsService {
         let (permit, epoch) = (self.admit()?, || resident.descriptor().map(|descriptor| descriptor.epoch));
         let (before, host) = (epoch(), Arc::clone(&self.cluster.host));
         let reading = resident.begin_read(&range, Consistency::Leader).await.map_err(unavailable)?;
-        let export = blocking(move || Export::begin(host.store(), range)).await?;
+        let now_ms = reading.clock_ms().max(host.now_millis());
+        let export = blocking(move || Export::begin(host.store(), range, now_ms)).await?;
         reading.confirm().map_err(unavailable)?;
         // The confirmation does not cover a replica that has split off.
         if epoch() != before {
             return Err(Status::unavailable("the shard was split or merged while its snapshot was taken"));
         }
         let (sender, receiver) = mpsc::channel(1);
+        let store = Arc::clone(&self.store);
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
-            export.send(sender).await;
+            if let Err(status) = export.send(&store, &sender).await {
+                // This fails only if the caller is gone.
+                let _ = sender.send(Err(status)).await;
+            }
             drop(permit);
         }));
         Ok(ReceiverStream::new(receiver))
@@ -48,41 +59,70 @@ impl BackupsService {
 }
 
 impl Export {
-    fn begin(engine: &Engine, range: KeyRange) -> Result<Self, EngineError> {
+    fn begin(engine: &Engine, range: KeyRange, now_ms: u64) -> Result<Self, EngineError> {
         let next_key = Bytes::copy_from_slice(range.end().unwrap_or(FIRST_OWN_KEY));
         Ok(Self {
             from: range.start().to_vec(),
+            now_ms,
             estimated_records: engine.range_size(&range)?.records,
             end: v1::ExportEnd { next_key, highest_version: 0, heat: engine.heat_digest(&range).into() },
             snapshot: engine.hold_snapshot()?.confine(range),
         })
     }
 
-    async fn send(self, sender: mpsc::Sender<Item>) {
-        let mut rest = Some(self);
-        while let Some(export) = rest.take() {
-            let Ok(slot) = sender.reserve().await else { return };
-            match blocking(move || export.next_message()).await {
-                Ok((message, export)) => {
-                    rest = export;
-                    slot.send(Ok(message));
-                }
-                Err(status) => slot.send(Err(status)),
+    async fn send(self, store: &Store, sender: &mpsc::Sender<Item>) -> Result<(), Status> {
+        let (estimated_records, mut end) = (self.estimated_records, self.end.clone());
+        let send = async |records, end| {
+            let message = v1::ExportShardResponse { records, estimated_records, end };
+            sender.send(Ok(message)).await.map_err(|_| Status::cancelled("the caller has closed the export"))
+        };
+        let (snapshot, mut next) = (Arc::new(self.snapshot), Some(self.from));
+        while let Some(from) = next {
+            let snapshot = Arc::clone(&snapshot);
+            let mut page = blocking(move || snapshot.page(&from, MESSAGE_BYTES)).await?;
+            (next, end.highest_version) = (page.next, end.highest_version.max(page.highest_version));
+            page.records.retain(|record| !is_expired(record.attributes.expires_at_ms, self.now_ms));
+            let mut records = VecDeque::from(page.records);
+            // An empty page is sent too, so that the caller sees progress.
+            send(next_message(store, &mut records).await?, None).await?;
+            while !records.is_empty() {
+                send(next_message(store, &mut records).await?, None).await?;
             }
         }
+        send(Vec::new(), Some(end)).await
     }
+}
 
-    /// A message, and the export if more follow.
-    fn next_message(mut self) -> Result<(v1::ExportShardResponse, Option<Self>), EngineError> {
-        let page = self.snapshot.page(&self.from, MESSAGE_BYTES)?;
-        self.end.highest_version = self.end.highest_version.max(page.highest_version);
-        let record =
-            |TieredRecord { key, value, rank, reads, .. }| v1::TieredRecord { key, value, rank, reads: reads.into() };
-        let message = v1::ExportShardResponse {
-            records: page.records.into_iter().map(record).collect(),
-            estimated_records: self.estimated_records,
-            end: page.next.is_none().then(|| self.end.clone()),
-        };
-        Ok((message, page.next.map(|from| Self { from, ..self })))
+/// Takes the records of one message, with the values of stubs from the archive.
+async fn next_message(store: &Store, records: &mut VecDeque<TieredRecord>) -> Result<Vec<v1::TieredRecord>, Status> {
+    let (mut message, mut bytes) = (Vec::new(), 0);
+    while bytes < MESSAGE_BYTES {
+        if records.front().is_some_and(is_stub) {
+            fill_next_stubs(store, records).await?;
+        }
+        let Some(TieredRecord { key, value, rank, reads, attributes, .. }) = records.pop_front() else { break };
+        bytes += key.len() + value.len();
+        let (expires_at_ms, r#type) = (attributes.expires_at_ms, api_type(attributes.record_type).into());
+        message.push(v1::TieredRecord { key, value, rank, reads: reads.into(), expires_at_ms, r#type });
     }
+    Ok(message)
+}
+
+/// Turns the first stubs into plain records, which a restore puts into the slowest tier.
+async fn fill_next_stubs(store: &Store, records: &mut VecDeque<TieredRecord>) -> Result<(), Status> {
+    let stubs: Vec<_> = records.iter_mut().filter(|record| is_stub(record)).take(STUBS_PER_FETCH).collect();
+    let wanted: Vec<_> = stubs
+        .iter()
+        .map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version })
+        .collect();
+    let fetched = store.archived().fetch(wanted, false).await?;
+    for (stub, fetched) in stubs.into_iter().zip(fetched) {
+        (stub.value, stub.rank, stub.reads) = (fetched.value, u32::MAX, 0);
+        stub.attributes.record_type = RecordType::Plain;
+    }
+    Ok(())
+}
+
+fn is_stub(record: &TieredRecord) -> bool {
+    record.attributes.record_type == RecordType::Archived
 }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::Engine;
-use thermocline_proto::v1;
+use thermocline_proto::v1::{self, RecordType};
 use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::Resident;
 use thermocline_shard::machine::{Answer, Applied};
+use thermocline_shard::operation::is_expired;
 use tonic::Status;
 
 use super::{unavailable, user_key};
@@ -24,6 +25,9 @@ pub(super) fn check(request: &v1::LoadRecordsRequest) -> Result<Bytes, Status> {
         limits::key("records.key", &record.key)?;
         limits::value("records.value", &record.value)?;
         user_key(&record.key)?;
+        if matches!(RecordType::try_from(record.r#type), Ok(RecordType::Archived) | Err(_)) {
+            return Err(Status::invalid_argument("records.type must be PLAIN, COLLECTION or ELEMENT"));
+        }
     }
     if request.version_floor > MAX_VERSION_FLOOR {
         return Err(Status::invalid_argument("version_floor must be under 2^63"));
@@ -35,7 +39,7 @@ pub(super) fn check(request: &v1::LoadRecordsRequest) -> Result<Bytes, Status> {
         .clone())
 }
 
-/// Loads the leading records that belong to the shard.
+/// Loads the leading records that belong to the shard, except those that have expired.
 pub(super) async fn propose(
     cluster: &Cluster,
     resident: &Resident<Engine>,
@@ -44,9 +48,14 @@ pub(super) async fn propose(
 ) -> Result<v1::LoadRecordsResponse, Status> {
     // A new cluster enables the feature within seconds, so the caller is to retry.
     cluster.book.require(Feature::Restore).map_err(unavailable)?;
+    if request.records.iter().any(|record| record.expires_at_ms != 0 || record.r#type() != RecordType::Plain) {
+        cluster.book.require(Feature::Operations).map_err(unavailable)?;
+    }
     throttle::wait(cluster.host.store(), Duration::ZERO, None).await?;
     request.records.retain(|record| descriptor.range.contains(&record.key));
     let records = request.records.len() as u64;
+    let now_ms = cluster.host.now_millis();
+    request.records.retain(|record| !is_expired(record.expires_at_ms, now_ms));
     match resident.load(descriptor.epoch, request).await.map_err(unavailable)? {
         Applied::Writes(answers) if matches!(answers[..], [Answer::Written { .. }]) => {
             Ok(v1::LoadRecordsResponse { records })

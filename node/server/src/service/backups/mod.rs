@@ -26,6 +26,7 @@ use self::last_backup::LastBackup;
 use super::status;
 use crate::cluster::Cluster;
 use crate::metrics::NodeMetrics;
+use crate::store::Store;
 use crate::telemetry::chain;
 
 /// Exports and loads that a node runs at a time. Each holds a few messages in memory.
@@ -33,6 +34,7 @@ const MAX_TRANSFERS: usize = 4;
 
 pub(crate) struct BackupsService {
     cluster: Arc<Cluster>,
+    store: Arc<Store>,
     last_backup: LastBackup,
     transfers: Arc<Semaphore>,
     /// Ends the exports, whose snapshots keep the engine open.
@@ -40,9 +42,14 @@ pub(crate) struct BackupsService {
 }
 
 impl BackupsService {
-    pub(crate) fn new(cluster: Arc<Cluster>, metrics: &NodeMetrics, stop: CancellationToken) -> Self {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        store: Arc<Store>,
+        metrics: &NodeMetrics,
+        stop: CancellationToken,
+    ) -> Self {
         let last_backup = LastBackup::open(Arc::clone(&cluster), metrics.resources.last_backup.clone());
-        Self { cluster, last_backup, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)), stop }
+        Self { cluster, store, last_backup, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)), stop }
     }
 
     /// Checks the cluster id, and marks the request for its next hop. Returns whether it may take one.
