@@ -4,6 +4,9 @@
 //! whose number has no bound. Calls are counted as they happen ([`NodeMetrics`]); what the engine counts itself is read
 //! when somebody asks ([`snapshot`]).
 
+mod mobile;
+mod feed;
+mod expiry;
 mod replicas;
 mod requests;
 mod resources;
@@ -11,6 +14,8 @@ mod security;
 pub mod snapshot;
 mod traffic;
 
+pub(crate) use feed::{ArchiveMetrics, WatchMetrics};
+pub(crate) use expiry::ExpiryMetrics;
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
@@ -57,6 +62,9 @@ macro_rules! definitions {
     };
 }
 
+// After the macro, which it uses.
+pub mod edge;
+
 definitions! {
     BUILD = Gauge "thermocline_build_info" ["version"] "Always 1. The label is the version of the node.";
     UPTIME = Gauge "thermocline_uptime_seconds" [] "Time since the node started serving.";
@@ -65,6 +73,7 @@ definitions! {
     REQUESTS = Counter "thermocline_requests_total" ["rpc", "code"] "Completed data plane requests, by RPC and gRPC status code.";
     REQUEST_DURATION = Histogram "thermocline_request_duration_seconds" ["rpc"] "Latency of data plane requests, including the time in the admission queue.";
     REQUESTS_IN_FLIGHT = Gauge "thermocline_requests_in_flight" [] "Data plane requests in flight.";
+    MOBILE_REQUESTS = Counter "thermocline_mobile_requests_total" ["operation"] "Calls of mobile stores, by operation: pull (a read of the change feed), push (a batch of queued writes), conflict, fetch (an evicted value) or marker.";
     RECEIVED_BYTES = Counter "thermocline_received_bytes_total" [] "Bytes of data plane request messages. A forwarded request counts on both nodes.";
     SENT_BYTES = Counter "thermocline_sent_bytes_total" [] "Bytes of data plane response messages. A forwarded request counts on both nodes.";
     CLIENT_WRITES = Counter "thermocline_client_writes_total" [] "Keys that clients wrote or deleted. Only the shard's leader counts them, also when a condition fails.";
@@ -132,8 +141,21 @@ definitions! {
     REPLICAS_LEADERLESS = Gauge "thermocline_replicas_leaderless" [] "Replicas on the node that have no known leader. Alert if it stays above 0, because their shards accept no writes.";
     REPLICA_LAG = Gauge "thermocline_replica_lag_entries" [] "Largest replication lag of any member, in Raft log entries, over the shards that this node leads.";
     REPLICAS_UNHEARD = Gauge "thermocline_replicas_unheard" [] "Members that have not yet responded to their leader, over the shards that this node leads.";
+    TRANSACTION_LOCKS = Gauge "thermocline_transaction_locks" [] "Keys that batches across shards have locked, over the data replicas of this node.";
     REPLICA_JOBS = Gauge "thermocline_replica_jobs_running" [] "Membership changes and merges in progress, over the shards that this node leads.";
     REPLICA_COPY_LEFT = Gauge "thermocline_replica_copy_left_bytes" [] "Snapshot bytes still to be sent to new replicas, over the shards that this node leads.";
+
+    WATCH_STREAMS = Gauge "thermocline_watch_streams" [] "Open Watch streams.";
+    WATCH_EVENTS = Counter "thermocline_watch_events_total" [] "Events sent on Watch streams, including the records of snapshot pages.";
+    WATCH_RESYNCS = Counter "thermocline_watch_resyncs_total" [] "Key ranges in which a watch was further behind than the change feed reaches.";
+    FEED_BUFFER = Gauge "thermocline_feed_buffer_bytes" [] "Memory used by the recent changes that the node keeps for the change feed.";
+    ARCHIVE_LAG = Gauge "thermocline_archive_lag_seconds" [] "Longest time since the archive was known to have all changes of a shard, over the shards that this node leads.";
+    ARCHIVE_SPOOL = Gauge "thermocline_archive_spool_bytes" [] "Size of the changes that the node keeps on disk until the archive confirms them.";
+    ARCHIVE_SPOOL_LIMIT = Gauge "thermocline_archive_spool_limit_bytes" [] "Size past which the spool drops its oldest changes. 0 without a spool.";
+    ARCHIVE_SHIPPED = Counter "thermocline_archive_shipped_changes_total" [] "Changes and snapshot records that the archive has confirmed to this node.";
+    ARCHIVE_RESYNCS = Counter "thermocline_archive_resyncs_total" [] "Key ranges that were shipped as a snapshot because their changes were lost. The archive lacks their intermediate versions.";
+    ARCHIVE_ERRORS = Counter "thermocline_archive_errors_total" [] "Failed calls to the archive, and failures of the spool.";
+    ARCHIVE_VALUES = Counter "thermocline_archive_values_total" ["action"] "Values that this node archived (replaced with a stub), fetched (read from the archive) or recalled (stored again).";
 
     CPU_USAGE = Gauge "thermocline_cpu_usage_ratio" [] "CPU usage of the node, as a fraction of its CPU limit.";
     MEMORY = Gauge "thermocline_memory_bytes" [] "Resident memory of the node.";
@@ -148,6 +170,10 @@ definitions! {
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";
     CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate expires, or 0 if it has none.";
+    SWEEP_SCANNED = Counter "thermocline_sweep_scanned_records_total" [] "Records that the expiry sweeper has read in the shards that this node leads.";
+    SWEEP_EXPIRED = Counter "thermocline_sweep_expired_records_total" [] "Expired records whose deletion the sweeper has committed. A record that was rewritten in the meantime counts too, but stays.";
+    SWEEP_ORPHANED = Counter "thermocline_sweep_orphaned_elements_total" [] "Elements of deleted or expired Redis collections whose deletion the sweeper has committed.";
+    SWEEP_FAILURES = Counter "thermocline_sweep_failures_total" [] "Expiry sweeps that could not read or delete their records. They are retried after 10 seconds.";
     LAST_BACKUP = Gauge "thermocline_backup_last_success_timestamp_seconds" [] "Start time of the cluster's last complete backup that this node knows of, or 0.";
     AUTHENTICATION_FAILURES = Counter "thermocline_authentication_failures_total" ["reason"] "Refused connections and requests, by reason (handshake, certificate, plaintext, anonymous, password or throttled).";
 }
@@ -178,7 +204,7 @@ mod tests {
     /// The operator's test of the same name owns the other table of the page.
     #[test]
     fn the_metrics_reference_is_up_to_date() {
-        let rows: Vec<String> = ALL.iter().map(reference_row).collect();
+        let rows: Vec<String> = ALL.iter().chain(edge::ALL).map(reference_row).collect();
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (start, end) = ("<!-- BEGIN GENERATED: node -->", "<!-- END GENERATED: node -->");

@@ -5,8 +5,8 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::{
-    ACCEPT_ERRORS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, IO_SATURATION, LAST_BACKUP,
-    SecurityMetrics,
+    ACCEPT_ERRORS, ArchiveMetrics, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, ExpiryMetrics,
+    IO_SATURATION, LAST_BACKUP, SecurityMetrics, WatchMetrics,
 };
 
 /// The instruments of all listeners and devices.
@@ -15,6 +15,9 @@ pub(crate) struct ResourceMetrics {
     /// The latest sample, from 0 to 1.
     pub(crate) io_saturation: Gauge,
     pub(crate) security: SecurityMetrics,
+    pub(crate) watch: WatchMetrics,
+    pub(crate) archive: ArchiveMetrics,
+    pub(crate) expiry: ExpiryMetrics,
     pub(crate) last_backup: IntGauge,
     open: IntGaugeVec,
     limit: IntGaugeVec,
@@ -40,6 +43,9 @@ impl ResourceMetrics {
         Ok(Self {
             io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
             security: SecurityMetrics::new()?,
+            watch: WatchMetrics::new()?,
+            archive: ArchiveMetrics::new()?,
+            expiry: ExpiryMetrics::new()?,
             last_backup: IntGauge::with_opts(options(&LAST_BACKUP))?,
             open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
             limit: IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?,
@@ -65,6 +71,13 @@ impl ResourceMetrics {
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
         let collectors: [&dyn Collector; 6] =
             [&self.io_saturation, &self.open, &self.limit, &self.dropped, &self.accept_errors, &self.last_backup];
-        collectors.into_iter().flat_map(|collector| collector.collect()).chain(self.security.collect()).collect()
+        collectors
+            .into_iter()
+            .flat_map(|collector| collector.collect())
+            .chain(self.security.collect())
+            .chain(self.expiry.collect())
+            .chain(self.watch.collect())
+            .chain(self.archive.collect())
+            .collect()
     }
 }

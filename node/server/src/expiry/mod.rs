@@ -1,0 +1,152 @@
+//! The sweeper: each shard's leader deletes expired records and orphaned collection elements, without client reads.
+//!
+//! Reads hide such records anyway, so a sweep only frees space. [`schedule`] picks a [`segment`], [`survey`] reads it, and the
+//! deletes go through the shard's log, which checks each version and expiry again.
+
+mod schedule;
+#[cfg(test)]
+mod schedule_test;
+mod segment;
+mod survey;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_engine::{Engine, EngineError, KeyRange};
+use thermocline_shard::host::{Consistency, ReadError, Resident};
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use self::schedule::Schedule;
+use self::segment::Segment;
+use self::survey::{Survey, still_orphans};
+use crate::cluster::Cluster;
+use crate::metrics::ExpiryMetrics;
+use crate::store::Store;
+use crate::telemetry::chain;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The sweeper rests for this many times as long as it has read.
+const REST: u32 = 4;
+const RETRY_MS: u64 = 10_000;
+
+#[derive(Debug, thiserror::Error)]
+enum SweepError {
+    #[error("the shard cannot be read on this node")]
+    Shard(#[from] ReadError),
+    #[error("cannot read the records")]
+    Engine(#[from] EngineError),
+    #[error("the reading task failed")]
+    Task(#[from] JoinError),
+    #[error("cannot delete the records")]
+    Reclaim(#[from] Status),
+}
+
+struct Sweeper {
+    cluster: Arc<Cluster>,
+    store: Arc<Store>,
+    schedule: Arc<Schedule>,
+    metrics: ExpiryMetrics,
+}
+
+/// Sweeps the shards that this node leads, until the future is dropped.
+pub(crate) async fn run(cluster: Arc<Cluster>, store: Arc<Store>, metrics: ExpiryMetrics) {
+    let schedule = Arc::new(Schedule::new());
+    if let Err(error) = cluster.host.store().observe_writes(Arc::<Schedule>::clone(&schedule)) {
+        tracing::error!(%error, "cannot start the expiry sweeper; expired records keep their space");
+        return;
+    }
+    let sweeper = Sweeper { cluster, store, schedule, metrics };
+    loop {
+        sleep(INTERVAL).await;
+        for resident in sweeper.cluster.host.all() {
+            // A shard without a clock has never had a record with attributes.
+            if resident.ledger().clock_ms() != 0
+                && let Some(descriptor) = resident.descriptor()
+            {
+                Box::pin(sweeper.sweep_shard(&resident, &descriptor.range)).await;
+            }
+        }
+    }
+}
+
+impl Sweeper {
+    /// Sweeps the due segments once, in key order.
+    async fn sweep_shard(&self, resident: &Arc<Resident<Engine>>, shard: &KeyRange) {
+        let mut rest = shard.clone();
+        while resident.replica().leads() {
+            let now_ms = self.cluster.host.now_millis().max(resident.ledger().clock_ms());
+            let Some(range) = self.schedule.claim(&rest, now_ms) else { return };
+            let (segment, unread) = match self.sweep(resident, shard, &range, now_ms).await {
+                Ok(swept) => swept,
+                Err(error) => {
+                    self.report(resident, &error);
+                    let retry = Segment::due_at(now_ms.saturating_add(RETRY_MS));
+                    return self.schedule.finish(shard, range.start(), None, retry);
+                }
+            };
+            self.schedule.finish(shard, range.start(), unread.as_deref(), segment);
+            let Some(next) = unread.as_deref().or_else(|| range.end()).filter(|next| shard.contains(next)) else {
+                return;
+            };
+            rest = shard.from_key(next);
+        }
+    }
+
+    /// Sweeps the start of a range. Returns the summary of that part, and the first key after it if the range has more.
+    async fn sweep(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        shard: &KeyRange,
+        range: &KeyRange,
+        now_ms: u64,
+    ) -> Result<(Segment, Option<Bytes>), SweepError> {
+        let (whole, part) = (shard.clone(), range.clone());
+        let survey = self.read(resident, shard, move |engine| Survey::take(engine, &whole, &part, now_ms)).await?;
+        self.metrics.scanned.inc_by(survey.records);
+        survey.heads.iter().for_each(|head| self.schedule.watch(head));
+        let segment = survey.segment(now_ms);
+        let Survey { expired, mut orphans, unread, .. } = survey;
+        if !orphans.is_empty() {
+            // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
+            orphans = self.read(resident, shard, move |engine| still_orphans(engine, orphans)).await?;
+        }
+        for (garbage, counter) in [(expired, &self.metrics.expired), (orphans, &self.metrics.orphaned)] {
+            let count = garbage.len() as u64;
+            Box::pin(self.store.reclaim(garbage)).await?;
+            counter.inc_by(count);
+        }
+        Ok((segment, unread))
+    }
+
+    /// A linearizable read of the shard, followed by a rest.
+    async fn read<T: Send + 'static>(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        shard: &KeyRange,
+        work: impl FnOnce(&Engine) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, SweepError> {
+        let reading = resident.begin_read(shard, Consistency::Leader).await?;
+        let (engine, started) = (Arc::clone(self.cluster.host.store()), Instant::now());
+        let found = spawn_blocking(move || work(&engine)).await??;
+        reading.confirm()?;
+        // A part that has split off may have left this node during the read.
+        if !resident.descriptor().is_some_and(|now| now.range.covers(shard)) {
+            return Err(ReadError::OutOfRange { shard: resident.shard() }.into());
+        }
+        sleep(started.elapsed() * REST).await;
+        Ok(found)
+    }
+
+    fn report(&self, resident: &Resident<Engine>, error: &SweepError) {
+        let (shard, cause) = (resident.shard(), chain(error));
+        if matches!(error, SweepError::Shard(_)) {
+            tracing::debug!(%shard, error = cause, "an expiry sweep was interrupted");
+        } else {
+            self.metrics.failures.inc();
+            tracing::warn!(%shard, error = cause, "an expiry sweep failed and will be retried");
+        }
+    }
+}

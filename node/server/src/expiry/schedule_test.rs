@@ -1,0 +1,65 @@
+//! Which segments the schedule sweeps, and when.
+
+use thermocline_engine::{Attributes, KeyRange, WriteObserver};
+
+use super::schedule::Schedule;
+use super::segment::{MAX_DELAY_MS, NEVER, SWEEP_WEIGHT, Segment};
+
+const ALL: KeyRange = KeyRange::all();
+
+fn range(start: &str, end: &str) -> KeyRange {
+    KeyRange::new(start, end).unwrap()
+}
+
+const fn expiring(expires_at_ms: u64) -> Attributes {
+    Attributes { expires_at_ms, ..Attributes::NONE }
+}
+
+/// Three full segments without expiries, which start at "", "g" and "p".
+fn swept() -> Schedule {
+    let schedule = Schedule::new();
+    for unread in [Some("g"), Some("p"), None] {
+        let claimed = schedule.claim(&ALL, 0).unwrap();
+        schedule.finish(&ALL, claimed.start(), unread.map(str::as_bytes), Segment::of(SWEEP_WEIGHT, Vec::new()));
+    }
+    schedule
+}
+
+#[test]
+fn records_that_never_expire_are_read_once() {
+    let schedule = swept();
+    schedule.written(b"h", Attributes::NONE);
+    assert_eq!(schedule.claim(&ALL, NEVER - 1), None);
+}
+
+#[test]
+fn much_garbage_is_swept_at_once_and_little_within_a_day() {
+    let schedule = swept();
+    schedule.written(b"a", expiring(5000));
+    (0..SWEEP_WEIGHT).for_each(|_| schedule.written(b"h", expiring(5000)));
+    assert_eq!(schedule.claim(&ALL, 4999), None);
+    assert_eq!(schedule.claim(&ALL, 6000), Some(range("g", "p")));
+    assert_eq!(schedule.claim(&ALL, MAX_DELAY_MS), None);
+    assert_eq!(schedule.claim(&ALL, 5000 + MAX_DELAY_MS), Some(range("", "g")));
+    assert_eq!(Segment::of(SWEEP_WEIGHT, vec![(9000, SWEEP_WEIGHT - 1), (1, 1)]).due_ms(), 10_000);
+}
+
+#[test]
+fn a_write_during_a_sweep_and_the_keys_of_other_shards_stay_due() {
+    let (schedule, shard) = (Schedule::new(), range("c", "f"));
+    assert_eq!(schedule.claim(&shard, 0), Some(shard.clone()));
+    schedule.written(b"d", expiring(5000));
+    schedule.finish(&shard, b"c", None, Segment::of(0, Vec::new()));
+    assert_eq!([0, 0, 0].map(|now| schedule.claim(&ALL, now)), [Some(range("", "c")), Some(range("f", "")), None]);
+    assert_eq!(schedule.claim(&ALL, 6000), Some(shard));
+}
+
+#[test]
+fn an_overwritten_collection_and_an_installed_range_are_due_at_once() {
+    let schedule = swept();
+    schedule.watch(b"h");
+    schedule.written(b"a", Attributes::NONE);
+    schedule.written(b"h", Attributes::NONE);
+    schedule.replaced(&range("x", "y"));
+    assert_eq!([0, 0, 0].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), Some(range("p", "")), None]);
+}
