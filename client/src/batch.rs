@@ -9,7 +9,7 @@ use thermocline_proto::v1::{
 
 /// Puts and deletes that are applied together, or not at all where a condition does not hold.
 ///
-/// All keys, those of conditions too, must belong to one shard. One with conditions that ends as
+/// Its keys may belong to several shards. A batch with conditions that ends as
 /// [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) and is written again may fail by its own first writing: read the key
 /// before.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-use thermocline_proto::v1::{kv_client::KvClient, reads_client::ReadsClient};
+use thermocline_proto::v1::{kv_client::KvClient, reads_client::ReadsClient, records_client::RecordsClient};
+use thermocline_proto::watch::WatchClient;
 use thermocline_security::{Authenticated, Dialer};
 use tonic::transport::{Channel, Endpoint};
 
@@ -66,9 +67,19 @@ impl KvLine {
         KvClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
     }
 
+    /// `Kv.Watch` on the next channel.
+    pub(crate) fn watch_client(&self) -> WatchClient<Authenticated> {
+        WatchClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
+    }
+
     /// `Reads` on the next channel.
     pub(crate) fn reads_client(&self) -> ReadsClient<Authenticated> {
         ReadsClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
+    }
+
+    /// `Records` on the next channel.
+    pub(crate) fn records(&self) -> RecordsClient<Authenticated> {
+        RecordsClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
     }
 
     fn next_channel(&self) -> Authenticated {

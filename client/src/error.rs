@@ -41,7 +41,7 @@ pub enum Error {
     /// A batch that changes nothing.
     #[error("the batch has no mutations; add at least one put or delete")]
     EmptyBatch,
-    /// A batch whose keys belong to more than one shard.
+    /// A batch whose keys belong to more than one shard, in a cluster that does not support that yet.
     #[error("the batch spans more than one shard; split it into the keys before {} and the rest", DisplayKey(split))]
     BatchSpansShards {
         /// The first key of the next shard.
@@ -160,6 +160,9 @@ pub enum Error {
     /// A CA certificate, client certificate or key cannot be used.
     #[error("cannot set up TLS")]
     Credentials(#[source] Box<thermocline_security::TlsError>),
+    /// The change feed no longer reaches back to a watch's position. See [`WatchOptions::snapshot`](crate::WatchOptions::snapshot).
+    #[error("{}", .0.message())]
+    ResyncRequired(Box<Status>),
 }
 
 fn actual_text(version: Option<u64>) -> String {
@@ -206,7 +209,7 @@ impl Error {
             Self::OutcomeUnknown { .. } => ErrorKind::OutcomeUnknown,
             Self::Refused { source, .. } if source.code() == tonic::Code::InvalidArgument => ErrorKind::InvalidInput,
             Self::Refused { source, .. } if source.code() == tonic::Code::DeadlineExceeded => ErrorKind::Unavailable,
-            Self::Refused { .. } | Self::Contract { .. } => ErrorKind::Failed,
+            Self::Refused { .. } | Self::Contract { .. } | Self::ResyncRequired(_) => ErrorKind::Failed,
         }
     }
 }

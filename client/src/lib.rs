@@ -35,6 +35,7 @@ mod consistency;
 mod distances;
 mod endpoints;
 mod error;
+mod expiry;
 mod gathering;
 mod key;
 mod lane;
@@ -50,18 +51,21 @@ mod route;
 mod route_table;
 mod routing;
 mod scan;
+mod watch;
 
 pub use batch::Batch;
 pub use client::{Client, Record};
 pub use consistency::{Aged, Consistency};
 pub use endpoints::{Endpoints, EndpointsError, NodeEndpoint};
 pub use error::{Error, ErrorKind};
+pub use expiry::{Expiry, InspectedRecord};
 pub use key::{DisplayKey, key_after, prefix_end};
 pub use options::{ClientId, Durability, Options};
 pub use route::{ReplicaRoute, ShardRoute};
 pub use routing::{KeyRange, RangeError, RangeTable};
 pub use scan::{Scan, ScanOptions};
 pub use thermocline_security::{Authenticated, Credentials, Dialer};
+pub use watch::{Change, Watch, WatchBatch, WatchOptions};
 
 /// The generated admin client, for what is not a data call: status, heat, policy, moves.
 pub type AdminClient = thermocline_proto::v1::admin_client::AdminClient<tonic::transport::Channel>;
@@ -70,3 +74,7 @@ pub type AdminClient = thermocline_proto::v1::admin_client::AdminClient<tonic::t
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/clients.md")]
 struct Manual;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/records.md")]
+struct RecordsManual;

@@ -43,6 +43,13 @@ impl KeyRange {
         Ok(Self { start, end })
     }
 
+    /// The keys that start with `prefix`.
+    #[must_use]
+    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
+        let start = prefix.into();
+        Self { end: crate::prefix_end(&start), start }
+    }
+
     /// Every key.
     #[must_use]
     pub const fn all() -> Self {

@@ -43,8 +43,7 @@ impl Client {
         shards.begin(operation, CallKind::Read, self.timeout, near)
     }
 
-    /// The keys around one that a batch may name together with it: those of its shard, or all of a node that stands
-    /// alone. They may be others a moment later, so a batch may be refused nevertheless.
+    /// The current range of a key's shard, or all keys on a standalone node. A batch within it needs no two-phase commit.
     ///
     /// # Errors
     /// [`Error::Unrouted`] where no node says which shard it is.

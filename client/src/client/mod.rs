@@ -5,6 +5,7 @@ mod call;
 mod learn;
 mod part;
 mod read;
+mod records;
 mod shards;
 mod span;
 mod write;
@@ -19,7 +20,7 @@ pub(crate) use part::{Part, Tries};
 
 use crate::{
     AdminClient, Consistency, Durability, Endpoints, EndpointsError, Error, NodeEndpoint, Options, RangeTable, Scan,
-    ScanOptions, ShardRoute, connection::Connection, lines::Lines, request_id::RequestIds,
+    ScanOptions, ShardRoute, Watch, WatchOptions, connection::{Connection, KvLine}, lines::Lines, request_id::RequestIds,
 };
 use learn::{Told, ask_first};
 use shards::ShardRouting;
@@ -186,6 +187,17 @@ impl Client {
     #[must_use]
     pub fn scan(&self, options: ScanOptions) -> Scan {
         Scan::new(self.clone(), options)
+    }
+
+    /// Watches a range for changes. The watch has a connection of its own, so a consumer that stalls blocks no other call.
+    ///
+    /// # Errors
+    /// Unusable endpoints. Nothing is sent before [`Watch::next_batch`].
+    pub fn watch(&self, options: WatchOptions) -> Result<Watch, Error> {
+        let one_channel = Options { channels_per_node: 1, ..self.shared.options.clone() };
+        let line = |node: &NodeEndpoint| KvLine::new(&node.name, &node.kv, &one_channel, &self.shared.dialer);
+        let nodes = self.shared.nodes.iter().map(|node| Ok((node.name.clone(), line(node)?)));
+        Ok(Watch::new(nodes.collect::<Result<_, Error>>()?, options, self.timeout))
     }
 }
 

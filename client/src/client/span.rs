@@ -1,4 +1,4 @@
-//! The smallest and the largest key of a call: all of them go to one owner.
+//! The smallest and the largest key of a call.
 
 use bytes::Bytes;
 

@@ -48,28 +48,14 @@ impl Client {
     /// Writes a batch: all of it, or nothing; returns the version its mutations carry.
     ///
     /// # Errors
-    /// [`Error::BatchSpansShards`] with the split point, [`Error::ConditionFailed`], and those of a put.
+    /// [`Error::ConditionFailed`], and those of a put. [`Error::BatchSpansShards`] from a cluster whose upgrade is unfinished.
     pub async fn write(&self, batch: Batch) -> Result<u64, Error> {
-        if batch.is_empty() {
-            return Err(Error::EmptyBatch);
-        }
-        for key in batch.keys() {
-            check_key_length(key)?;
-        }
-        for value in batch.values() {
-            check_value_length(value)?;
-        }
+        check_batch(&batch)?;
         let alone = |mut kv: KvClient, header, remaining| {
             let request = self.write_request(&batch, header);
             async move { kv.write(with_deadline(request, remaining)).await }
         };
-        let response = self.written("write", &batch, alone).await?;
-        response.condition_failed.map_or(Ok(response.version), |failed| {
-            Err(Error::ConditionFailed {
-                index: failed.index,
-                actual_version: (failed.actual_version != 0).then_some(failed.actual_version),
-            })
-        })
+        version_of(self.written("write", &batch, alone).await?)
     }
 
     /// Has the owner of the keys write them: a shard together with what others write, a node that stands alone by the call `alone`.
@@ -83,7 +69,7 @@ impl Client {
         Send: Fn(KvClient, v1::RequestHeader, Duration) -> Answer,
         Answer: Future<Output = Result<Response<v1::WriteResponse>, Status>>,
     {
-        let kind = if batch.conditions.is_empty() { CallKind::Write } else { CallKind::ConditionalWrite };
+        let kind = kind_of(batch);
         let span = KeySpan::around(batch.keys());
         match &self.shared.routing {
             Routing::Alone(ids) => self.call_node(ids, operation, kind, alone).await,
@@ -94,7 +80,7 @@ impl Client {
         }
     }
 
-    fn write_request(&self, batch: &Batch, header: v1::RequestHeader) -> v1::WriteRequest {
+    pub(super) fn write_request(&self, batch: &Batch, header: v1::RequestHeader) -> v1::WriteRequest {
         v1::WriteRequest {
             header: Some(header),
             conditions: batch.conditions.clone(),
@@ -102,4 +88,25 @@ impl Client {
             durability: self.durability.to_proto(),
         }
     }
+}
+
+pub(super) fn check_batch(batch: &Batch) -> Result<(), Error> {
+    if batch.is_empty() {
+        return Err(Error::EmptyBatch);
+    }
+    batch.keys().try_for_each(|key| check_key_length(key))?;
+    batch.values().try_for_each(|value| check_value_length(value))
+}
+
+pub(super) const fn kind_of(batch: &Batch) -> CallKind {
+    if batch.conditions.is_empty() { CallKind::Write } else { CallKind::ConditionalWrite }
+}
+
+pub(super) fn version_of(response: v1::WriteResponse) -> Result<u64, Error> {
+    response.condition_failed.map_or(Ok(response.version), |failed| {
+        Err(Error::ConditionFailed {
+            index: failed.index,
+            actual_version: (failed.actual_version != 0).then_some(failed.actual_version),
+        })
+    })
 }

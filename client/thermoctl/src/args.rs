@@ -70,11 +70,11 @@ pub enum Command {
     Put(PutArguments),
     /// Read a record, or list objects (get KEY; get KIND NAME)
     Get(GetArguments),
-    /// Delete a record
+    /// Delete records by key, prefix or range
     Del(DelArguments),
     /// List records in key order
     Scan(ScanArguments),
-    /// Import records from a CSV, JSON Lines or JSON array file, which may be compressed
+    /// Import records from a CSV, JSON Lines or JSON array file, which may be compressed, or from a Redis server
     Import(ImportArguments),
     /// Export records to a JSONL or CSV file
     Export(ExportArguments),

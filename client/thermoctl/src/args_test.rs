@@ -48,6 +48,8 @@ fn the_commands_are_those_that_scripts_rely_on() {
             "stats",
             "backup",
             "restore",
+            "watch",
+            "expire",
         ]
     );
 }

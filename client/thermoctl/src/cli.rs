@@ -4,10 +4,14 @@
 //! variant of [`AnyCommand`] instead.
 
 mod backup;
+mod watch;
+mod expire;
 
 use clap::{Args, Parser, Subcommand};
 
 pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments};
+pub use self::expire::ExpireArguments;
+pub use self::watch::WatchArguments;
 use crate::{args, context::ClientOptions, exit_code::EXIT_CODE_HELP};
 
 /// Read, write and inspect a Thermocline cluster, or run one on this host.
@@ -38,13 +42,17 @@ pub enum AnyCommand {
     Backup(BackupArguments),
     /// Restore a backup into an empty cluster
     Restore(RestoreArguments),
+    /// Print the changes of a key range as they are committed
+    Watch(WatchArguments),
+    /// Set or remove a record's expiry
+    Expire(ExpireArguments),
 }
 
 impl AnyCommand {
     /// Whether the command manages the cluster, as opposed to using its records like an application.
     pub fn is_administrative(&self) -> bool {
         use args::Command::{Bench, Del, Export, Get, Import, Put, Scan};
-        let Self::Base(command) = self else { return true };
+        let Self::Base(command) = self else { return !matches!(self, Self::Watch(_) | Self::Expire(_)) };
         !matches!(**command, Put(_) | Get(_) | Del(_) | Scan(_) | Import(_) | Export(_) | Bench(_))
     }
 }

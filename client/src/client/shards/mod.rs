@@ -16,14 +16,20 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use thermocline_proto::v1;
 use tokio::{sync::Mutex, time::Instant};
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub(crate) use sending::{Sending, Target};
 
 use super::span::KeySpan;
 use crate::{
-    Error, Options, RangeTable, ShardRoute, connection::KvLine, distances::Distances, lanes::Lanes, lines::Lines,
-    retry::CallKind, rounds::Rounds, route_table::RouteTable,
+    Error, Options, RangeTable, ShardRoute,
+    connection::KvLine,
+    distances::Distances,
+    lanes::Lanes,
+    lines::Lines,
+    retry::{CallKind, Failure, misrouted},
+    rounds::Rounds,
+    route_table::RouteTable,
 };
 
 /// The routes of a cluster, and what calls by them need.
@@ -69,7 +75,8 @@ impl ShardRouting {
         routing
     }
 
-    /// Calls the leader of the shard that owns the keys, or a replica that is near.
+    /// Calls the leader of the shard that owns the keys, or a replica that is near. A write across shards goes unrouted to the
+    /// leader of its first key, which coordinates it.
     pub(super) async fn call<T, Send, Answer>(
         &self,
         mut sending: Sending,
@@ -89,14 +96,20 @@ impl ShardRouting {
         };
         loop {
             let target = self.target(&mut sending, &span.low).await?;
-            if let Some(split) = target.route.split_before(&span.high) {
+            let split = target.route.split_before(&span.high);
+            if sending.kind() == CallKind::Read
+                && let Some(split) = split
+            {
                 return Err(sending.refused_as(Error::BatchSpansShards { split }));
             }
-            let header = v1::RequestHeader {
+            let mut header = v1::RequestHeader {
                 request_id: ticket.as_ref().map(|ticket| ticket.id.clone()),
                 retry: sending.is_unsure(),
                 ..self.header(&target)
             };
+            if split.is_some() {
+                (header.shard, header.epoch) = (0, 0);
+            }
             let (within, sent) = (sending.time_of_attempt(), Instant::now());
             let status = match tokio::time::timeout(within, send(Arc::clone(&target.line), header, within)).await {
                 Ok(Ok(response)) => {
@@ -109,7 +122,46 @@ impl ShardRouting {
                 Ok(Err(status)) => status,
                 Err(_elapsed) => Status::deadline_exceeded(format!("no response within {within:?}")),
             };
+            // The cluster does not support transactions yet.
+            if let Some(split) = split
+                && status.code() == Code::FailedPrecondition
+                && misrouted(&status).is_some()
+            {
+                return Err(sending.refused_as(Error::BatchSpansShards { split }));
+            }
             self.after_failure(&mut sending, &target, status).await?;
+        }
+    }
+
+    /// Sends a write that shards do not deduplicate. It is retried only if it was not sent: an earlier attempt could otherwise take
+    /// effect after the call has succeeded.
+    pub(super) async fn call_once<T, Sent>(
+        &self,
+        mut sending: Sending,
+        key: &[u8],
+        send: impl Fn(Arc<KvLine>, Duration) -> Sent,
+    ) -> Result<T, Error>
+    where
+        Sent: Future<Output = Result<T, Status>>,
+    {
+        use Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unimplemented};
+        loop {
+            let target = self.target(&mut sending, key).await?;
+            let within = sending.deadline().saturating_duration_since(Instant::now());
+            let status = match tokio::time::timeout(within, send(Arc::clone(&target.line), within)).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(status)) => status,
+                Err(_elapsed) => Status::deadline_exceeded(format!("no response within {within:?}")),
+            };
+            match Failure::of(&status) {
+                Failure::NotSent
+                | Failure::Answered(
+                    FailedPrecondition | InvalidArgument | PermissionDenied | Unauthenticated | Unimplemented,
+                ) => {
+                    self.after_failure(&mut sending, &target, status).await?;
+                }
+                _ => return Err(sending.unknown(target.name(), Box::new(status))),
+            }
         }
     }
 

@@ -103,7 +103,7 @@ impl Sending {
         }
     }
 
-    const fn unknown(&self, node: String, source: Box<Status>) -> Error {
+    pub(super) const fn unknown(&self, node: String, source: Box<Status>) -> Error {
         Error::OutcomeUnknown { operation: self.operation, node, source: Some(source) }
     }
 

@@ -172,13 +172,44 @@ async fn a_leader_that_cannot_be_reached_is_looked_for_elsewhere_and_a_write_is_
 }
 
 #[tokio::test]
-async fn a_batch_over_two_shards_is_refused_with_the_point_where_they_part() {
+async fn a_batch_across_shards_is_sent_unrouted_and_applied_once() {
+    let cluster = Cluster::halves().await;
+    cluster.change(|world| world.has_transactions = true);
+    let client = cluster.client().await;
+    cluster.node(1).fault(Fault::DoAndBreak);
+    client.write(Batch::new().put("a", "1").put("z", "2")).await.unwrap();
+    let arrived = cluster.node(1).arrived();
+    assert_eq!(
+        arrived.iter().map(|one| (one.header.shard, one.header.retry)).collect::<Vec<_>>(),
+        [(0, false), (0, true)]
+    );
+    assert_eq!(cluster.applied(), 1);
+
+    // A split that the client has not heard of.
+    cluster.change(|world| world.split(1, "c", 9));
+    client.write(Batch::new().put("b", "1").put("d", "2")).await.unwrap();
+    assert_eq!(cluster.applied(), 2);
+}
+
+#[tokio::test]
+async fn a_cluster_without_expiry_is_inspected_and_refuses_a_ttl() {
+    let cluster = Cluster::halves().await;
+    let client = cluster.client().await;
+    let version = client.put("a", "1").await.unwrap();
+    let found = client.inspect("a").await.unwrap().unwrap();
+    assert_eq!((found.record.version, found.ttl), (version, None));
+    let error = client.set_expiry("a", thermocline_client::Expiry::Never).await.unwrap_err();
+    assert!(error.to_string().contains("needs an upgrade"), "{error}");
+}
+
+#[tokio::test]
+async fn a_cluster_without_transactions_refuses_a_batch_across_shards_with_the_split_key() {
     let cluster = Cluster::halves().await;
     let client = cluster.client().await;
     let batch = || Batch::new().put("a", "1").put("z", "2");
     let error = client.write(batch()).await.unwrap_err();
     assert!(matches!(&error, Error::BatchSpansShards { split } if split == "m"), "{error}");
-    assert!(cluster.node(1).arrived().is_empty() && cluster.node(2).arrived().is_empty());
+    assert_eq!((cluster.node(1).arrived().len(), cluster.node(2).arrived().len()), (1, 0));
     assert_eq!(client.owned_with(b"z").await.unwrap().start(), &Bytes::from("m"));
 
     // A split that the client has not heard of.

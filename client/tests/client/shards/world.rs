@@ -46,6 +46,8 @@ pub struct World {
     pub staleness_ms: u64,
     /// Routes that are told at once, at most.
     pub page: usize,
+    /// Whether an unrouted batch may span shards. Released nodes refuse it.
+    pub has_transactions: bool,
 }
 
 impl Shard {
@@ -158,6 +160,7 @@ impl World {
             mutated.chain(request.conditions.iter().map(|condition| &condition.key))
         };
         let (low, high) = (keys().min().unwrap(), keys().max().unwrap());
+        let high = if self.has_transactions && header.shard == 0 { low } else { high };
         let shard = self.place(node, &header, low, high)?;
         let id = header.request_id.clone().expect("a write has a number");
         let slot = (id.client.clone(), id.sequence % WINDOW);

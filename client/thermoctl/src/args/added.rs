@@ -2,10 +2,46 @@
 //!
 //! The structs of `Arguments` are public and exhaustive, so a new field would break code that builds or destructures them.
 
+use std::{path::PathBuf, time::Duration};
+
 use bytes::Bytes;
 use clap::{ArgMatches, Args, FromArgMatches};
 
-use crate::{output::decode_base64, transfer::TextEncoding};
+use super::RangeArguments;
+use crate::{
+    output::{decode_base64, parse_some_time},
+    transfer::TextEncoding,
+};
+
+/// `put`
+#[derive(Debug, Default, Args)]
+pub struct PutOptions {
+    /// Expire the record after this time, e.g. 90s or 7d [default: never; an earlier expiry is removed]
+    #[arg(long, value_parser = parse_some_time, value_name = "TIME")]
+    pub ttl: Option<Duration>,
+}
+
+/// `del`
+#[derive(Debug, Default, Args)]
+pub struct DelOptions {
+    #[command(flatten)]
+    pub range: RangeArguments,
+    /// Delete every record of the cluster
+    #[arg(long, conflicts_with_all = ["prefix", "start", "end"])]
+    pub all: bool,
+}
+
+impl DelOptions {
+    /// Adds the options as an alternative to the list of keys.
+    fn extend(command: clap::Command) -> clap::Command {
+        const RANGE: [&str; 4] = ["prefix", "start", "end", "all"];
+        augment::<Self>(command).mut_args(|argument| match argument.get_id().as_str() {
+            "keys" => argument.required(false).required_unless_present_any(RANGE).conflicts_with_all(RANGE),
+            "if_version" => argument.conflicts_with_all(RANGE),
+            _ => argument,
+        })
+    }
+}
 
 /// `scan` and `move`
 #[derive(Debug, Default, Args)]
@@ -50,6 +86,23 @@ pub struct ImportOptions {
     pub skip_lines: Option<u64>,
 }
 
+/// `import` from a Redis server
+#[derive(Debug, Default, Args)]
+pub struct RedisOptions {
+    /// Copy a Redis database with its TTLs instead of a file: redis://USER:PASSWORD@HOST:PORT/DATABASE, where only the host
+    /// is required, or rediss:// for TLS. The password can also be in REDISCLI_AUTH
+    #[arg(long, value_name = "URL", conflicts_with_all = [
+        "file", "format", "resume", "restart", "progress_file", "key", "value", "delimiter", "encoding", "trim", "skip_lines",
+    ])]
+    pub from: Option<String>,
+    /// PEM file with the CA certificates of a rediss:// source
+    #[arg(long, requires = "from", conflicts_with = "file", value_name = "FILE")]
+    pub from_ca_file: Option<PathBuf>,
+    /// The cluster's Redis port, through which --from writes [default: that of the local cluster]
+    #[arg(long, requires = "from", conflicts_with = "file", value_name = "HOST:PORT")]
+    pub to: Option<String>,
+}
+
 /// `export`
 #[derive(Debug, Default, Args)]
 pub struct ExportOptions {
@@ -73,22 +126,38 @@ pub struct BenchOptions {
     pub prefix: PrefixOptions,
 }
 
+/// `demo`
+#[derive(Debug, Default, Args)]
+pub struct DemoOptions {
+    /// Instead, follow one write from an offline client through an edge and the Active layer to the Authority layer. The
+    /// default manifests are then those of examples/layers
+    #[arg(long, conflicts_with_all = ["data", "seconds", "seed"])]
+    pub layers: bool,
+}
+
 /// The added options. Those of other commands than the one that runs have their defaults.
 #[derive(Debug, Default)]
 pub struct AddedOptions {
+    pub put: PutOptions,
+    pub del: DelOptions,
     pub range: RangeOptions,
     pub import: ImportOptions,
+    pub redis: RedisOptions,
     pub export: ExportOptions,
     pub bench: BenchOptions,
+    pub demo: DemoOptions,
 }
 
 impl AddedOptions {
     /// Adds the options to their commands.
     pub fn extend(root: clap::Command) -> clap::Command {
         root.mut_subcommands(|command| match command.get_name() {
+            "put" => augment::<PutOptions>(command),
+            "del" => DelOptions::extend(command),
             "scan" | "move" => augment::<RangeOptions>(command),
-            "import" => augment::<ImportOptions>(command),
+            "import" => augment::<RedisOptions>(augment::<ImportOptions>(command)),
             "export" => augment::<ExportOptions>(command),
+            "demo" => augment::<DemoOptions>(command),
             "bench" => augment::<BenchOptions>(command),
             _ => command,
         })
@@ -98,9 +167,15 @@ impl AddedOptions {
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut added = Self::default();
         match matches.subcommand() {
+            Some(("put", matches)) => added.put = PutOptions::from_arg_matches(matches)?,
+            Some(("del", matches)) => added.del = DelOptions::from_arg_matches(matches)?,
             Some(("scan" | "move", matches)) => added.range = RangeOptions::from_arg_matches(matches)?,
-            Some(("import", matches)) => added.import = ImportOptions::from_arg_matches(matches)?,
+            Some(("import", matches)) => {
+                added.import = ImportOptions::from_arg_matches(matches)?;
+                added.redis = RedisOptions::from_arg_matches(matches)?;
+            }
             Some(("export", matches)) => added.export = ExportOptions::from_arg_matches(matches)?,
+            Some(("demo", matches)) => added.demo = DemoOptions::from_arg_matches(matches)?,
             Some(("bench", matches)) => added.bench = BenchOptions::from_arg_matches(matches)?,
             _ => {}
         }

@@ -1,15 +1,37 @@
-//! `del`: deletes records, each on its own.
+//! `del`: deletes records, one by one or as a range.
 
 use bytes::Bytes;
+use serde::Serialize;
 use thermocline_client::{Batch, Client, DisplayKey, Record};
 
-use super::{Ended, put::told};
+use super::{Ended, key_range, put::told};
 use crate::{
     CommandError, ExitCode,
-    args::DelArguments,
+    args::{DelArguments, added::DelOptions},
     context::{Context, typed_bytes, typed_durability},
     output::record_view,
 };
+
+#[derive(Debug, Serialize)]
+struct RangeDeleted {
+    shards: u32,
+}
+
+pub(super) async fn range(context: &Context, options: &DelOptions, base64: bool) -> Ended {
+    // An unset shell variable must not widen the range.
+    let bounds = [("prefix", &options.range.prefix), ("start", &options.range.start), ("end", &options.range.end)];
+    if let Some((name, _)) = bounds.iter().find(|(_, bound)| bound.as_deref() == Some("")) {
+        return Err(CommandError::Usage(format!(
+            "--{name} is empty; omit a bound to leave it open, or pass --all to delete every record"
+        )));
+    }
+    let range = key_range::selected(&options.range, base64)?;
+    let shards = context.connect().await?.delete_range(&range).await?;
+    let text = |_: &_| format!("deleted the range in {shards} {}", if shards == 1 { "shard" } else { "shards" });
+    let printed = context.printer.print(&RangeDeleted { shards }, text);
+    printed.map_err(|error| error.having_done("the range was deleted".to_owned()))?;
+    Ok(ExitCode::Success)
+}
 
 pub(super) async fn run(context: &Context, arguments: &DelArguments) -> Ended {
     if arguments.if_version.is_some() && arguments.keys.len() > 1 {

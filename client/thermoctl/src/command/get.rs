@@ -4,15 +4,28 @@
 
 use std::io::{IsTerminal, Write};
 
-use thermocline_client::DisplayKey;
+use jiff::Timestamp;
+use serde::Serialize;
+use thermocline_client::{DisplayKey, InspectedRecord};
 
 use super::{Ended, auxiliary::Selection, objects, reference::reference};
 use crate::{
     CommandError, ExitCode,
     args::GetArguments,
     context::{Context, typed_bytes},
-    output::{TextOrBase64, record_view},
+    output::{RecordView, TextOrBase64, record_view},
 };
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct View {
+    #[serde(flatten)]
+    record: RecordView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+}
 
 pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
     let is_key = arguments.key_only || arguments.base64 || arguments.raw || arguments.max_staleness.is_some();
@@ -35,21 +48,40 @@ pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
     }
     let key = typed_bytes(&arguments.key, arguments.base64, "key")?;
     let client = context.connect_to_read(arguments.max_staleness).await?;
-    let answer = client.get_aged(key.clone()).await?;
+    let answer = client.inspect_aged(key.clone()).await?;
     context.say_how_old(arguments.max_staleness, Some(answer.at_most));
-    let Some(record) = answer.found else {
+    let Some(found) = answer.found else {
         return Err(CommandError::NotFound(format!("the key {} does not exist", DisplayKey(&key))));
     };
+    if found.is_collection {
+        context
+            .printer
+            .warn("the key is a Redis collection, and this is its internal encoding; read it with a Redis client");
+    }
     if arguments.raw {
         let mut output = std::io::stdout().lock();
-        output.write_all(&record.value).and_then(|()| output.flush()).map_err(CommandError::output)?;
+        output.write_all(&found.record.value).and_then(|()| output.flush()).map_err(CommandError::output)?;
         return Ok(ExitCode::Success);
     }
-    context.printer.print(&record_view(&record, true, true), |_| match TextOrBase64::of(&record.value) {
+    print(context, &found)
+}
+
+/// The TTL is a remark, so that standard output has only the value.
+fn print(context: &Context, found: &InspectedRecord) -> Ended {
+    let record = &found.record;
+    let view = View {
+        record: record_view(record, true, true),
+        expires_at: found.expires_at.and_then(|time| Timestamp::try_from(time).ok()),
+        ttl_ms: found.ttl.map(|ttl| ttl.as_millis() as u64),
+    };
+    context.printer.print(&view, |_| match TextOrBase64::of(&record.value) {
         TextOrBase64::Text(text) if std::io::stdout().is_terminal() => harmless(&text),
         TextOrBase64::Text(text) => text,
         TextOrBase64::Base64(text) => format!("base64:{text}"),
     })?;
+    if let Some(ttl) = found.ttl {
+        context.printer.remark(&format!("expires in {}", humantime::format_duration(ttl)));
+    }
     Ok(ExitCode::Success)
 }
 

@@ -9,12 +9,14 @@ mod del;
 mod delete;
 mod demo;
 mod drain;
+mod expire;
 mod explain;
 mod export;
 mod fleet;
 mod get;
 mod heat;
 mod import;
+mod import_redis;
 mod key_range;
 mod local;
 mod manifests;
@@ -31,6 +33,7 @@ mod simulate;
 mod stats;
 mod tiers;
 mod top;
+mod watch;
 
 pub use self::completion::completion_of;
 use crate::{
@@ -69,6 +72,8 @@ pub fn run(arguments: Cli, added: &AddedOptions) -> Ended {
 async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) -> Ended {
     match command {
         AnyCommand::Base(command) => Box::pin(dispatch_base(context, *command, added)).await,
+        AnyCommand::Expire(arguments) => expire::run(context, &arguments).await,
+        AnyCommand::Watch(arguments) => Box::pin(watch::run(context, &arguments)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,
         AnyCommand::Backup(arguments) => Box::pin(backup::backup(context, &arguments)).await,
         AnyCommand::Restore(arguments) => Box::pin(backup::restore(context, &arguments)).await,
@@ -77,10 +82,14 @@ async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) 
 
 async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions) -> Ended {
     match command {
-        Command::Put(arguments) => put::run(context, &arguments).await,
+        Command::Put(arguments) => put::run(context, &arguments, &added.put).await,
         Command::Get(arguments) => get::run(context, &arguments).await,
+        Command::Del(arguments) if arguments.keys.is_empty() => del::range(context, &added.del, arguments.base64).await,
         Command::Del(arguments) => del::run(context, &arguments).await,
         Command::Scan(arguments) => scan::run(context, &arguments, &added.range).await,
+        Command::Import(arguments) if added.redis.from.is_some() => {
+            Box::pin(import_redis::run(context, &arguments, added)).await
+        }
         Command::Import(arguments) => Box::pin(import::run(context, &arguments, &added.import)).await,
         Command::Export(arguments) => export::run(context, &arguments, &added.export).await,
         Command::Heat(arguments) => heat::run(context, &arguments).await,
@@ -93,7 +102,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Bench(arguments) => Box::pin(bench::run(context, &arguments, &added.bench)).await,
         Command::Top(arguments) => top::run(context, &arguments).await,
         Command::Local(arguments) => Box::pin(local::run(context, &arguments.command)).await,
-        Command::Demo(arguments) => Box::pin(demo::run(context, &arguments)).await,
+        Command::Demo(arguments) => Box::pin(demo::run(context, &arguments, &added.demo)).await,
         Command::Apply(arguments) => objects::apply(context, &arguments.file).await,
         Command::Describe(arguments) => objects::describe(context, &arguments).await,
         Command::Delete(arguments) => objects::delete(context, &arguments).await,

@@ -3,12 +3,12 @@
 use std::io::Read;
 
 use serde::Serialize;
-use thermocline_client::{Batch, DisplayKey, Error};
+use thermocline_client::{Batch, DisplayKey, Error, Expiry};
 
 use super::Ended;
 use crate::{
     CommandError, ExitCode,
-    args::PutArguments,
+    args::{PutArguments, added::PutOptions},
     context::{Context, typed_bytes, typed_durability},
 };
 
@@ -18,7 +18,7 @@ struct Written {
     version: u64,
 }
 
-pub(super) async fn run(context: &Context, arguments: &PutArguments) -> Ended {
+pub(super) async fn run(context: &Context, arguments: &PutArguments, options: &PutOptions) -> Ended {
     let key = typed_bytes(&arguments.key, arguments.base64, "key")?;
     let value = if arguments.value == "-" {
         let mut value = Vec::new();
@@ -34,16 +34,23 @@ pub(super) async fn run(context: &Context, arguments: &PutArguments) -> Ended {
     };
     let client = context.connect().await?.with_durability(typed_durability(arguments.durability));
     let batch = Batch::new().put(key.clone(), value.clone());
-    let written = if arguments.if_absent {
-        client.write(batch.when_absent(key.clone())).await
+    let conditional = if arguments.if_absent {
+        Some(batch.when_absent(key.clone()))
     } else if arguments.if_exists {
-        client.write(batch.when_exists(key.clone())).await
-    } else if let Some(version) = arguments.if_version {
-        client.write(batch.when_version(key.clone(), version)).await
+        Some(batch.when_exists(key.clone()))
     } else {
-        client.put(key.clone(), value).await
+        arguments.if_version.map(|version| batch.when_version(key.clone(), version))
     };
-    let version = written.map_err(|error| told(error, &key, arguments.if_version))?;
+    let written = match (conditional, options.ttl.map(Expiry::After)) {
+        (Some(batch), Some(expiry)) => client.write_expiring(batch, expiry).await,
+        (Some(batch), None) => client.write(batch).await,
+        (None, Some(expiry)) => client.put_expiring(key.clone(), value, expiry).await,
+        (None, None) => client.put(key.clone(), value).await,
+    };
+    print_version(context, written.map_err(|error| told(error, &key, arguments.if_version))?)
+}
+
+pub(super) fn print_version(context: &Context, version: u64) -> Ended {
     let told = context.printer.print(&Written { version }, |written| format!("version {}", written.version));
     told.map_err(|error| error.having_done(format!("the record was written, with version {version}")))?;
     Ok(ExitCode::Success)

@@ -5,7 +5,7 @@ mod figure;
 mod printer;
 mod text;
 
-pub use encoding::{TextField, TextOrBase64, bound, decode_base64, record_view};
+pub use encoding::{RecordView, TextField, TextOrBase64, bound, decode_base64, record_view};
 pub use figure::{
     bytes, count, estimate, nanos, parse_bytes, parse_some_time, parse_time, percent, rate, record_count,
 };

@@ -329,7 +329,7 @@ async fn an_import_sends_again_what_was_certainly_not_written_and_nothing_else()
     let ran = Running::begin(&scripted::endpoints_argument(&shards), &["import"]).fed(&records).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(shards.node(1).arrived().len(), 1, "its part was written at once");
-    assert_eq!(shards.node(2).arrived().len(), 3, "refused, and written in two parts");
+    assert_eq!(shards.node(2).arrived().len(), 4, "refused routed and unrouted, and written in two parts");
     assert_eq!(shards.applied(), 3);
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use thermocline_client::{Batch, Client, Error};
+use thermocline_client::{Batch, Client};
 use thermocline_fleet::local::{SupervisorRecord, process};
 use thermocline_proto::v1;
 
@@ -188,10 +188,10 @@ async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_fi
     until_phase(&fleet, "lead", "Completed").await;
     apply(&fleet, "split", &format!("kind: SplitShard, shard: {FIRST}, at: key100"));
     until_phase(&fleet, "split", "Completed").await;
-    let both = Batch::new().put("key000", "1").put("key150", "1");
-    let error = client.write(both).await.unwrap_err();
-    assert!(matches!(error, Error::BatchSpansShards { .. }), "{error}");
-    assert_eq!(client.get("key000").await.unwrap().unwrap().value, "value", "nothing of the batch was written");
+    let version = client.write(Batch::new().put("key000", "value").put("key150", "value")).await.unwrap();
+    for key in ["key000", "key150"] {
+        assert_eq!(client.get(key).await.unwrap().unwrap().version, version, "a batch spans both halves");
+    }
     apply(&fleet, "nowhere", &format!("kind: MoveReplica, shard: {FIRST}, from: {}, to: main-9", lead[0]));
     let waits = until_so(&fleet, "it waits", "nowhere", |status| !status["conditions"].is_null()).await;
     assert_eq!(waits["status"]["phase"], "Pending");
