@@ -95,7 +95,9 @@ impl Facade {
             let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
             let client_writes = facade.client_writes(&facts.stats);
             let activity = snapshot::render_activity(&facade.metrics, client_writes, &facade.engine.lsm_stats())?;
-            Ok::<_, prometheus::Error>(text + &activity + &snapshot::render_features(features)?)
+            let residents = facade.cluster.iter().flat_map(|cluster| cluster.host.all());
+            let locks = snapshot::render_locks(residents.map(|resident| resident.ledger().locks()).sum())?;
+            Ok::<_, prometheus::Error>(text + &activity + &locks + &snapshot::render_features(features)?)
         });
         Ok(text.await??)
     }

@@ -4,9 +4,10 @@
 //! whose number has no bound. Calls are counted as they happen ([`NodeMetrics`]); what the engine counts itself is read
 //! when somebody asks ([`snapshot`]).
 
-mod mobile;
-mod feed;
 mod expiry;
+mod feed;
+mod mobile;
+mod redis;
 mod replicas;
 mod requests;
 mod resources;
@@ -14,8 +15,8 @@ mod security;
 pub mod snapshot;
 mod traffic;
 
-pub(crate) use feed::{ArchiveMetrics, WatchMetrics};
 pub(crate) use expiry::ExpiryMetrics;
+pub(crate) use feed::{ArchiveMetrics, WatchMetrics};
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
@@ -157,6 +158,13 @@ definitions! {
     ARCHIVE_ERRORS = Counter "thermocline_archive_errors_total" [] "Failed calls to the archive, and failures of the spool.";
     ARCHIVE_VALUES = Counter "thermocline_archive_values_total" ["action"] "Values that this node archived (replaced with a stub), fetched (read from the archive) or recalled (stored again).";
 
+    REDIS_DURATION = Histogram "thermocline_redis_command_duration_seconds" ["kind"] "Latency of Redis commands, by kind (read, write or other). Commands that run together each count the whole time.";
+    REDIS_ERRORS = Counter "thermocline_redis_errors_total" ["code"] "Error replies to Redis clients, by code. TRYAGAIN means an unavailable shard or contention, and OOM full client buffers.";
+    REDIS_CONFLICTS = Counter "thermocline_redis_conflicts_total" [] "Attempts of cross-shard Redis commands that a concurrent write invalidated.";
+    REDIS_SLOW_CLIENTS = Counter "thermocline_redis_slow_clients_total" [] "Redis connections that were closed because the client stalled or fell behind its subscriptions.";
+    REDIS_BUFFER = Gauge "thermocline_redis_buffer_bytes" [] "Memory of the large commands, replies, transactions and messages of Redis connections.";
+    REDIS_BUFFER_LIMIT = Gauge "thermocline_redis_buffer_limit_bytes" [] "Limit on the buffers of all Redis connections. 0 without a Redis listener.";
+
     CPU_USAGE = Gauge "thermocline_cpu_usage_ratio" [] "CPU usage of the node, as a fraction of its CPU limit.";
     MEMORY = Gauge "thermocline_memory_bytes" [] "Resident memory of the node.";
     MEMORY_LIMIT = Gauge "thermocline_memory_limit_bytes" [] "Memory limit of the node.";
@@ -165,7 +173,7 @@ definitions! {
     IO_USAGE = Gauge "thermocline_io_usage_ratio" [] "I/O utilization of the busiest device: the fraction of time that it was busy.";
     IO_SATURATION = Gauge "thermocline_io_saturation_ratio" [] "I/O saturation of the most saturated device: its utilization multiplied by the share of request latency that is queueing.";
 
-    CONNECTIONS = Gauge "thermocline_connections" ["listener"] "Open connections, by listener (kv, admin, peer or http).";
+    CONNECTIONS = Gauge "thermocline_connections" ["listener"] "Open connections, by listener (kv, redis, admin, peer or http).";
     CONNECTIONS_LIMIT = Gauge "thermocline_connections_limit" ["listener"] "Connections that the listener allows, derived from the open file limit and the memory limit.";
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";

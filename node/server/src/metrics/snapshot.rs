@@ -93,15 +93,18 @@ pub(crate) fn render_features<'a>(
     TextEncoder::new().encode_to_string(&out.families)
 }
 
+/// The number of locked keys, in the text format.
+pub(crate) fn render_locks(locks: usize) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    out.set(&table::TRANSACTION_LOCKS, &[], locks as f64);
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
 #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only
 fn collect(facts: &Facts) -> Vec<MetricFamily> {
     let stats = &facts.stats;
     let mut out = Families::default();
-    out.set(&table::BUILD, &[crate::VERSION], 1.0);
-    out.set(&table::UPTIME, &[], facts.uptime.as_secs_f64());
-    for state in NodeHealth::LABELS {
-        out.set(&table::HEALTH, &[state], flag(state == facts.health.label()));
-    }
+    out.process(facts.uptime, &facts.health);
     for (pool, state) in &facts.pools {
         out.set(&table::ADMISSION_RUNNING, &[pool], state.running as f64);
         out.set(&table::ADMISSION_WAITING, &[pool], state.waiting as f64);
@@ -158,12 +161,21 @@ fn flag(set: bool) -> f64 {
 
 /// Families in the making; a definition that comes again adds to its family.
 #[derive(Default)]
-struct Families {
-    families: Vec<MetricFamily>,
+pub(crate) struct Families {
+    pub(crate) families: Vec<MetricFamily>,
 }
 
 impl Families {
-    fn set(&mut self, definition: &Definition, labels: &[&str], value: f64) {
+    /// The metrics that a node of every layer has.
+    pub(crate) fn process(&mut self, uptime: Duration, health: &NodeHealth) {
+        self.set(&table::BUILD, &[crate::VERSION], 1.0);
+        self.set(&table::UPTIME, &[], uptime.as_secs_f64());
+        for state in NodeHealth::LABELS {
+            self.set(&table::HEALTH, &[state], flag(state == health.label()));
+        }
+    }
+
+    pub(crate) fn set(&mut self, definition: &Definition, labels: &[&str], value: f64) {
         let mut metric = Metric::from_label(pairs(definition, labels));
         if definition.kind == Kind::Counter {
             let mut counter = Counter::default();

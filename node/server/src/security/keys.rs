@@ -114,7 +114,7 @@ impl Keyed for v1::SetExpiryRequest {
 
 impl Keyed for v1::DeleteRangeRequest {
     fn check(&self, caller: &Caller) -> Result<(), Status> {
-        if caller.rights.allows_range(ReadWrite, &self.start, &self.end) {
+        if caller.may_read(&self.start) && caller.rights.allows_range(ReadWrite, &self.start, &self.end) {
             return Ok(());
         }
         let start = printable(&self.start);

@@ -95,10 +95,18 @@ async fn every_node_serves_every_request_across_shards() {
             let version = kv.put(put(key(number), key(number))).await.unwrap().into_inner().version;
             assert_eq!(kv.get(get(key(number))).await.unwrap().into_inner().record.unwrap().version, version);
         }
-        let spanning = batch(vec![put_mutation(key(5), "lost"), put_mutation(key(15), "lost")]);
-        let refused = kv.write(spanning).await.unwrap_err();
-        assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
-        assert!(refused.message().contains("split the request at key key10"), "{refused:?}");
+        let spanning = batch([25, 5, 15].map(|number| put_mutation(key(number), key(number))).to_vec());
+        let version = kv.write(spanning.clone()).await.unwrap().into_inner().version;
+        let condition = |(number, version)| v1::Condition {
+            key: key(number),
+            expected: Some(v1::condition::Expected::VersionEquals(version)),
+        };
+        let conditions = [(5, version), (25, 1), (15, version)].map(condition).to_vec();
+        let failed = kv.write(v1::WriteRequest { conditions, ..spanning }).await.unwrap().into_inner().condition_failed;
+        assert_eq!(failed, Some(v1::ConditionFailed { index: 1, actual_version: version }));
+        for number in [5, 15, 25] {
+            assert_eq!(kv.get(get(key(number))).await.unwrap().into_inner().record.unwrap().version, version);
+        }
     }
 
     // A client that routes by itself is refused as it expects.

@@ -6,7 +6,7 @@ use super::FIRST;
 use super::cluster::TestCluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_of_56_mebibytes_reaches_every_replica_in_one_term() {
+async fn a_batch_of_56_mebibytes_reaches_every_replica_in_one_term_and_still_works_after_a_split() {
     let arguments = ["--set", "memoryLimit=2Gi", "--set", "tiers[0].size=2Gi"];
     let cluster = TestCluster::grown_with(&["a", "b", "c"], &arguments).await;
     let leader = cluster.leader(FIRST).await;
@@ -18,8 +18,10 @@ async fn a_batch_of_56_mebibytes_reaches_every_replica_in_one_term() {
     let request = v1::WriteRequest { mutations: (0..7).map(put).collect(), ..v1::WriteRequest::default() };
 
     let before = term().await;
-    cluster.kv(leader).await.write(request).await.unwrap();
+    cluster.kv(leader).await.write(request.clone()).await.unwrap();
     cluster.settled(FIRST).await;
     assert_eq!(term().await, before);
+    cluster.split(FIRST, "d").await;
+    cluster.kv(leader).await.write(request).await.unwrap();
     cluster.stop();
 }

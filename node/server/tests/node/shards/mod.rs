@@ -7,6 +7,7 @@ mod features;
 mod get_many;
 mod large_writes;
 mod reading;
+mod records;
 mod tiering;
 
 use std::time::Duration;

@@ -79,12 +79,13 @@ async fn status_for_key(
     let delete = v1::Mutation { kind: Some(v1::mutation::Kind::Delete(v1::mutation::Delete { key: key.clone() })) };
     let write = v1::WriteRequest { header: header.clone(), mutations: vec![delete], ..Default::default() };
     Some(match path.strip_prefix("/thermocline.v1.")? {
-        "Kv/Get" => status(channel, path, v1::GetRequest { header, key, read: None }).await,
+        "Kv/Get" | "Records/Inspect" => status(channel, path, v1::GetRequest { header, key, read: None }).await,
         "Kv/BatchGet" => status(channel, path, gets).await,
         "Kv/Put" => status(channel, path, v1::PutRequest { header, key, ..Default::default() }).await,
         "Kv/Delete" => status(channel, path, v1::DeleteRequest { header, key, durability: 0 }).await,
         "Kv/Write" => status(channel, path, write).await,
         "Kv/Scan" => status(channel, path, v1::ScanRequest { header, start: key, end, ..Default::default() }).await,
+        "Kv/Watch" => status(channel, path, v1::WatchRequest { start: key, end, ..Default::default() }).await,
         "Kv/WriteMany" => {
             let request = v1::WriteManyRequest { writes: vec![v1::TimedWrite { write: Some(write), within_ms: 0 }] };
             let response: v1::WriteManyResponse = call(channel, path, request).await.unwrap().unwrap();
@@ -94,6 +95,11 @@ async fn status_for_key(
             }
         }
         "Reads/GetMany" => status(channel, path, v1::GetManyRequest { groups: vec![gets] }).await,
+        "Records/WriteExpiring" => {
+            status(channel, path, v1::WriteExpiringRequest { write: Some(write), expiry: None }).await
+        }
+        "Records/SetExpiry" => status(channel, path, v1::SetExpiryRequest { header, key, expiry: None }).await,
+        "Records/DeleteRange" => status(channel, path, v1::DeleteRangeRequest { start: key, end, all: false }).await,
         "Admin/Explain" => status(channel, path, v1::ExplainRequest { key }).await,
         _ => return None,
     })

@@ -27,7 +27,7 @@ pub(super) use self::outgoing::Exchanges;
 use super::attempts::{Access, Attempts};
 use super::{Routed, ShardPlane, misrouted};
 use crate::cluster::Feature;
-use crate::service::limits;
+use crate::service::{Rejection, limits, status};
 
 /// The deadline of a call, with its retries.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -126,9 +126,9 @@ impl ShardPlane {
         request: Option<RequestId>,
     ) -> Result<Outcome, Status> {
         limits::fits_memory(memory, self.enforced_memory)?;
-        // Each part's leader counts the part's memory. Counting all of it here as well would refuse large batches.
-        let (plane, held) = (Arc::clone(self), self.local.requests.open_stream(LOCK_OVERHEAD_BYTES));
-        let held = held.map_err(|error| crate::service::status::of_admission(&error))?;
+        // Counted with the responses, because a part's leader on this node counts the part with the requests.
+        let (plane, mut held) = (Arc::clone(self), self.local.requests.answer_bytes());
+        self.local.requests.grow(&mut held, memory).map_err(|error| status::of_admission(&error))?;
         // A task of its own, so that a client that disconnects leaves no locks behind.
         let committed = tokio::spawn(async move {
             let _held = held;
@@ -167,7 +167,7 @@ impl Shards for ShardPlane {
 /// The status for a failure. It has the `Misrouted` trailer only if the call had no effect.
 pub(crate) fn status_of(failure: Failure<Status>) -> Status {
     match failure {
-        Failure::SpansShards(split) => crate::service::Rejection::SpansShards { split: split.to_vec() }.into(),
+        Failure::SpansShards(split) => Rejection::SpansShards { split: split.to_vec() }.into(),
         Failure::Refused(status) | Failure::Unknown(status) => status,
     }
 }
