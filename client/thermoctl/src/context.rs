@@ -125,7 +125,12 @@ impl Context {
         Ok(endpoints.dialled_with(credentials)?)
     }
 
-    fn credentials(&self, endpoints: &Endpoints) -> Result<&Credentials, CommandError> {
+    /// The credentials of the options alone, without the defaults of a local cluster.
+    pub(crate) fn explicit_credentials(&self) -> Result<Credentials, CommandError> {
+        self.client_options.credentials.resolve(None)
+    }
+
+    pub(crate) fn credentials(&self, endpoints: &Endpoints) -> Result<&Credentials, CommandError> {
         if let Some(resolved) = self.credentials.get() {
             return Ok(resolved);
         }
@@ -137,7 +142,7 @@ impl Context {
         Ok(self.credentials.get_or_init(|| resolved))
     }
 
-    fn endpoints(&self) -> Result<Endpoints, CommandError> {
+    pub(crate) fn endpoints(&self) -> Result<Endpoints, CommandError> {
         home::endpoints(self.global.endpoints.as_deref(), self.global.home.as_deref())
     }
 

@@ -82,7 +82,8 @@ pub fn bundle(home: Option<&Path>, cluster: &str) -> Option<PathBuf> {
     directory.join(ACCESS_FILE).exists().then_some(directory)
 }
 
-fn state_directory(home: Option<&Path>) -> Result<PathBuf, CommandError> {
+/// The state directory of the local cluster that a command means.
+pub(crate) fn state_directory(home: Option<&Path>) -> Result<PathBuf, CommandError> {
     fleet_folder(home, &home.map_or_else(default_root, |home| Ok(home.to_owned()))?)
 }
 

@@ -1,0 +1,170 @@
+//! Copies one key with its TTL. Collections are read and written in pages.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use redis::{Pipeline, pipe};
+use thermocline_structures::{Reply, check_key};
+
+use super::server::{Connection, Failure};
+
+const PAGE_ELEMENTS: u64 = 256;
+const MAX_VALUE_BYTES: usize = 8 << 20;
+/// Leaves room for the encoding of an element record.
+const MAX_ELEMENT_BYTES: usize = MAX_VALUE_BYTES - 16;
+/// The size of one write, unless a single element is larger.
+const WRITE_BYTES: usize = 1 << 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The reply of `PTTL` for a missing key.
+const MISSING: i64 = -2;
+
+pub(super) enum Outcome {
+    Copied,
+    /// The key expired or was deleted after the scan.
+    Gone,
+    Skipped(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Collection {
+    Hash,
+    Set,
+    SortedSet,
+    List,
+}
+
+impl Collection {
+    /// The command that adds elements, and its number of arguments per element.
+    fn writer(self) -> (&'static str, usize) {
+        match self {
+            Self::Hash => ("HSET", 2),
+            Self::Set => ("SADD", 1),
+            Self::SortedSet => ("ZADD", 2),
+            Self::List => ("RPUSH", 1),
+        }
+    }
+}
+
+struct Page {
+    /// The arguments of the command that adds the elements.
+    arguments: Vec<Vec<u8>>,
+    /// The next cursor; 0 after the last page.
+    next: u64,
+    ttl_ms: i64,
+}
+
+pub(super) struct Copier {
+    pub source: Connection,
+    pub target: Connection,
+    pub prefix: Bytes,
+    pub retry_for: Duration,
+}
+
+impl Copier {
+    /// Replaces the key in the cluster. Starts over if the cluster is unavailable or the key changes its type.
+    pub(super) async fn copy(&self, key: &[u8]) -> Result<Outcome, Failure> {
+        let to = [&self.prefix, key].concat();
+        if let Err(Reply::Error(reason)) = check_key(&to) {
+            return Ok(Outcome::Skipped(reason.trim_start_matches("ERR ").to_owned()));
+        }
+        let mut first_failure = None;
+        loop {
+            let result = self.attempt(key, &to).await;
+            let transient =
+                result.as_ref().is_err_and(|error| error.has_code("TRYAGAIN") || error.has_code("WRONGTYPE"));
+            if !transient || first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
+                return result;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn attempt(&self, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
+        let (name,): (String,) = self.source.query(pipe().cmd("TYPE").arg(key)).await?;
+        let collection = match name.as_str() {
+            "string" => return self.copy_string(key, to).await,
+            "hash" => Collection::Hash,
+            "set" => Collection::Set,
+            "zset" => Collection::SortedSet,
+            "list" => Collection::List,
+            "none" => return Ok(Outcome::Gone),
+            other => return Ok(Outcome::Skipped(format!("the type {other} is not supported"))),
+        };
+        self.copy_collection(collection, key, to).await
+    }
+
+    async fn copy_string(&self, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
+        // GETRANGE bounds the reply, but returns an empty string for a missing key, which PTTL then reveals.
+        let mut read = pipe();
+        read.cmd("GETRANGE").arg(key).arg(0).arg(MAX_VALUE_BYTES).cmd("PTTL").arg(key);
+        let (value, ttl_ms): (Vec<u8>, i64) = self.source.query(&read).await?;
+        if matches!(ttl_ms, MISSING | 0) {
+            return Ok(Outcome::Gone);
+        }
+        if value.len() > MAX_VALUE_BYTES {
+            return Ok(Outcome::Skipped("its value exceeds 8 MiB".to_owned()));
+        }
+        self.write(pipe().cmd("SET").arg(to).arg(value).arg((ttl_ms > 0).then_some(("PX", ttl_ms)))).await?;
+        Ok(Outcome::Copied)
+    }
+
+    async fn copy_collection(&self, collection: Collection, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
+        let (command, width) = collection.writer();
+        let (mut cursor, mut started) = (0, false);
+        let abandoned = loop {
+            let Page { arguments, next, ttl_ms } = self.read_page(collection, key, cursor).await?;
+            let largest = arguments.chunks(width).map(|element| element.iter().map(Vec::len).sum()).fold(1, usize::max);
+            if matches!(ttl_ms, MISSING | 0) {
+                break Outcome::Gone;
+            }
+            if largest > MAX_ELEMENT_BYTES {
+                break Outcome::Skipped("one of its elements exceeds 8 MiB".to_owned());
+            }
+            for elements in arguments.chunks(width * WRITE_BYTES.div_ceil(largest)) {
+                let mut write = pipe();
+                if !std::mem::replace(&mut started, true) {
+                    write.cmd("DEL").arg(to);
+                }
+                write.cmd(command).arg(to).arg(elements);
+                if ttl_ms > 0 {
+                    write.cmd("PEXPIRE").arg(to).arg(ttl_ms);
+                }
+                self.write(&write).await?;
+            }
+            if next == 0 {
+                return Ok(Outcome::Copied);
+            }
+            cursor = next;
+        };
+        if started {
+            self.write(pipe().cmd("DEL").arg(to)).await?;
+        }
+        Ok(abandoned)
+    }
+
+    async fn read_page(&self, collection: Collection, key: &[u8], cursor: u64) -> Result<Page, Failure> {
+        let (mut read, end) = (pipe(), cursor.saturating_add(PAGE_ELEMENTS));
+        match collection {
+            Collection::Hash => read.cmd("HSCAN").arg((key, cursor, "COUNT", PAGE_ELEMENTS)),
+            Collection::Set => read.cmd("SSCAN").arg((key, cursor, "COUNT", PAGE_ELEMENTS)),
+            // ZSCAN can round scores to 17 decimal places.
+            Collection::SortedSet => read.cmd("ZRANGE").arg((key, cursor, end - 1, "WITHSCORES")),
+            Collection::List => read.cmd("LRANGE").arg((key, cursor, end - 1)),
+        };
+        read.cmd("PTTL").arg(key);
+        if matches!(collection, Collection::Hash | Collection::Set) {
+            let ((next, arguments), ttl_ms) = self.source.query(&read).await?;
+            return Ok(Page { arguments, next, ttl_ms });
+        }
+        let (mut arguments, ttl_ms): (Vec<Vec<u8>>, i64) = self.source.query(&read).await?;
+        let (_, width) = collection.writer();
+        // ZADD takes the score first.
+        arguments.chunks_mut(width).for_each(<[_]>::reverse);
+        let is_full = (arguments.len() / width) as u64 == PAGE_ELEMENTS;
+        Ok(Page { arguments, next: if is_full { end } else { 0 }, ttl_ms })
+    }
+
+    async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {
+        self.target.query(commands).await
+    }
+}
