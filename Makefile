@@ -16,7 +16,7 @@ RELEASE := $(CARGO) build --locked --release --package thermocline-benches --pac
 
 .PHONY: help bootstrap run test test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
-	test-edge bench-edge \
+	test-edge test-redis test-valkey bench-edge \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
@@ -25,10 +25,16 @@ help: ## List the targets
 bootstrap: ## Install missing build and test dependencies (Debian, Ubuntu), or list them
 	@scripts/bootstrap --tests
 
-run: ## Build optimised, start a local cluster, import real data, watch it tier (about 6 minutes after the build)
+run: ## Build optimised, start a local cluster, import real data, watch it tier (about 6 minutes after the build; or ARGS=--layers)
+ifneq ($(filter --layers,$(ARGS)),)
+	@scripts/bootstrap
+	@$(RELEASE) --bin thermoctl --bin thermocline-node --features thermocline-node/authority
+	@$(TARGET)/release/thermoctl demo $(ARGS)
+else
 	@scripts/bootstrap --data
 	@$(RELEASE) --bin thermoctl --bin thermocline-node
 	@$(TARGET)/release/thermoctl demo $(if $(findstring --seconds,$(ARGS)),,--seconds 150) $(ARGS)
+endif
 
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
@@ -43,8 +49,19 @@ test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses
 	@scripts/build
 	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
 
+test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
+	@scripts/build
+	@programs=$$(scripts/peer-programs) && THERMOCLINE_PEER_PROGRAMS=$$programs VALKEY_SEEDS=$${VALKEY_SEEDS:-100} \
+		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture structures::
+
 test-mobile: bootstrap ## 10,000 seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SEED=0)
 	@MOBILE_SCRIPTS=10000 scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
+
+test-redis: bootstrap ## Redis client libraries, and linearizability through the Redis port (needs Node.js and Maven)
+	@scripts/build
+	@scripts/redis-clients --lint
+	@scripts/redis-clients
+	@$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture the_redis_port
 
 check: bootstrap format lint generated examples ## The static checks of CI: formatters, linters and generated files
 

@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unwrap_in_result)]
 
+mod archive;
 mod edge;
 mod mobile;
+mod pools;
+mod structures;
 mod watch;
+mod expiry;
