@@ -5,11 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_proto::v1::{RecordType, WatchEvent, WatchEventKind, WatchRequest, WatchResponse};
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use crate::cache::{Cache, Record};
 use crate::clock::earliest;
 use crate::{Edge, Lease, Traffic, client_error};
+
+/// The metadata key that marks an edge's own feed. Active nodes reserve room for it, which clients' watches cannot take.
+pub const FEED_METADATA: &str = "thermocline-edge-feed";
 
 const PROGRESS_INTERVAL_MS: u32 = 100;
 /// A node whose marks stand still for so long may be cut off from a shard, so the edge tries another.
@@ -46,7 +49,7 @@ impl Edge {
     }
 
     async fn follow_call(&self, token: &mut Bytes, lifetime: Duration) -> Result<(), Status> {
-        let lease = self.upstream.lease(Traffic::Feed)?;
+        let lease = self.upstream.lease(Traffic::Feed, 0)?;
         self.consume(&lease, token, lifetime).await.inspect_err(|_| self.upstream.fail_over(&lease))
     }
 
@@ -58,6 +61,8 @@ impl Edge {
             progress_interval_ms: PROGRESS_INTERVAL_MS,
             ..WatchRequest::default()
         };
+        let mut request = Request::new(request);
+        request.metadata_mut().insert(FEED_METADATA, 1_u32.into());
         let (sent, mut mark, mut deadline) = ((self.clock)(), None, Instant::now() + STALL_TIMEOUT);
         let mut responses =
             timeout_at(deadline, lease.connection().feed().watch(request)).await.map_err(stalled)??.into_inner();

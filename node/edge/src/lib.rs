@@ -15,4 +15,5 @@ mod upstream;
 
 pub use clock::Clock;
 pub use edge::{Edge, Invalidation, Statistics};
+pub use feed::FEED_METADATA;
 pub use upstream::{Connection, Lease, Traffic, Upstream, UpstreamError, client_error};

@@ -17,7 +17,7 @@ use tonic::{Code, ConnectError, Request, Response, Status};
 
 /// Half of what a node allows on one connection.
 const STREAMS_PER_CONNECTION: u32 = 128;
-/// For each kind of [`Traffic`].
+/// For each address and kind of [`Traffic`].
 const MAX_CONNECTIONS: usize = 32;
 const MAX_RESPONSE_BYTES: usize = 72 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -114,7 +114,8 @@ struct Pool {
     /// Grows with each failover, and selects the endpoint.
     turn: usize,
     uses_tls: bool,
-    connections: Vec<(Traffic, Arc<Channel>)>,
+    /// Each with its kind and its turn.
+    connections: Vec<((Traffic, usize), Arc<Channel>)>,
 }
 
 impl Upstream {
@@ -158,7 +159,7 @@ impl Upstream {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.call(traffic, is_transport_failure, message, deadline, send).await
+        self.call(traffic, |_| true, message, deadline, send).await
     }
 
     /// Sends a write. It tries another address only if the write was not sent.
@@ -190,33 +191,41 @@ impl Upstream {
     {
         let give_up = deadline.unwrap_or_else(|| Instant::now() + DEFAULT_TIMEOUT);
         // A single address gets a second attempt too: it may be a load balancer.
-        let mut retries = 0..self.endpoints.len();
+        let (mut retries, mut skipped) = (0..self.endpoints.len(), 0);
         loop {
-            let (lease, mut request) = (self.lease(traffic)?, Request::new(message.clone()));
+            let (lease, mut request) = (self.lease(traffic, skipped)?, Request::new(message.clone()));
             if let Some(deadline) = deadline {
                 request.set_timeout(deadline.saturating_duration_since(Instant::now()));
             }
             let status = match timeout_at(give_up, Box::pin(send(lease.connection(), request))).await {
                 Ok(Ok(response)) => return Ok((response.into_inner(), lease)),
+                // Each node admits a limited number of watches.
+                Ok(Err(status)) if traffic == Traffic::Watches && status.code() == Code::ResourceExhausted => status,
                 Ok(Err(status)) if !is_transport_failure(&status) => return Err(client_error(status)),
                 // A client's short deadline says nothing about the connection.
                 Ok(Err(status)) if !causes(&status).any(|cause| cause.is::<tonic::TimeoutExpired>()) => status,
                 _ => return Err(Status::unavailable("the edge got no response from the Active layer in time")),
             };
-            self.fail_over(&lease);
+            if skipped == 0 && is_transport_failure(&status) {
+                self.fail_over(&lease);
+            } else {
+                skipped += 1;
+            }
             if !may_retry(&status) || retries.next().is_none() {
                 return Err(client_error(status));
             }
         }
     }
 
-    pub(crate) fn lease(&self, traffic: Traffic) -> Result<Lease, Status> {
+    /// A lease on the current address, or on one that follows it.
+    pub(crate) fn lease(&self, traffic: Traffic, skipped: usize) -> Result<Lease, Status> {
         let (mut pool, uses_tls) = (self.pool.lock(), self.dialer.uses_tls());
         if std::mem::replace(&mut pool.uses_tls, uses_tls) != uses_tls {
             pool.connections.clear();
         }
-        let turn = pool.turn;
-        let open = || pool.connections.iter().filter(|(kind, _)| *kind == traffic).map(|(_, connection)| connection);
+        let turn = pool.turn.wrapping_add(skipped);
+        let open =
+            || pool.connections.iter().filter(|(key, _)| *key == (traffic, turn)).map(|(_, connection)| connection);
         if let Some(free) = open().find(|connection| Arc::strong_count(connection) <= STREAMS_PER_CONNECTION as usize) {
             return Ok(Lease { connection: Arc::clone(free), turn });
         }
@@ -230,7 +239,7 @@ impl Upstream {
             .initial_stream_window_size(traffic.window())
             .initial_connection_window_size(2 * STREAMS_PER_CONNECTION * traffic.window());
         let connection = Arc::new(self.dialer.channel(endpoint));
-        pool.connections.push((traffic, Arc::clone(&connection)));
+        pool.connections.push(((traffic, turn), Arc::clone(&connection)));
         Ok(Lease { connection, turn })
     }
 

@@ -16,7 +16,7 @@ use crate::facade::Facade;
 use crate::telemetry::chain;
 
 /// How often the engine is asked. A health that turns bad is seen by writers at once, by probes after this.
-const INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 /// The names under which gRPC health is told; the empty one is the whole server.
 const SERVICES: [&str; 3] = ["", "thermocline.v1.Kv", "thermocline.v1.Admin"];
 
@@ -131,7 +131,7 @@ impl HealthBoard {
     }
 
     /// Notes what the engine says. Tells only of changes, and never of any after draining began.
-    fn note(&self, health: NodeHealth) {
+    pub(crate) fn note(&self, health: NodeHealth) {
         let changed = self.state.send_if_modified(|state| {
             let differs = *state != NodeHealth::Draining && *state != health;
             if differs {

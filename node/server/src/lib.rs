@@ -8,10 +8,12 @@
 //! does not fit is refused at once; a request is checked completely before the engine sees it.
 
 pub mod admission;
+mod archive;
 pub mod args;
 pub mod byte_bound;
 pub mod cluster;
 pub mod config;
+mod expiry;
 pub mod facade;
 mod feed;
 pub mod health;
@@ -24,6 +26,7 @@ pub mod node;
 pub mod owned_range;
 pub mod process;
 pub mod ready_file;
+mod redis;
 mod security;
 pub mod service;
 pub mod shutdown;

@@ -64,6 +64,7 @@ macro_rules! definitions {
 }
 
 // After the macro, which it uses.
+pub mod authority;
 pub mod edge;
 
 definitions! {
@@ -212,7 +213,7 @@ mod tests {
     /// The operator's test of the same name owns the other table of the page.
     #[test]
     fn the_metrics_reference_is_up_to_date() {
-        let rows: Vec<String> = ALL.iter().chain(edge::ALL).map(reference_row).collect();
+        let rows: Vec<String> = ALL.iter().chain(edge::ALL).chain(authority::ALL).map(reference_row).collect();
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (start, end) = ("<!-- BEGIN GENERATED: node -->", "<!-- END GENERATED: node -->");

@@ -6,8 +6,10 @@
 mod address_family;
 mod connections;
 pub(crate) mod descriptors;
+pub(crate) mod layered;
 mod listener;
 mod recovery;
+mod redis;
 mod serve;
 
 use std::path::Path;
@@ -130,7 +132,7 @@ impl Node {
 
     /// As [`start`](Self::start), with further settings of the engine.
     pub async fn start_tuned(settings: Settings, tuning: Tuning, limits: RequestLimits) -> Result<Self, NodeError> {
-        let configuration = Configuration { settings, tuning, security_directory: None, checkpoint_directory: None };
+        let configuration = Configuration::plain(settings, tuning);
         Self::start_secured(configuration, limits, NodeMetrics::new()?, None).await
     }
 
@@ -141,8 +143,9 @@ impl Node {
         metrics: Arc<NodeMetrics>,
         security: Option<Arc<Security>>,
     ) -> Result<Self, NodeError> {
-        let Configuration { settings, tuning, checkpoint_directory, .. } = configuration;
-        let bound = Bound::bind(&settings).map_err(|error| cause(error, &settings.root))?;
+        let Configuration { settings, tuning, archive, redis, checkpoint_directory, .. } = configuration;
+        let bound = Bound::bind(&settings).and_then(|bound| bound.with_redis(redis.map(|redis| redis.listen)));
+        let bound = bound.map_err(|error| cause(error, &settings.root))?;
         let addresses = bound.addresses();
         // The WAL and the Raft log are under the root, which may have a device of its own.
         let folders: Vec<&Path> =
@@ -158,9 +161,10 @@ impl Node {
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
+                let journal = crate::feed::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
                 Some(
                     Cluster::open_within(
-                        (budget, dialer),
+                        (budget, dialer, journal),
                         shards,
                         &engine,
                         &settings.root,
@@ -228,7 +232,7 @@ impl Node {
         let open_files = descriptors::limit();
         let connections = ConnectionLimits::within(open_files, budget.connections(), settings.shards.is_some());
         tracing::debug!(open_files, ?connections, "connection limits");
-        node.serve(bound.listen()?, settings.engine_durability(), connections, checkpoint_directory)?;
+        node.serve(bound.listen()?, settings.engine_durability(), connections, checkpoint_directory, archive.as_ref())?;
         Ok(node)
     }
 

@@ -1,5 +1,7 @@
 //! The life of the process: logs, configuration, node, signals, exit code.
 
+mod any_node;
+
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -8,14 +10,16 @@ use std::time::Duration;
 use thermocline_engine::{OpenError, is_out_of_descriptors};
 use thiserror::Error;
 
+use self::any_node::AnyNode;
 use crate::args::{Args, RequestLimits};
 use crate::cluster::{BookError, ClusterError};
 use crate::config::{self, ConfigError, Configuration};
 use crate::identity::IdentityError;
+use crate::layers::LayerError;
 use crate::memory;
 use crate::metrics::NodeMetrics;
 use crate::node::descriptors::{self, LimitTooLow};
-use crate::node::{Node, NodeError, Stopped};
+use crate::node::{NodeError, Stopped};
 use crate::ready_file::{self, Ready, ReadyFileError};
 use crate::security::Security;
 use crate::shutdown::{StopSignal, StopSignals};
@@ -78,6 +82,8 @@ enum ProcessError {
     Signals(#[source] std::io::Error),
     #[error("the node failed")]
     Node(#[from] NodeError),
+    #[error("the node failed")]
+    Layer(#[source] LayerError),
     #[error("the node started but cannot report readiness")]
     Ready(#[from] ReadyFileError),
     #[error(
@@ -170,7 +176,7 @@ async fn serve(configuration: Configuration, args: &Args, limits: RequestLimits)
     let metrics = NodeMetrics::new().map_err(NodeError::from)?;
     let open = |directory| Security::open(directory, metrics.resources.security.clone());
     let security = configuration.security_directory.as_deref().map(open).transpose()?;
-    let starting = Node::start_secured(configuration, limits, metrics, security);
+    let starting = AnyNode::start(configuration, limits, metrics, security);
     let mut node = tokio::select! {
         node = starting => node?,
         signal = signals.next() => {
@@ -197,7 +203,7 @@ async fn serve(configuration: Configuration, args: &Args, limits: RequestLimits)
         () = restart_due => None,
         error = node.failed() => {
             if !is_out_of_descriptors(&telemetry::chain(&error)) {
-                return Err(error.into());
+                return Err(error);
             }
             None
         }
@@ -218,7 +224,7 @@ async fn serve(configuration: Configuration, args: &Args, limits: RequestLimits)
 }
 
 /// Stops a node whose storage has failed. A signal meanwhile cancels the restart.
-async fn stop_for_restart(node: Node, signals: &mut StopSignals) -> Next {
+async fn stop_for_restart(node: AnyNode, signals: &mut StopSignals) -> Next {
     tracing::warn!("storage ran out of file descriptors or space; restarting to reopen it");
     tokio::select! {
         stopped = node.stop(RESTART_GRACE) => {

@@ -15,7 +15,7 @@ use super::{cluster, policy, tier, tuning};
 use crate::owned_range::{OwnedRange, printable};
 
 /// Less than this cannot hold the write buffers of one tier.
-const LEAST_MEMORY: ByteSize = ByteSize::mebibytes(64);
+pub(super) const LEAST_MEMORY: ByteSize = ByteSize::mebibytes(64);
 const MOST_TIERS: usize = 4;
 const NAME_ALLOWED: &str = "1 to 253 letters, digits, `-`, `_` or `.`, beginning with a letter or digit";
 
@@ -102,7 +102,7 @@ impl<T> FlattenSome<T> for Option<Option<T>> {
     }
 }
 
-fn name(problems: &mut Problems, field: &str, value: &str) {
+pub(super) fn name(problems: &mut Problems, field: &str, value: &str) {
     let good = value.len() <= 253
         && value.starts_with(|first: char| first.is_ascii_alphanumeric())
         && value.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
@@ -111,7 +111,7 @@ fn name(problems: &mut Problems, field: &str, value: &str) {
     }
 }
 
-fn listeners(problems: &mut Problems, listen: &Listen) {
+pub(super) fn listeners(problems: &mut Problems, listen: &Listen) {
     let mut all: Vec<(&str, SocketAddr)> =
         vec![("listen.kv", listen.kv), ("listen.admin", listen.admin), ("listen.http", listen.http)];
     all.extend(listen.peer.map(|peer| ("listen.peer", peer)));

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use thermocline_engine::{BackgroundJobs, Codec, Codecs, Medium, Profile, Tuning};
-use thermocline_node_config::{BACKGROUND_JOBS_KEY, NodeFile, ProfileConfig};
+use thermocline_node_config::{
+    ArchiveConfig, AuthorityConfig, BACKGROUND_JOBS_KEY, NodeFile, ProfileConfig, RedisConfig,
+};
 use thermocline_notation::document;
 
 use super::error::{ConfigError, Problems};
 use super::settings::{ProfileSettings, Settings};
-use super::{check, tier};
+use super::{EdgeSettings, layers, tier};
 
 /// Snappy, as the configuration spells it.
 pub(super) const SNAPPY: &str = "snappy";
@@ -25,12 +27,35 @@ pub struct Configuration {
     pub security_directory: Option<PathBuf>,
     /// The directory to which checkpoints are confined.
     pub checkpoint_directory: Option<PathBuf>,
+    /// Set on an edge.
+    pub edge: Option<EdgeSettings>,
+    /// Set on a validator.
+    pub authority: Option<AuthorityConfig>,
+    /// The cell to which an Active node ships its changes.
+    pub archive: Option<ArchiveConfig>,
+    /// The Redis listener of an Active node.
+    pub redis: Option<RedisConfig>,
 }
 
 impl Configuration {
+    /// An Active node without security or optional services.
+    pub(crate) const fn plain(settings: Settings, tuning: Tuning) -> Self {
+        Self {
+            settings,
+            tuning,
+            security_directory: None,
+            checkpoint_directory: None,
+            edge: None,
+            authority: None,
+            archive: None,
+            redis: None,
+        }
+    }
+
     pub(super) fn check(file: &NodeFile) -> Result<Self, ConfigError> {
         let (mut problems, mut tuning) = (Problems::default(), Tuning::default());
-        let settings = check::settings(&mut problems, &file.config);
+        let settings = layers::settings(&mut problems, file);
+        let edge = file.edge.as_ref().map(|edge| layers::edge(&mut problems, edge));
         tuning.background_jobs =
             file.background_jobs.and_then(|count| background_jobs(&mut problems, BACKGROUND_JOBS_KEY, count));
         let settings = problems.into_result(settings)?;
@@ -47,6 +72,10 @@ impl Configuration {
             tuning,
             security_directory,
             checkpoint_directory: file.checkpoint_directory.clone().or(by_default),
+            edge,
+            authority: file.authority.clone(),
+            archive: file.archive.clone(),
+            redis: file.redis.clone(),
         })
     }
 }

@@ -206,7 +206,7 @@ impl Families {
     }
 
     #[allow(clippy::cast_precision_loss)]
-    fn tier(&mut self, tier: &TierReport, disk_usage: Option<f64>) {
+    pub(crate) fn tier(&mut self, tier: &TierReport, disk_usage: Option<f64>) {
         let name = &[tier.name.as_str()];
         self.set(&table::TIER_SIZE, name, tier.used_bytes as f64);
         self.set(&table::TIER_CAPACITY, name, tier.capacity_bytes as f64);

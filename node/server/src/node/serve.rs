@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use thermocline_engine::Durability;
+use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
+use thermocline_proto::replica::v1::redis_peers_server::RedisPeersServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
 use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
+use thermocline_proto::v1::archive_server::ArchiveServer;
 use thermocline_proto::v1::backups_server::BackupsServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
@@ -29,9 +32,11 @@ use super::connections::{Acceptor, Connection, Timeouts, protocols};
 use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError};
+use crate::archive::Archiver;
 use crate::cluster::{FeaturesService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
+use crate::redis::PeersService;
 use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
@@ -61,8 +66,9 @@ impl Node {
         &mut self,
         listeners: Listeners,
         durability: Durability,
-        limits: ConnectionLimits,
+        mut limits: ConnectionLimits,
         checkpoint_directory: Option<PathBuf>,
+        archive: Option<&ArchiveConfig>,
     ) -> Result<(), NodeError> {
         let facade = Arc::clone(&self.facade);
         let plane = Arc::new(DataPlane {
@@ -82,6 +88,8 @@ impl Node {
             Plane::Shards(plane) => Some(Arc::clone(plane)),
         };
         let store = shards.clone().map(|plane| Arc::new(Store::new(plane)));
+        let redis = listeners.redis.zip(store.clone());
+        let redis = redis.and_then(|(listener, store)| self.serve_redis(listener, store, &mut limits));
         let reads = shards.clone().map(|plane| ReadsServer::new(ReadsService(plane)));
         let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics)))
             .max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -90,12 +98,19 @@ impl Node {
         let statistics = StatisticsServer::new(StatisticsService::new(Arc::clone(&facade)));
         let admin = AdminService::new(Arc::clone(&facade), Arc::clone(&self.moves), self.accepting.clone());
         let admin = AdminServer::new(admin.with_checkpoint_directory(checkpoint_directory));
-        let backups = facade.cluster.clone().map(|cluster| {
-            BackupsServer::new(BackupsService::new(cluster, &facade.metrics, self.accepting.clone()))
+        let replicated = facade.cluster.clone().zip(store.clone());
+        if let Some((cluster, store)) = replicated.clone() {
+            let sweeping = crate::expiry::run(cluster, store, facade.metrics.resources.expiry.clone());
+            self.background.spawn(self.accepting.clone().run_until_cancelled_owned(sweeping).map(drop));
+        }
+        let backups = replicated.map(|(cluster, store)| {
+            BackupsServer::new(BackupsService::new(cluster, store, &facade.metrics, self.accepting.clone()))
                 .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES)
         });
+        let archive = self.start_archive(archive, store.clone())?;
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
+            let routes = archive.iter().cloned().fold(routes, Routes::add_service);
             backups.iter().cloned().fold(routes, Routes::add_service)
         };
 
@@ -142,10 +157,12 @@ impl Node {
             let calls = ShardCallsServer::new(ShardCallsService { plane, stop: self.running.clone() });
             let calls = InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
             let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
+            let redis = RedisPeersServer::new(PeersService(redis)).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
+            let redis = InterceptedService::new(redis, only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
-            let routes = Routes::new(service).add_service(features).add_service(feed).add_service(calls);
+            let routes = Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 
@@ -155,11 +172,25 @@ impl Node {
         Ok(())
     }
 
-    fn acceptor(&self, listener: &'static str, limit: u64, stop: &CancellationToken) -> Acceptor {
+    fn start_archive(
+        &mut self,
+        config: Option<&ArchiveConfig>,
+        store: Option<Arc<Store>>,
+    ) -> Result<Option<ArchiveServer<Archiver>>, NodeError> {
+        let (Some(config), Some(cluster), Some(store)) = (config, self.facade.cluster.clone(), store) else {
+            return Ok(None);
+        };
+        let archiver = Archiver::new(config, cluster, store, self.facade.metrics.resources.archive.clone())
+            .map_err(|error| NodeError::Ended { listener: "the archive client", reason: error.to_string() })?;
+        archiver.run(&mut self.background, &self.running);
+        Ok(Some(ArchiveServer::from_arc(archiver)))
+    }
+
+    pub(super) fn acceptor(&self, listener: &'static str, limit: u64, stop: &CancellationToken) -> Acceptor {
         Acceptor::new(limit, Timeouts::default(), self.facade.metrics.resources.listener(listener), stop.clone())
     }
 
-    fn listen<F>(&mut self, acceptor: Acceptor, listener: TcpListener, serve: impl Fn(Connection) -> F + Send + 'static)
+    pub(super) fn listen<F>(&mut self, acceptor: Acceptor, listener: TcpListener, serve: impl Fn(Connection) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {

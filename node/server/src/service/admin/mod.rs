@@ -6,7 +6,7 @@ mod moves;
 mod policy;
 mod shards;
 mod statistics;
-mod status;
+pub(crate) mod status;
 mod tiers;
 
 use std::path::PathBuf;

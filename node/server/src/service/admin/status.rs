@@ -25,7 +25,7 @@ const LEAST_INTERVAL_MS: u32 = 100;
 const DEFAULT_INTERVAL_MS: u32 = 1000;
 const MOST_INTERVAL_MS: u32 = 60_000;
 /// The longest silence of a node that lives. Well under the time after which silence counts as loss.
-const HEARTBEAT: Duration = Duration::from_secs(5);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// Checks the request and begins the stream.
 pub(super) fn start(
@@ -70,7 +70,7 @@ pub(super) fn with_io_measure(
     }))
 }
 
-fn interval(milliseconds: u32) -> Result<Duration, Rejection> {
+pub(crate) fn interval(milliseconds: u32) -> Result<Duration, Rejection> {
     let milliseconds = match milliseconds {
         0 => DEFAULT_INTERVAL_MS,
         LEAST_INTERVAL_MS..=MOST_INTERVAL_MS => milliseconds,
