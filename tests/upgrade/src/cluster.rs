@@ -4,31 +4,25 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::PathBuf;
-use std::process::Command;
+use std::ops::Deref;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::programs::stdout_of;
-use crate::{Programs, Site, until};
+use crate::control::node_link;
+use crate::{Control, Programs, Site, manifest, metric, until};
 
 /// The names of the nodes.
 pub const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 pub(crate) const TIERS: [&str; 3] = ["hot", "warm", "cold"];
 pub(crate) const CLUSTER: &str = "upgrade";
-/// Lines of each log that a failed test prints.
-const LOG_LINES: usize = 40;
 
 /// A running cluster. Dropping it stops its processes.
 #[derive(Debug)]
 pub struct Cluster {
-    site: Site,
-    supervisor: Programs,
+    control: Control,
     /// The build that each node must run, and its process.
     nodes: BTreeMap<String, (Programs, i32)>,
     finished: bool,
@@ -63,7 +57,8 @@ impl Cluster {
 
     /// Starts the cluster whose manifests are at `site`, with the data that is there.
     pub fn open(site: Site, programs: &Programs) -> Result<Self> {
-        let mut cluster = Self { site, supervisor: programs.clone(), nodes: BTreeMap::new(), finished: false };
+        let control = Control { name: CLUSTER, site, supervisor: programs.clone(), environment: Vec::new() };
+        let mut cluster = Self { control, nodes: BTreeMap::new(), finished: false };
         cluster.start()?;
         Ok(cluster)
     }
@@ -71,42 +66,14 @@ impl Cluster {
     /// The cluster's directory and addresses.
     #[must_use]
     pub const fn site(&self) -> &Site {
-        &self.site
-    }
-
-    /// Runs `thermoctl ARGUMENTS -o json` of a build against this cluster. It must succeed.
-    pub fn json(&self, programs: &Programs, arguments: &[&str]) -> Result<Value> {
-        let text = stdout_of(&mut thermoctl(&self.site, programs, arguments))?;
-        serde_json::from_str(&text).with_context(|| format!("thermoctl {arguments:?} printed {text:?}"))
-    }
-
-    /// As [`Self::json`], with the supervisor's build.
-    pub fn run(&self, arguments: &[&str]) -> Result<Value> {
-        self.json(&self.supervisor, arguments)
-    }
-
-    /// `thermoctl ARGUMENTS -o json` of the supervisor's build, for commands that may fail or that print several documents.
-    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        thermoctl(&self.site, &self.supervisor, arguments)
+        &self.control.site
     }
 
     /// The value of one series of a node's metrics.
     pub fn metric(&self, node: &str, series: &str) -> Result<f64> {
         let index = (0..).zip(NODES).find(|(_, name)| *name == node).context("no such node")?.0;
         let [_, _, http, _] = self.site.ports;
-        let mut connection = TcpStream::connect((self.site.address_of(index), http))?;
-        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut text = String::new();
-        connection.read_to_string(&mut text)?;
-        let value = text.lines().find_map(|line| line.strip_prefix(series));
-        Ok(value.with_context(|| format!("{node} has no series {series}"))?.trim().parse()?)
-    }
-
-    /// Applies manifests.
-    pub fn apply(&self, manifests: &str) -> Result<()> {
-        let file = self.site.directory.join("applied.yaml");
-        fs::write(&file, manifests)?;
-        stdout_of(self.command(&["apply", "-f"]).arg(file)).map(drop)
+        metric((self.site.address_of(index), http).into(), series)
     }
 
     /// Stops all tier moves, also after a restart, so that records stay in their tiers.
@@ -141,7 +108,7 @@ impl Cluster {
     /// Kills the supervisor and starts the one of `programs`, which adopts the nodes. This is a local cluster's operator upgrade.
     pub fn replace_supervisor(&mut self, programs: &Programs) -> Result<()> {
         self.kill_supervisor()?;
-        self.supervisor = programs.clone();
+        self.control.supervisor = programs.clone();
         self.up()?;
         self.check_processes()
     }
@@ -189,12 +156,6 @@ impl Cluster {
         self.check_processes()
     }
 
-    fn up(&self) -> Result<()> {
-        let mut up = self.command(&["local", "up", "--address", &self.site.address.to_string(), "-f"]);
-        stdout_of(up.arg(self.site.manifests()))?;
-        self.settled_shards().map(drop)
-    }
-
     fn kill_supervisor(&self) -> Result<()> {
         signal(self.status()?.supervisor.context("no supervisor runs")?, Signal::KILL)?;
         until("the supervisor has ended", || {
@@ -215,44 +176,24 @@ impl Cluster {
     }
 }
 
+impl Deref for Cluster {
+    type Target = Control;
+
+    fn deref(&self) -> &Control {
+        &self.control
+    }
+}
+
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if self.finished {
-            return;
-        }
-        let logs = NODES.map(|name| self.site.node(name).join("node.log"));
-        for log in logs.iter().chain([&self.site.state().join("supervisor.log")]) {
-            let text = fs::read_to_string(log).unwrap_or_default();
-            let lines: Vec<&str> = text.lines().collect();
-            eprintln!("--- {}\n{}", log.display(), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
-        }
-        if let Err(error) = self.run(&["local", "down"]) {
-            eprintln!("the cluster did not stop: {error:#}");
+        if !self.finished {
+            self.abort();
         }
     }
 }
 
-/// `thermoctl ARGUMENTS -o json` against the cluster at `site`.
-pub(crate) fn thermoctl(site: &Site, programs: &Programs, arguments: &[&str]) -> Command {
-    let mut command = programs.command("thermoctl");
-    command.env("THERMOCLINE_HOME", site.state()).env("THERMOCLINE_NODE_BINARY", node_link(site));
-    command.args(["-o", "json", "--timeout", "60s"]).args(arguments);
-    command
-}
-
-fn node_link(site: &Site) -> PathBuf {
-    site.directory.join("thermocline-node")
-}
-
 fn signal(pid: i32, signal: Signal) -> Result<()> {
     Ok(kill_process(Pid::from_raw(pid).context("a process has the id 0")?, signal)?)
-}
-
-/// One YAML document with an object.
-pub(crate) fn manifest(kind: &str, name: &str, spec: &Value) -> String {
-    let object =
-        json!({"apiVersion": "thermocline.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
-    format!("---\n{object}\n")
 }
 
 /// The planner is paused, so that only the tests change shards. It still adds missing replicas.

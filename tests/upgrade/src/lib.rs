@@ -4,6 +4,7 @@
 //! clients busy, and [`fixture`] records and unpacks a state directory of the release.
 
 mod cluster;
+mod control;
 pub mod data_set;
 mod expected;
 pub mod fixture;
@@ -14,6 +15,7 @@ mod site;
 mod wait;
 
 pub use cluster::{Cluster, NODES};
+pub use control::{Control, manifest, metric, scrape};
 pub use expected::Expected;
 pub use load::Load;
 pub use programs::Programs;

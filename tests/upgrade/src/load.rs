@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
-use crate::cluster::thermoctl;
+use crate::control::thermoctl;
 use crate::data_set::PREFIXES;
 use crate::expected::OUTCOME_UNKNOWN;
 use crate::programs::stdout_of;

@@ -21,19 +21,39 @@ impl Programs {
     /// # Errors
     /// A program is missing, or is older than its sources and would be tested in their place.
     pub fn current() -> Result<Self> {
+        let programs = Self::built()?;
+        for name in [NODE, THERMOCTL].into_iter().filter(|_| env::var_os(CURRENT).is_none()) {
+            if let Some(source) = newer_source(&programs.0.join(name)) {
+                bail!("{name} is older than {}; run scripts/build", source.display());
+            }
+        }
+        Ok(programs)
+    }
+
+    /// The programs as they were last built, linked or copied into `directory` so that a rebuild does not change them.
+    ///
+    /// # Errors
+    /// A program is missing, or cannot be copied.
+    pub fn pinned_in(directory: &Path) -> Result<Self> {
+        let built = Self::built()?;
+        for name in [NODE, THERMOCTL] {
+            let (from, to) = (built.0.join(name), directory.join(name));
+            if fs::hard_link(&from, &to).is_err() {
+                // Another thread's child could inherit a file that this process writes, and executing it would then fail.
+                stdout_of(Command::new("cp").arg(from).arg(to))?;
+            }
+        }
+        Self::at(directory)
+    }
+
+    fn built() -> Result<Self> {
         if let Some(directory) = env::var_os(CURRENT) {
             return Self::at(Path::new(&directory)).context(CURRENT);
         }
         let test = env::current_exe()?;
         // A test binary is target/PROFILE/deps/NAME.
         let directory = test.ancestors().nth(2).context("the test binary is not in a target directory")?;
-        let programs = Self::at(directory).context("run scripts/build first")?;
-        for name in [NODE, THERMOCTL] {
-            if let Some(source) = newer_source(&directory.join(name)) {
-                bail!("{name} is older than {}; run scripts/build", source.display());
-            }
-        }
-        Ok(programs)
+        Self::at(directory).context("run scripts/build first")
     }
 
     /// The released build: the directory in `THERMOCLINE_RELEASED_PROGRAMS`.
@@ -60,7 +80,8 @@ impl Programs {
     }
 
     /// Runs a program without the caller's `THERMOCLINE_` variables, which could select another cluster.
-    pub(crate) fn command(&self, name: &str) -> Command {
+    #[must_use]
+    pub fn command(&self, name: &str) -> Command {
         let mut command = Command::new(self.0.join(name));
         for (variable, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("THERMOCLINE_")) {
             command.env_remove(variable);

@@ -1,4 +1,4 @@
-//! The shards of a [`Cluster`]: their state, and changes to them through Migration objects.
+//! The shards of a cluster: their state, and changes to them through Migration objects.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -6,8 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cluster::{CLUSTER, manifest};
-use crate::{Cluster, until};
+use crate::{Control, manifest, until};
 
 const META: u64 = 0;
 /// Entries that a replica may lack under load and still count as caught up.
@@ -62,7 +61,7 @@ impl Shard {
     }
 }
 
-impl Cluster {
+impl Control {
     /// Waits until every shard has a leader, a follower and a witness that have caught up. Returns the users' shards in key order.
     pub fn settled_shards(&self) -> Result<Vec<Shard>> {
         self.shards_within(CAUGHT_UP)
@@ -90,6 +89,26 @@ impl Cluster {
         self.migrate([json!({"kind": "SplitShard", "shard": self.shard_of(at)?.id, "at": at})])?;
         until("the new shard is reported", || {
             ensure!(self.shard_of(at)?.start == at, "no shard starts at {at}");
+            Ok(())
+        })
+    }
+
+    /// Merges the shard that starts at `at` into its left neighbour, after giving both the same witness. It needs three nodes.
+    pub fn merge(&self, at: &str) -> Result<()> {
+        let shards = self.settled_shards()?;
+        let left = &shards.windows(2).find(|pair| pair[1].start == at).context("no shard starts at the key")?[0];
+        let right = self.shard_of(at)?;
+        let (from, to) = (left.witness()?, right.witness()?);
+        if from != to {
+            if right.leader == from {
+                self.transfer_leadership(at, right.follower()?)?;
+            }
+            self.migrate([json!({"kind": "MoveReplica", "shard": right.id, "from": from, "to": to})])?;
+            self.settled_shards()?;
+        }
+        self.migrate([json!({"kind": "MergeShards", "shard": left.id})])?;
+        until("the merged shard is reported", || {
+            ensure!(self.shard_of(at)?.id == left.id, "a shard still starts at {at}");
             Ok(())
         })
     }
@@ -147,8 +166,8 @@ impl Cluster {
         let (mut names, mut manifests) = (Vec::new(), String::new());
         for mut spec in specs {
             // The port tells these names from those in a recorded state directory.
-            let name = format!("test-{}-{}", self.site().ports[0], MIGRATIONS.fetch_add(1, Ordering::Relaxed));
-            spec["cluster"] = CLUSTER.into();
+            let name = format!("test-{}-{}", self.site.ports[0], MIGRATIONS.fetch_add(1, Ordering::Relaxed));
+            spec["cluster"] = self.name.into();
             manifests += &manifest("Migration", &name, &spec);
             names.push(name);
         }

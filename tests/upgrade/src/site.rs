@@ -27,7 +27,7 @@ impl Site {
     /// # Errors
     /// No port is free.
     pub fn free(directory: &Path) -> Result<Self> {
-        let (pid, number) = (std::process::id(), SITES.fetch_add(1, Ordering::Relaxed));
+        let (pid, number) = (std::process::id(), SITES.fetch_add(1, Ordering::Relaxed) % 30);
         let address = Ipv4Addr::new(127, u8::try_from(1 + pid % 63)?, u8::try_from(pid / 63 % 250)?, 1 + 8 * number);
         let mut ports = [0; 4];
         // All stay bound until the end, so that the ports differ.
@@ -52,7 +52,9 @@ impl Site {
         self.state().join("nodes").join(name)
     }
 
-    pub(crate) fn manifests(&self) -> PathBuf {
+    /// The file from which the cluster starts.
+    #[must_use]
+    pub fn manifests(&self) -> PathBuf {
         self.directory.join("manifests.yaml")
     }
 

@@ -1,0 +1,97 @@
+//! The manifests of a test cluster.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use thermocline_upgrade::manifest;
+
+/// The name of every test cluster.
+pub const CLUSTER: &str = "test";
+
+/// The objects of a cluster. The default has three nodes, three tiers and a paused planner.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Spec {
+    /// Each object's `spec`, by kind and name.
+    objects: BTreeMap<(String, String), Value>,
+    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) has_redis: bool,
+    pub(crate) is_secured: bool,
+}
+
+impl Default for Spec {
+    fn default() -> Self {
+        let mut spec = Self { objects: BTreeMap::new(), environment: Vec::new(), has_redis: false, is_secured: false };
+        let tiers = [("hot", 0, "NVMe"), ("warm", 10, "SSD"), ("cold", 20, "HDD")];
+        for (name, rank, medium) in tiers {
+            spec.patch("StorageTier", name, json!({"rank": rank, "medium": medium, "size": "256Mi", "reserve": "4Mi"}));
+        }
+        let tiers = tiers.map(|(name, ..)| json!({"name": name}));
+        spec.cluster(json!({"version": "0.1.0"}))
+            .pool(json!({"replicas": 3, "tiers": tiers, "resources": {"limits": {"memory": "256Mi"}}}))
+            .policy(json!({"mode": "Paused", "tiering": "Auto"}))
+    }
+}
+
+impl Spec {
+    /// Adds an object, or applies a JSON merge patch to its `spec`.
+    pub fn object(mut self, kind: &str, name: &str, patch: Value) -> Self {
+        self.patch(kind, name, patch);
+        self
+    }
+
+    /// Patches the StorageCluster.
+    pub fn cluster(self, patch: Value) -> Self {
+        self.object("StorageCluster", CLUSTER, patch)
+    }
+
+    /// Patches the pool `main`.
+    pub fn pool(self, patch: Value) -> Self {
+        self.object("StoragePool", "main", patch)
+    }
+
+    /// Patches the MigrationPolicy `manual`.
+    pub fn policy(self, patch: Value) -> Self {
+        self.object("MigrationPolicy", "manual", patch)
+    }
+
+    /// Opens the Redis listener on a free port.
+    pub fn redis(self) -> Self {
+        Self { has_redis: true, ..self }
+    }
+
+    /// Requires TLS and a login, and adds the user [`ADMIN`](crate::ADMIN).
+    pub fn secured(self) -> Self {
+        Self { is_secured: true, ..self }.cluster(json!({"tls": {"mode": "Generated"}, "auth": {"required": true}}))
+    }
+
+    /// Sets an environment variable for `thermoctl`, and so for the supervisor.
+    pub fn env(mut self, name: &str, value: &str) -> Self {
+        self.environment.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Returns the manifest of the patched object.
+    pub(crate) fn patch(&mut self, kind: &str, name: &str, patch: Value) -> String {
+        let initial = if kind == "StorageCluster" { json!({}) } else { json!({"cluster": CLUSTER}) };
+        let spec = self.objects.entry((kind.to_owned(), name.to_owned())).or_insert(initial);
+        merge(spec, patch);
+        manifest(kind, name, spec)
+    }
+
+    pub(crate) fn manifests(&self) -> String {
+        self.objects.iter().map(|((kind, name), spec)| manifest(kind, name, spec)).collect()
+    }
+}
+
+fn merge(target: &mut Value, patch: Value) {
+    match (target, patch) {
+        (Value::Object(target), Value::Object(patch)) => {
+            for (field, value) in patch {
+                merge(target.entry(field).or_insert(Value::Null), value);
+            }
+            target.retain(|_, value| !value.is_null());
+        }
+        (target, patch) => *target = patch,
+    }
+}

@@ -1,0 +1,69 @@
+//! Measures a hot-key load from 100 ms away, with and without an edge.
+
+use std::time::Instant;
+
+use futures::future::try_join_all;
+use layers::Spec;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use rand_distr::Zipf;
+use thermocline_client::Batch;
+use thermocline_faults::Flow;
+
+use super::*;
+
+/// With 1 KiB values, the data is five times as large as the cache.
+const KEYS: u32 = 20_480;
+const CACHE: &str = "4Mi";
+const ONE_WAY: Duration = Duration::from_millis(50);
+const CLIENTS: u64 = 32;
+const LENGTH: Duration = Duration::from_secs(30);
+
+/// 95 % reads with a bound of 1 s, and 5 % writes.
+async fn client(mut kv: Kv, seed: u64) -> Result<Vec<Duration>> {
+    let (mut random, ranks) = (ChaCha8Rng::seed_from_u64(seed), Zipf::new(f64::from(KEYS), 0.99)?);
+    let (mut latencies, start) = (Vec::new(), Instant::now());
+    while start.elapsed() < LENGTH {
+        let (key, sent) = (random.sample(ranks).to_string(), Instant::now());
+        if random.random_bool(0.05) {
+            kv.write(put(&key, &"w".repeat(1024))).await?;
+        } else {
+            ensure!(get(&kv, &key, 1000).await?.record.is_some(), "{key} is missing");
+        }
+        latencies.push(sent.elapsed());
+    }
+    Ok(latencies)
+}
+
+/// Prints the percentiles of all requests, and returns the median.
+async fn measure(name: &str, kv: Kv) -> Result<Duration> {
+    let mut latencies = try_join_all((0..CLIENTS).map(|seed| client(kv.clone(), seed))).await?.concat();
+    latencies.sort_unstable();
+    let [p50, p90, p99] = [50, 90, 99].map(|percent| latencies[latencies.len() * percent / 100]);
+    println!("{name}: {} requests, p50 {p50:.1?}, p90 {p90:.1?}, p99 {p99:.1?}", latencies.len());
+    Ok(p50)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a measurement; make bench-edge runs it"]
+async fn median_latency_through_an_edge() -> Result<()> {
+    let cluster = Cluster::start(Spec::default())?;
+    let loader = cluster.client().await?;
+    for first in (1..=KEYS).step_by(256) {
+        loader
+            .write((first..first + 256).fold(Batch::new(), |batch, key| batch.put(key.to_string(), vec![0; 1024])))
+            .await?;
+    }
+    let leader = cluster.kv(&cluster.shard_of("1")?.leader)?;
+    let link = Link::open((leader.ip(), 0).into(), leader).await?;
+    link.set(Rule::both(Flow::Delay(ONE_WAY)));
+    let direct = measure("direct", Kv::new(cluster.channel(link.address())?)).await?;
+    let edge = Edge::start(&cluster, &[link.address()], CACHE)?;
+    let cached = measure("edge, from a cold cache", Kv::new(cluster.channel(edge.kv)?)).await?;
+    let (hits, misses) = (edge.metric(HITS)?, edge.metric(r#"thermocline_edge_reads_total{result="miss"}"#)?);
+    println!("hit ratio {:.1} %", 100.0 * hits / (hits + misses));
+    println!("the median is {:.1} % lower", 100.0 * (1.0 - cached.div_duration_f64(direct)));
+    assert!(direct >= 2 * ONE_WAY, "the delay was not in effect");
+    assert!(edge.metric("thermocline_edge_evictions_total")? > 0.0, "the load fitted into the cache");
+    cluster.finish()
+}
