@@ -1,0 +1,96 @@
+//! `authority get` and `authority history`.
+
+use std::io::IsTerminal;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde::Serialize;
+use thermocline_authority_client::validation::MAX_VERSIONS;
+use thermocline_authority_client::{Change, ChangeKind, Client};
+use thermocline_client::DisplayKey;
+
+use super::failed;
+use crate::cli::VersionedKey;
+use crate::command::Ended;
+use crate::context::{Context, typed_bytes};
+use crate::output::{TextOrBase64, printable, printable_lines};
+use crate::{CommandError, ExitCode};
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Version {
+    version: u64,
+    change: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<Timestamp>,
+}
+
+#[derive(Debug, Serialize)]
+struct History {
+    versions: Vec<Version>,
+}
+
+pub(super) async fn get(context: &Context, client: &Client, arguments: &VersionedKey) -> Ended {
+    let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
+    let found = client.get(key.clone(), arguments.at).await.map_err(failed)?;
+    let version = Version::new(&found.ok_or_else(|| missing(&key, arguments.at))?);
+    let is_terminal = std::io::stdout().is_terminal();
+    context
+        .printer
+        .print(&version, |version| if is_terminal { printable_lines(&version.text()) } else { version.text() })?;
+    if let Some(time) = version.expires_at {
+        context.printer.remark(&format!("its expiry time is {time}"));
+    }
+    Ok(ExitCode::Success)
+}
+
+pub(super) async fn history(context: &Context, client: &Client, arguments: &VersionedKey, limit: u32) -> Ended {
+    let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
+    let (mut versions, mut next) = (Vec::new(), Some(arguments.at.unwrap_or(u64::MAX)));
+    while let Some(max_version) = next
+        && versions.len() < limit as usize
+    {
+        let count = (limit as usize - versions.len()).min(MAX_VERSIONS);
+        let page = client.history(key.clone(), max_version, count as u32).await.map_err(failed)?;
+        next = page.last().and_then(|oldest| oldest.version.checked_sub(1));
+        versions.extend(page.iter().map(Version::new));
+    }
+    if versions.is_empty() {
+        return Err(missing(&key, arguments.at));
+    }
+    context.printer.print(&History { versions }, |history| {
+        context
+            .printer
+            .table(&["VERSION", "CHANGE", "EXPIRES", "VALUE"], history.versions.iter().map(Version::row).collect())
+    })?;
+    Ok(ExitCode::Success)
+}
+
+fn missing(key: &[u8], version: Option<u64>) -> CommandError {
+    let at = version.map(|version| format!(" at version {version}")).unwrap_or_default();
+    CommandError::NotFound(format!("the key {} does not exist in the Authority layer{at}", DisplayKey(key)))
+}
+
+impl Version {
+    fn new(change: &Change) -> Self {
+        let is_put = change.kind() == ChangeKind::Put;
+        let (value, value_base64) = if is_put { TextOrBase64::of(&change.value).fields() } else { (None, None) };
+        let expiry = i64::try_from(change.expires_at_ms).ok().filter(|millis| *millis > 0);
+        let expires_at = expiry.and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        Self { version: change.version, change: if is_put { "put" } else { "delete" }, value, value_base64, expires_at }
+    }
+
+    fn text(&self) -> String {
+        let binary = || self.value_base64.as_ref().map(|encoded| format!("base64:{encoded}"));
+        self.value.clone().or_else(binary).unwrap_or_default()
+    }
+
+    fn row(&self) -> Vec<String> {
+        let expiry = self.expires_at.map(|time| time.to_string()).unwrap_or_default();
+        vec![self.version.to_string(), self.change.to_owned(), expiry, printable(&self.text())]
+    }
+}

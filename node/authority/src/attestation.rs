@@ -1,0 +1,112 @@
+//! Compares the checkpoints that the validators sign. Two that agree include an honest one.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use thermocline_authority_client::VALIDATORS;
+use thermocline_proto::authority::v1::{Attestation, Checkpoint, Membership};
+
+use crate::Validator;
+use crate::peers::Peers;
+
+const LATEST_CHECKPOINTS: usize = 32;
+const HEARTBEATS_PER_POLL: u32 = 2;
+
+/// The conclusions from the attestations so far.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Evidence {
+    /// The height and digest of the highest block that two validators have applied.
+    pub(crate) finalized: Option<(u64, Bytes)>,
+    /// The highest checkpoint on which two data validators agree.
+    pub(crate) attested: Option<Checkpoint>,
+    /// For each seat, the attested checkpoint that it contradicts.
+    pub(crate) contradicted: [Option<Checkpoint>; VALIDATORS],
+    /// Unverified.
+    pub(crate) closing_certificates: Vec<Bytes>,
+}
+
+impl Evidence {
+    /// Takes one attestation per seat.
+    fn update(&mut self, membership: &Membership, attestations: &[Attestation]) {
+        let mut heights: BTreeMap<u64, BTreeMap<usize, &Checkpoint>> = BTreeMap::new();
+        for (seat, attestation) in attestations.iter().enumerate() {
+            for checkpoint in &attestation.checkpoints {
+                heights.entry(checkpoint.height).or_default().insert(seat, checkpoint);
+            }
+        }
+        for (height, mut claims) in heights {
+            let block = repeated(claims.values().map(|claim| &claim.block));
+            self.finalized = self.finalized.take().max(block.map(|block| (height, block.clone())));
+            claims.retain(|seat, _| !membership.members[*seat].witness);
+            let Some(attested) = repeated(claims.values().copied()) else { continue };
+            for (seat, claim) in claims {
+                self.contradicted[seat] = (claim != attested).then(|| attested.clone());
+            }
+            if self.attested.as_ref().is_none_or(|known| known.height < height) {
+                self.attested = Some(attested.clone());
+            }
+        }
+        self.closing_certificates = attestations.iter().map(|one| one.closing_certificate.clone()).collect();
+    }
+}
+
+fn repeated<T: PartialEq>(mut items: impl Iterator<Item = T> + Clone) -> Option<T> {
+    loop {
+        let item = items.next()?;
+        if items.clone().any(|other| other == item) {
+            return Some(item);
+        }
+    }
+}
+
+/// This validator's latest checkpoints, and the one at `height`.
+pub(crate) fn own(validator: &Validator, height: u64) -> Attestation {
+    let closing_certificate = validator.closing_certificate.lock().clone();
+    let chain = validator.state.chain.borrow();
+    let heads = chain.heads().enumerate().filter(|(age, head)| *age < LATEST_CHECKPOINTS || head.height == height);
+    Attestation { checkpoints: heads.map(|(_, head)| head.checkpoint()).collect(), closing_certificate }
+}
+
+/// Keeps the validator's [`Evidence`] current.
+pub(crate) async fn poll(validator: &Validator, peers: &Peers) -> Infallible {
+    loop {
+        let (keys, height) = (validator.joined().await, validator.state.height());
+        let own = own(validator, height);
+        let responses = join_all(peers.others.iter().map(|peer| peer.attestation(&keys, height))).await;
+        let mut attestations: Vec<_> = responses.into_iter().map(Result::unwrap_or_default).collect();
+        attestations.insert(peers.own_seat, own);
+        validator.evidence.send_modify(|evidence| evidence.update(&keys, &attestations));
+        tokio::time::sleep(validator.options.heartbeat * HEARTBEATS_PER_POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fixtures::membership;
+
+    fn evidence(claims: [&[(u64, &'static str)]; 4]) -> Evidence {
+        let checkpoint =
+            |&(height, hash): &(u64, &'static str)| Checkpoint { height, block: "b".into(), state_hash: hash.into() };
+        let attestations = claims
+            .map(|claims| Attestation { checkpoints: claims.iter().map(checkpoint).collect(), ..Default::default() });
+        let mut evidence = Evidence::default();
+        evidence.update(&membership(), &attestations);
+        evidence
+    }
+
+    #[test]
+    fn two_data_validators_outvote_the_third() {
+        let found = evidence([&[(5, "x")], &[(5, "y")], &[(5, "x")], &[]]);
+        assert_eq!(found.contradicted.map(|one| one.is_some()), [false, true, false, false]);
+    }
+
+    #[test]
+    fn a_repeated_claim_and_the_witness_attest_no_state() {
+        let found = evidence([&[(5, "x")], &[(5, "y"), (5, "y"), (9, "y"), (9, "y")], &[], &[(5, "y")]]);
+        assert_eq!((found.attested, found.finalized), (None, Some((5, "b".into()))));
+        assert!(found.contradicted.iter().all(Option::is_none));
+    }
+}

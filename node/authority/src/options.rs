@@ -1,0 +1,30 @@
+//! The configuration of a validator.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The configuration of a validator. Its peers come from the operator at run time.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// Its name in the membership.
+    pub name: String,
+    /// The id of its cell.
+    pub cell: String,
+    /// Whether it only votes, and stores no records.
+    pub witness: bool,
+    /// Holds its key, its vote journal and recent blocks.
+    pub directory: PathBuf,
+    /// The interval between the blocks of an idle cell. All timeouts of consensus are multiples of it. Default: 1 s.
+    pub heartbeat: Duration,
+    /// The size above which applied blocks are deleted. A peer that needs older ones transfers state. Default: 256 MiB.
+    pub block_store_bytes: u64,
+}
+
+impl Options {
+    /// Options with the default heartbeat and block store size.
+    #[must_use]
+    pub const fn new(name: String, cell: String, witness: bool, directory: PathBuf) -> Self {
+        Self { name, cell, witness, directory, heartbeat: Duration::from_secs(1), block_store_bytes: 256 << 20 }
+    }
+}

@@ -1,0 +1,89 @@
+//! The service for clients. The witness gives no answers, but takes requests so that it can propose them when it leads.
+
+use std::time::Duration;
+
+use prost::Message;
+use thermocline_authority_client::signing::{Purpose, sha256};
+use thermocline_authority_client::validation::{MAX_VERSIONS, check_query, require};
+use thermocline_proto::authority::v1::authority_server::Authority;
+use thermocline_proto::authority::v1::{
+    Answer, EnrollRequest, GetStatusRequest, Query, ReadRequest, Signed, ValidatorStatus, Write,
+};
+use tonic::{Request, Response, Status};
+
+use super::{Reply, Service};
+use crate::block::{self, RequestId};
+use crate::decoding;
+use crate::mempool::Outcome;
+
+const ORDER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The tag of `Query.fetch`.
+const FETCH: u32 = 4;
+
+#[tonic::async_trait]
+impl Authority for Service {
+    async fn describe(&self, _: Request<GetStatusRequest>) -> Reply<ValidatorStatus> {
+        Ok(Response::new(self.validator.status()))
+    }
+
+    async fn enroll(&self, request: Request<EnrollRequest>) -> Reply<Signed> {
+        let key = request.into_inner().public_key;
+        require(key.len() == 32, "a public key has 32 bytes")?;
+        self.sign(Purpose::Grant, self.validator.options.cell.as_bytes(), key)
+    }
+
+    async fn submit(&self, request: Request<Write>) -> Reply<Signed> {
+        let write = request.into_inner();
+        let _memory = self.reserve(write.encoded_len())?;
+        let check = |service: &Self| {
+            let (id, head) = (block::write_id(&write)?, service.head()?);
+            let membership = &head.epoch.membership;
+            block::check_grants(&write, membership).map_err(|invalid| Status::failed_precondition(invalid.0))?;
+            block::check_body(&write, membership)?;
+            Ok((id, write, membership.epoch))
+        };
+        let (id, write, epoch) = self.work(check).await?;
+        let Outcome { applied, .. } = self.order(RequestId::Write(id), Some(write), epoch).await?;
+        self.require_records()?;
+        self.sign(Purpose::Receipt, &id, Answer { applied, ..Answer::default() }.encode_to_vec())
+    }
+
+    async fn read(&self, request: Request<ReadRequest>) -> Reply<Signed> {
+        let (_, extensions, ReadRequest { query: encoded }) = request.into_parts();
+        let _memory = self.reserve(encoded.len())?;
+        let Query { ordered, kind, .. } = decoding::bounded(&encoded, &[FETCH], 2 * MAX_VERSIONS)?;
+        let query = kind.ok_or_else(|| Status::invalid_argument("the query is empty"))?;
+        (self.authorize)(&extensions, &query)?;
+        check_query(&query)?;
+        let mut head = self.head()?;
+        if ordered {
+            let outcome = self.order(RequestId::Read(sha256(&encoded)), None, head.epoch.number()).await?;
+            // A later head is as linearizable, but less likely to match another validator's answer.
+            head = self.validator.state.head_at(outcome.height).map_or_else(|| self.head(), Ok)?;
+        }
+        self.require_records()?;
+        self.work(move |service| {
+            let answer = service.validator.state.answer(&head, &query)?;
+            service.sign(Purpose::Answer, &encoded, answer.encode_to_vec())
+        })
+        .await
+    }
+}
+
+impl Service {
+    fn reserve(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, Status> {
+        let permit = self.request_bytes.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+        permit.map_err(|_| Status::resource_exhausted("it has too many requests in progress"))
+    }
+
+    async fn order(&self, id: RequestId, write: Option<Write>, epoch: u64) -> Result<Outcome, Status> {
+        let outcome = self.validator.mempool.lock().add(id, write, epoch);
+        let outcome = outcome.ok_or_else(|| Status::resource_exhausted("its mempool is full"))?;
+        self.validator.proposable.notify_waiters();
+        tokio::select! {
+            outcome = outcome => outcome.map_err(|_| Status::unavailable("its epoch or its state was replaced")),
+            () = self.validator.stopped.cancelled() => Err(Status::unavailable("it is shutting down")),
+            () = tokio::time::sleep(ORDER_TIMEOUT) => Err(Status::unavailable("the cell has halted")),
+        }
+    }
+}

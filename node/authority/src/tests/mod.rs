@@ -1,0 +1,9 @@
+//! Tests of the state machine, and of whole cells in one process.
+
+mod byzantine;
+mod cell;
+pub(crate) mod fixtures;
+mod proxy;
+mod recovery;
+mod requests;
+mod state;
