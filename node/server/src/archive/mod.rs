@@ -1,0 +1,114 @@
+//! An Active node's side of the archive (docs/archive.md).
+//!
+//! Each shard's leader runs a `shipper`, which sends the change feed to the Authority layer as `shipments`. `spool` trims the
+//! journal behind it. `sweep` replaces `cold` values with stubs, `reader` fetches them back, and `promotion` picks those to store
+//! again. `service` takes the policy from the operator.
+
+mod cold;
+mod promotion;
+mod reader;
+mod service;
+mod shipments;
+mod shipper;
+mod spool;
+mod sweep;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use thermocline_authority_client::{Client, Error};
+use thermocline_node_config::ArchiveConfig;
+use thermocline_proto::v1::ArchivePolicy;
+use thermocline_shard::ShardId;
+use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use self::reader::Reader;
+use self::shipper::LedShard;
+use crate::cluster::Cluster;
+use crate::feed::Feed;
+use crate::metrics::ArchiveMetrics;
+use crate::store::Store;
+
+/// The shards of a node that ship a page at the same time.
+const CONCURRENT_SHIPMENTS: usize = 8;
+
+pub(crate) struct Archiver {
+    cluster: Arc<Cluster>,
+    feed: Feed,
+    store: Arc<Store>,
+    authority: Client,
+    reader: Arc<Reader>,
+    metrics: ArchiveMetrics,
+    policy: watch::Sender<ArchivePolicy>,
+    led: Mutex<BTreeMap<ShardId, Arc<LedShard>>>,
+    shipping: Semaphore,
+}
+
+impl Archiver {
+    /// Links a store to its archive. Nothing is dialled yet.
+    pub(crate) fn new(
+        config: &ArchiveConfig,
+        cluster: Arc<Cluster>,
+        store: Arc<Store>,
+        metrics: ArchiveMetrics,
+    ) -> Result<Arc<Self>, Error> {
+        let authority = Client::new(&config.cell, &config.validators, cluster.lines.dialer())?;
+        let reader = Arc::new(Reader::new(authority.clone(), metrics.clone()));
+        store.set_archive(Arc::<Reader>::clone(&reader));
+        Ok(Arc::new(Self {
+            feed: Feed::new(Arc::clone(&cluster)),
+            cluster,
+            store,
+            authority,
+            reader,
+            metrics,
+            policy: watch::Sender::default(),
+            led: Mutex::default(),
+            shipping: Semaphore::new(CONCURRENT_SHIPMENTS),
+        }))
+    }
+
+    /// Starts the background work.
+    pub(crate) fn run(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &CancellationToken) {
+        let archiver = Arc::clone(self);
+        let work = self.cluster.host.upkeep().clone().go_on("archive", move || Arc::clone(&archiver).work().boxed());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(work).map(drop));
+    }
+
+    async fn work(self: Arc<Self>) {
+        tokio::join!(
+            self.ship_led_shards(),
+            self.sync_spool(),
+            self.trim_spool(),
+            self.follow_policy(),
+            self.promote()
+        );
+    }
+
+    fn led_shards(&self) -> Vec<Arc<LedShard>> {
+        self.led.lock().values().cloned().collect()
+    }
+
+    /// The positions up to which the archive has a span's changes.
+    async fn confirmed(&self, span: &Span) -> Result<Cursor, Status> {
+        let positions = self.authority.positions(span.start.clone(), span.end.clone()).await;
+        let mut cursor = Cursor::new(span.clone(), UNSYNCED);
+        for part in positions.map_err(|error| self.failed(&error))? {
+            if let Some(span) = Span::new(&part.start, &part.end) {
+                cursor.set(&span, part.position);
+            }
+        }
+        Ok(cursor)
+    }
+
+    fn failed(&self, error: &Error) -> Status {
+        self.metrics.errors.inc();
+        Status::unavailable(error.to_string())
+    }
+}

@@ -1,0 +1,160 @@
+//! Walks the led shards to replace values with stubs, or stubs with values.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1::{FeedChange, FeedStep};
+use thermocline_proto::v1::{self, ArchiveMode, ArchivePolicy, RecordType};
+use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
+use thermocline_shard::operation::is_expired;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::Archiver;
+use super::cold::{cold_positions, is_worth_archiving};
+use super::shipper::LedShard;
+use crate::service::status;
+use crate::telemetry::chain;
+
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
+const RECALL_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const PROMOTION_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Archiver {
+    pub(super) async fn follow_policy(&self) {
+        let mut policies = self.policy.subscribe();
+        loop {
+            let policy = *policies.borrow_and_update();
+            tokio::select! {
+                biased;
+                _ = policies.changed() => {}
+                () = Box::pin(self.keep_sweeping(policy)) => {}
+            }
+        }
+    }
+
+    async fn keep_sweeping(&self, policy: ArchivePolicy) {
+        loop {
+            let swept = match policy.mode() {
+                ArchiveMode::Paused => std::future::pending().await,
+                ArchiveMode::Archive => self.archive_cold(Duration::from_secs(policy.cold_after_seconds)).await,
+                ArchiveMode::Recall => self.recall_all().await,
+            };
+            if let Err(status) = swept {
+                tracing::warn!(mode = ?policy.mode(), error = status.message(), "an archive sweep failed; retrying");
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn archive_cold(&self, cold_after: Duration) -> Result<(), Status> {
+        let aged = self.confirmed(&Span::ALL).await?;
+        sleep(cold_after.min(MAX_SWEEP_INTERVAL)).await;
+        let engine = Arc::clone(self.cluster.host.store());
+        let heat = tokio::task::spawn_blocking(move || engine.heat(0, usize::MAX)).await;
+        let heat = heat.map_err(|error| Status::internal(chain(&error)))?.map_err(|error| status::of_engine(&error))?;
+        let cold = cold_positions(aged, heat.ranges.into_iter().map(|(range, _)| range), cold_after);
+        for shard in self.led_shards() {
+            let parts: Vec<_> = cold.slice(&shard.span).parts().filter(|(_, position)| *position != UNSYNCED).collect();
+            for (span, position) in parts {
+                match self.archive(&shard, span, |record| is_worth_archiving(record, position)).await {
+                    Err(_) if shard.ended.is_cancelled() => break,
+                    archived => archived?,
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the selected values of a span with stubs, and returns their number. Each is first read back from the archive.
+    ///
+    /// It ends with the node's leadership, because the next leader may already recall.
+    pub(super) async fn archive(
+        &self,
+        shard: &LedShard,
+        span: Span,
+        selects: impl Fn(&FeedChange) -> bool,
+    ) -> Result<u64, Status> {
+        let archived = shard.ended.run_until_cancelled(Box::pin(self.archive_pages(span, selects))).await;
+        archived.ok_or_else(|| Status::aborted(format!("the leader or the range of {} has changed", shard.id)))?
+    }
+
+    async fn archive_pages(&self, span: Span, selects: impl Fn(&FeedChange) -> bool) -> Result<u64, Status> {
+        let (mut rest, mut archived) = (Some(span), 0);
+        while let Some(mut records) = self.next_page(&mut rest, RecordType::Plain).await? {
+            records.retain(&selects);
+            while !records.is_empty() {
+                let values = self.reader.fetch_some(&versions(&records)).await?;
+                let pairs = records.drain(..values.len()).zip(values);
+                let same = pairs.filter(|(record, value)| value.as_ref() == Some(&record.value));
+                let same: Vec<_> = same.map(|(record, _)| (record.key, record.version)).collect();
+                let count = same.len();
+                self.store.archive(same).await?;
+                self.metrics.count_values("archived", count);
+                archived += count as u64;
+            }
+        }
+        Ok(archived)
+    }
+
+    /// A recall skips locked records, so a shard is done only after a pass that finds no stub.
+    async fn recall_all(&self) -> Result<(), Status> {
+        let shards = self.led_shards();
+        // Also lets the last proposals of an archive sweep land.
+        sleep(RECALL_INTERVAL).await;
+        for shard in shards {
+            if shard.progress.lock().stubs != Some(0) {
+                let found = self.recall(shard.span.clone()).await?;
+                shard.progress.lock().stubs = Some(found);
+            }
+        }
+        Ok(())
+    }
+
+    async fn recall(&self, span: Span) -> Result<u64, Status> {
+        let (mut rest, mut found) = (Some(span), 0);
+        while let Some(records) = self.next_page(&mut rest, RecordType::Archived).await? {
+            found += records.len() as u64;
+            let mut stubs = versions(&records);
+            while !stubs.is_empty() {
+                self.store_again(self.reader.take_some(&mut stubs).await?).await?;
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn promote(&self) {
+        loop {
+            sleep(PROMOTION_INTERVAL).await;
+            if let Err(status) = self.store_again(self.reader.take_hot()).await {
+                tracing::debug!(error = status.message(), "cannot promote archived values; later reads will retry");
+            }
+        }
+    }
+
+    async fn store_again(&self, records: Vec<v1::Record>) -> Result<(), Status> {
+        let count = records.len();
+        self.store.recall(records).await?;
+        self.metrics.count_values("recalled", count);
+        Ok(())
+    }
+
+    /// Takes the first page off `rest`, and returns its live records of one type. A sweep reads for at most half of its time.
+    async fn next_page(&self, rest: &mut Option<Span>, wanted: RecordType) -> Result<Option<Vec<FeedChange>>, Status> {
+        let Some(span) = rest.take() else { return Ok(None) };
+        let started = Instant::now();
+        let mut page = self.read(Cursor::new(span.clone(), UNSYNCED), FeedStep::Snapshot).await?;
+        *rest = Span::new(&page.cursor.span().end, &span.end);
+        let now_ms = self.cluster.host.now_millis();
+        page.changes
+            .retain(|record| record.record_type == i32::from(wanted) && !is_expired(record.expires_at_ms, now_ms));
+        sleep(started.elapsed()).await;
+        Ok(Some(page.changes))
+    }
+}
+
+fn versions(records: &[FeedChange]) -> Vec<(Bytes, u64)> {
+    records.iter().map(|record| (record.key.clone(), record.version)).collect()
+}
