@@ -267,3 +267,58 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, schedule: failing, severity: warning}
             exp_annotations: {summary: 'a/demo: a backup of schedule failing is overdue by 7h 0m 0s', runbook_url: docs/runbooks.md#thermoclinebackupoverdue}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_edge_staleness_seconds{namespace="a",cluster="demo",node="node-3"}', values: '0+60x30'}
+      - {series: 'thermocline_edge_staleness_seconds{namespace="a",cluster="healthy",node="node-3"}', values: '0.2+0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThermoclineEdgeStale
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: node-3, severity: warning}
+            exp_annotations: {summary: 'a/node-3: the edge is more than 30 seconds behind the Active layer', runbook_url: docs/runbooks.md#thermoclineedgestale}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_authority_phase{namespace="a",cluster="demo",node="node-3",phase="halted"}', values: '1+0x30'}
+      - {series: 'thermocline_authority_phase{namespace="a",cluster="healthy",node="node-3",phase="halted"}', values: '0+0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThermoclineAuthorityHalted
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: critical}
+            exp_annotations: {summary: 'a/demo: a validator sees no quorum, so the archive may be unavailable', runbook_url: docs/runbooks.md#thermoclineauthorityhalted}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_authority_phase{namespace="a",cluster="demo",node="node-3",phase="quarantined"}', values: '1+0x30'}
+      - {series: 'thermocline_authority_phase{namespace="a",cluster="healthy",node="node-3",phase="quarantined"}', values: '0+0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThermoclineValidatorQuarantined
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: node-3, severity: warning}
+            exp_annotations: {summary: 'a/node-3: the state of the validator diverged from that of its cell', runbook_url: docs/runbooks.md#thermoclinevalidatorquarantined}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_archive_lag_seconds{namespace="a",cluster="demo",node="node-3"}', values: '0+60x30'}
+      - {series: 'thermocline_archive_lag_seconds{namespace="a",cluster="healthy",node="node-3"}', values: '1+0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThermoclineArchiveBehind
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: changes are not reaching the archive fast enough', runbook_url: docs/runbooks.md#thermoclinearchivebehind}
+
+  - interval: 1m
+    input_series:
+      - {series: 'thermocline_archive_resyncs_total{namespace="a",cluster="demo",node="node-3"}', values: '0+0x10 1+0x20'}
+      - {series: 'thermocline_archive_resyncs_total{namespace="a",cluster="healthy",node="node-3"}', values: '3+0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThermoclineArchiveHistoryGap
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: the archive was resynchronized and lacks some earlier versions', runbook_url: docs/runbooks.md#thermoclinearchivehistorygap}

@@ -178,6 +178,44 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: a backup of schedule {{ $labels.schedule }} is overdue by {{ humanizeDuration $value }}'
           runbook_url: docs/runbooks.md#thermoclinebackupoverdue
 
+      - alert: ThermoclineEdgeStale
+        expr: max by (namespace, cluster, node) (thermocline_edge_staleness_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the edge is more than 30 seconds behind the Active layer'
+          runbook_url: docs/runbooks.md#thermoclineedgestale
+
+      - alert: ThermoclineAuthorityHalted
+        expr: max by (namespace, cluster) (thermocline_authority_phase{phase="halted"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: a validator sees no quorum, so the archive may be unavailable'
+          runbook_url: docs/runbooks.md#thermoclineauthorityhalted
+
+      - alert: ThermoclineValidatorQuarantined
+        expr: max by (namespace, cluster, node) (increase(thermocline_authority_rebuilds_total[30m]) > 0 or thermocline_authority_phase{phase="quarantined"} == 1)
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the state of the validator diverged from that of its cell'
+          runbook_url: docs/runbooks.md#thermoclinevalidatorquarantined
+
+      - alert: ThermoclineArchiveBehind
+        expr: max by (namespace, cluster) (thermocline_archive_lag_seconds > 300 or thermocline_archive_spool_bytes / thermocline_archive_spool_limit_bytes > 0.5)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: changes are not reaching the archive fast enough'
+          runbook_url: docs/runbooks.md#thermoclinearchivebehind
+
+      - alert: ThermoclineArchiveHistoryGap
+        expr: sum by (namespace, cluster) (increase(thermocline_archive_resyncs_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: the archive was resynchronized and lacks some earlier versions'
+          runbook_url: docs/runbooks.md#thermoclinearchivehistorygap
+
       - alert: ThermoclineOperatorAway
         # Clusters keep serving without an operator, but lost nodes are not replaced.
         expr: absent(thermocline_operator_leader == 1)
