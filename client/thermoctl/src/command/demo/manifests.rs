@@ -15,19 +15,25 @@ const BUILT_IN: [&str; 4] = [
     include_str!("../../../../../examples/make-run/pool.yaml"),
     include_str!("../../../../../examples/make-run/tiers.yaml"),
 ];
+const LAYERS: &str = include_str!("../../../../../examples/layers/cluster.yaml");
 
 /// Reads the manifests at `path`. If `path` is the default directory and does not exist, returns the built-in copy of it.
 pub(super) fn read(path: &Path) -> Result<Vec<Object>, CommandError> {
     if path == Path::new(DEFAULT_DIRECTORY) && !path.exists() {
-        built_in()
+        built_in(&BUILT_IN)
     } else {
         Ok(local::read_manifests(path)?.objects)
     }
 }
 
-fn built_in() -> Result<Vec<Object>, CommandError> {
+/// As [`read`], but the default is the built-in cluster with all layers.
+pub(super) fn read_layers(path: &Path) -> Result<Vec<Object>, CommandError> {
+    if path == Path::new(DEFAULT_DIRECTORY) { built_in(&[LAYERS]) } else { read(path) }
+}
+
+fn built_in(texts: &[&str]) -> Result<Vec<Object>, CommandError> {
     let mut objects = Vec::new();
-    for text in BUILT_IN {
+    for text in texts {
         let located = validate::manifest(text).map_err(|violations| CommandError::Manifest {
             what: "a built-in manifest".to_owned(),
             detail: violations.iter().map(|violation| format!("\n  {violation}")).collect(),

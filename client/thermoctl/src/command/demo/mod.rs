@@ -7,6 +7,7 @@
 mod balance;
 mod data_set;
 mod disaster;
+mod layers;
 mod load;
 mod manifests;
 mod phases;
@@ -42,7 +43,7 @@ use self::{
 use super::{Ended, fleet, local, progress};
 use crate::{
     CommandError, ExitCode,
-    args::DemoArguments,
+    args::{DemoArguments, added::DemoOptions},
     context::Context,
     home,
     output::{bytes, count, rate},
@@ -58,23 +59,39 @@ const DATA_PER_FAST_BYTE: u64 = 10;
 /// ... up to this size.
 const MOST_DATA_BYTES: u64 = 1 << 30;
 
-pub(super) async fn run(context: &Context, arguments: &DemoArguments) -> Ended {
+pub(super) async fn run(context: &Context, arguments: &DemoArguments, options: &DemoOptions) -> Ended {
     let layout = match &context.global.home {
         Some(home) => Layout::new(fleet::absolute(home)?),
         None => Layout::new(home::default_root()?.join("make-run")),
     };
+    if options.layers {
+        let objects = manifests::read_layers(&arguments.file)?;
+        let shown = Box::pin(layers::show(context, arguments, &layout));
+        return with_cluster(context, arguments, &layout, &objects, shown).await;
+    }
     let objects = manifests::read(&arguments.file)?;
     let seed = arguments.seed.unwrap_or_else(rand::random);
     // Everything that can be wrong is found before anything is started or removed.
     context.printer.remark("reading the data ...");
     let data = data_set::read(arguments.data.as_deref(), data_bytes(&objects), seed)?;
-    clear(&layout).await?;
+    let shown = Box::pin(show(context, arguments, &layout, &objects, data, seed));
+    with_cluster(context, arguments, &layout, &objects, shown).await
+}
+
+/// Runs a cluster of `objects` until `shown` ends or the user interrupts it.
+async fn with_cluster(
+    context: &Context,
+    arguments: &DemoArguments,
+    layout: &Layout,
+    objects: &[Object],
+    shown: impl Future<Output = Ended>,
+) -> Ended {
+    clear(layout).await?;
     let settings = HomeSettings { first_address: arguments.address, purpose: Purpose::Demonstration };
-    local::prepare(context, &layout, settings, objects.clone())?;
+    local::prepare(context, layout, settings, objects.to_vec())?;
     let interrupted =
         local::stop_signal().map_err(|source| CommandError::Read { path: "the process's signals".into(), source })?;
-    let (mut fleet_task, stop) = start(&layout);
-    let shown = show(context, arguments, &layout, &objects, data, seed);
+    let (mut fleet_task, stop) = start(layout);
     let outcome = tokio::select! {
         ended = &mut fleet_task => Err(fleet_ended(ended)),
         shown = shown => shown,
@@ -173,15 +190,22 @@ async fn show(
         format!("{}\n{shards}\n{end}\n{summary}\n{}", load_text(&load), tiering.text(&context.printer))
     })?;
     judge(&load, proof)?;
+    let home = layout.root().display();
+    let commands = format!(
+        "\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
+    );
+    linger(context, arguments, &commands).await
+}
+
+/// On a terminal, suggests commands and keeps the cluster running.
+async fn linger(context: &Context, arguments: &DemoArguments, commands: &str) -> Ended {
     let terminal = std::io::stdout().is_terminal() && std::io::stdin().is_terminal();
     if !terminal || arguments.exit {
         return Ok(ExitCode::Success);
     }
-    let home = layout.root().display();
     let program = std::env::args().next().unwrap_or_default();
-    context.printer.remark(&format!(
-        "\nThe cluster keeps running until Ctrl-C. Try in another terminal ({program}):\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
-    ));
+    let hint = format!("\nThe cluster keeps running until Ctrl-C. Try in another terminal ({program}):{commands}");
+    context.printer.remark(&hint);
     // Until Ctrl-C, which the caller hears.
     std::future::pending().await
 }
