@@ -6,3 +6,6 @@ metadata:
   name: demo
 spec:
   version: 0.1.0
+  listeners:
+    # The Redis protocol, on every node. Remove `listeners` to turn it off.
+    redis: 6379
