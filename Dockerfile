@@ -11,7 +11,8 @@ ARG VERSION
 # The cache mount keeps RocksDB's objects between builds.
 RUN --mount=type=cache,target=/source/target \
     ${VERSION:+env THERMOCLINE_VERSION="$VERSION"} \
-    cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl && \
+    cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl \
+        --features thermocline-node/authority && \
     PROGRAMS=target/release scripts/image-files /image
 
 FROM scratch

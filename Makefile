@@ -163,7 +163,8 @@ cluster-down: ## Stop that cluster and remove its files
 
 image: ## Build the container image in target/image.tar, without Docker; in the release profile
 	@scripts/bootstrap
-	@$(CARGO) build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl
+	@$(CARGO) build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl \
+		--features thermocline-node/authority
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@PROGRAMS=$(TARGET)/release scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
 
