@@ -13,7 +13,7 @@ use bytes::Bytes;
 pub(crate) use sorted::{Position, Score, Window};
 
 use crate::error::{Error, Result, ensure};
-use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, elements_end};
+use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
 use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES};
 use crate::transaction::Transaction;
 use crate::wire::{put_bytes, take_bytes};
@@ -144,7 +144,8 @@ impl Collection {
     fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
         let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
         let fits = self.key.len() + ELEMENT_OVERHEAD_BYTES + sorted::MAX_SUBKEY_BYTES <= MAX_KEY_BYTES;
-        if !(large && fits && tx.owns(&elements_end(&self.key))) {
+        // A shard that has the head and the last possible element key has all keys between them.
+        if !(large && fits && tx.owns(&element_key(&self.key, u64::MAX, &[u8::MAX]))) {
             return Ok(());
         }
         self.header.generation = Some(tx.random.next());

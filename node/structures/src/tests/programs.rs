@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::{Database, NOW_MS, program};
-use crate::{Effects, Entry, Records, check_key, glob_matches, glob_prefix, run};
+use crate::{Effects, Entry, Records, check_key, glob_matches, glob_prefix, head_of, run};
 
+/// Fails every read, and owns no element keys.
 struct Broken;
 
 impl Records for Broken {
@@ -18,8 +19,8 @@ impl Records for Broken {
         Err("disk failure")
     }
 
-    fn owns(&self, _: &[u8]) -> bool {
-        true
+    fn owns(&self, key: &[u8]) -> bool {
+        head_of(key).is_none()
     }
 }
 
@@ -28,6 +29,14 @@ fn plain_sets_read_nothing_and_a_failed_read_aborts_the_program() {
     let run = |script| run(&program(0, script).encode(), NOW_MS, &mut Broken).map(|effects| effects.changes.len());
     assert_eq!(run("SET a 1; SET b 1 EX 5; SETEX c 5 1; MSET d 1 e 1; INCR a"), Ok(5));
     assert_eq!(run("SET a 1; GET b"), Err("disk failure"));
+}
+
+#[test]
+fn a_collection_stays_inline_if_its_element_keys_are_in_another_shard() {
+    let script = format!("SET l x PXAT 1; RPUSH l{}; LLEN l", " x".repeat(500));
+    let effects = run(&program(0, &script).encode(), NOW_MS, &mut Broken).unwrap();
+    assert_eq!(effects.reply, "+OK\r\n:500\r\n:500\r\n");
+    assert_eq!(effects.changes.len(), 1);
 }
 
 #[test]
