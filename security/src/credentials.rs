@@ -18,6 +18,12 @@ pub struct Login {
 }
 
 impl Login {
+    /// A login with this name and this password.
+    #[must_use]
+    pub fn new(user: impl Into<String>, password: impl Into<Vec<u8>>) -> Self {
+        Self { user: user.into(), password: password.into() }
+    }
+
     /// Parses the value of the `authorization` metadata.
     #[must_use]
     pub fn from_header(value: &[u8]) -> Option<Self> {

@@ -14,6 +14,7 @@ static TARGET: LazyLock<fn(&[u8])> =
         "log-store" => thermocline_engine::fuzz::log_store,
         "quantity" => thermocline_fuzz::quantity,
         "record" => thermocline_engine::fuzz::record,
+        "redis-request" => thermocline_redis::fuzz::request,
         other => {
             eprintln!("fuzz: unknown target {other:?}; set FUZZ_TARGET to the name of a directory in tests/fuzz/seeds");
             std::process::exit(2)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::feed_client::FeedClient;
+use thermocline_proto::replica::v1::redis_peers_client::RedisPeersClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
 use thermocline_proto::replica::v1::shard_calls_client::ShardCallsClient;
 use thermocline_proto::v1::backups_client::BackupsClient;
@@ -34,6 +35,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// A connection to a node's peer listener.
 pub(super) type PeerChannel = InterceptedService<Channel, Stamp>;
+/// A client of another node's Redis front end.
+pub(crate) type RedisPeer = RedisPeersClient<PeerChannel>;
 /// What speaks to the replicas of a node.
 pub type PeerClient = ReplicasClient<PeerChannel>;
 
@@ -145,6 +148,11 @@ impl Lines {
     /// The change journal of a node.
     pub(crate) fn feed(&self, node: NodeId) -> Result<FeedClient<PeerChannel>, LineError> {
         Ok(FeedClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The Redis front end of a node. It shares the feed's connection, so that large messages delay no log entry.
+    pub(crate) fn redis(&self, node: NodeId) -> Result<RedisPeer, LineError> {
+        Ok(RedisPeersClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// A token that is cancelled when `node` turns up at another IP address.

@@ -56,6 +56,7 @@ pub use directory::{Directory, DirectoryError};
 pub use features::{Feature, FeaturesService, NotEnabled};
 pub use figures::{Figures, Named, SplitKey};
 pub use lines::Lines;
+pub(crate) use lines::RedisPeer;
 pub use routing::Router;
 pub use rtt::RoundTrips;
 pub use service::{ReplicasService, only_for};

@@ -4,6 +4,7 @@ use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
+use super::redis::RedisMetrics;
 use super::{
     ACCEPT_ERRORS, ArchiveMetrics, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, ExpiryMetrics,
     IO_SATURATION, LAST_BACKUP, SecurityMetrics, WatchMetrics,
@@ -15,6 +16,7 @@ pub(crate) struct ResourceMetrics {
     /// The latest sample, from 0 to 1.
     pub(crate) io_saturation: Gauge,
     pub(crate) security: SecurityMetrics,
+    pub(crate) redis: RedisMetrics,
     pub(crate) watch: WatchMetrics,
     pub(crate) archive: ArchiveMetrics,
     pub(crate) expiry: ExpiryMetrics,
@@ -43,6 +45,7 @@ impl ResourceMetrics {
         Ok(Self {
             io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
             security: SecurityMetrics::new()?,
+            redis: RedisMetrics::new()?,
             watch: WatchMetrics::new()?,
             archive: ArchiveMetrics::new()?,
             expiry: ExpiryMetrics::new()?,
@@ -74,7 +77,7 @@ impl ResourceMetrics {
         collectors
             .into_iter()
             .flat_map(|collector| collector.collect())
-            .chain(self.security.collect())
+            .chain(self.security.collect()).chain(self.redis.collect())
             .chain(self.expiry.collect())
             .chain(self.watch.collect())
             .chain(self.archive.collect())

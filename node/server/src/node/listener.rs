@@ -18,6 +18,7 @@ pub(super) struct Each<T> {
     pub(super) admin: T,
     pub(super) http: T,
     pub(super) peer: Option<T>,
+    pub(super) redis: Option<T>,
 }
 
 /// Sockets that are bound.
@@ -41,7 +42,13 @@ impl Bound {
             admin: bind("listen.admin", settings.listen_admin)?,
             http: bind("listen.http", settings.listen_http)?,
             peer: settings.listen_peer.map(|address| bind("listen.peer", address)).transpose()?,
+            redis: None,
         })
+    }
+
+    pub(super) fn with_redis(self, address: Option<SocketAddr>) -> Result<Self, NodeError> {
+        let bind = |address| Socket::bind("redis.listen", address, address_family::is_ipv6_pod());
+        Ok(Self { redis: address.map(bind).transpose()?, ..self })
     }
 
     /// Where they listen, with the ports that the system chose.
@@ -60,6 +67,7 @@ impl Bound {
             admin: self.admin.listen()?,
             http: self.http.listen()?,
             peer: self.peer.map(Socket::listen).transpose()?,
+            redis: self.redis.map(Socket::listen).transpose()?,
         })
     }
 }

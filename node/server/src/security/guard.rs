@@ -24,7 +24,7 @@ use super::methods::{self, Role};
 use super::{Caller, Port, Security};
 
 /// Bounds what is remembered of a login. It has room for a name of 253 bytes and a password of 1024.
-const MAX_LOGIN_BYTES: usize = 2048;
+pub(super) const MAX_LOGIN_BYTES: usize = 2048;
 const NEEDS_CERTIFICATE: &str =
     "this port requires mutual TLS with the cluster's certificate; users reach the admin API on the client port";
 

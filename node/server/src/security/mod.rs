@@ -11,6 +11,7 @@ pub(crate) mod handshake;
 pub(crate) mod keys;
 mod logins;
 mod methods;
+mod redis;
 mod service;
 mod throttle;
 
@@ -28,6 +29,7 @@ pub(crate) use self::caller::Caller;
 use self::grants::Grants;
 pub(crate) use self::guard::Guarded;
 use self::logins::Logins;
+pub(crate) use self::redis::RedisGate;
 pub(crate) use self::service::SecurityService;
 use crate::metrics::SecurityMetrics;
 use crate::telemetry::chain;

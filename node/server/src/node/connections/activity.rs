@@ -68,6 +68,11 @@ impl Activity {
         OpenRequest(Arc::clone(self))
     }
 
+    /// For a protocol without a preface.
+    pub(super) fn complete_handshake(&self) {
+        self.received.fetch_max(PREFACE_BYTES, Ordering::Relaxed);
+    }
+
     pub(super) fn record_read(&self, bytes: usize) {
         self.received.fetch_add(bytes as u64, Ordering::Relaxed);
         self.record_transfer(bytes);

@@ -7,6 +7,7 @@ mod acceptor;
 mod activity;
 mod eviction;
 pub(super) mod protocols;
+pub(super) mod redis;
 mod stream;
 #[cfg(test)]
 mod tests;

@@ -32,6 +32,12 @@ impl Connection {
         Ok(first[0])
     }
 
+    /// Sends TCP keepalive probes after this long without traffic.
+    pub(super) fn keep_alive(&self, idle: std::time::Duration) {
+        // It fails only for a connection that is already reset, which the first read reports.
+        let _ = socket2::SockRef::from(&self.stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(idle));
+    }
+
     fn socket(&mut self, context: &Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.activity.is_aborted(context.waker()) {
             return Err(io::ErrorKind::ConnectionAborted.into());

@@ -1,0 +1,148 @@
+//! The traits through which the front end reaches the cluster and a connection's credentials.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use thermocline_structures::Entry;
+use tokio_util::sync::CancellationToken;
+
+use crate::{Message, Topic};
+
+/// A failed call of [`Storage`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failure {
+    /// Nothing was written, and another attempt may succeed.
+    Unavailable(String),
+    /// The call failed for good, or it is a write that may still take effect. Clients must not repeat it by themselves.
+    Final(String),
+}
+
+/// A running call of [`Storage`].
+pub type Pending<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+
+/// A request for the first `limit` records of `[start, end)`.
+#[derive(Clone, Copy, Debug)]
+pub struct Scan<'a> {
+    /// Inclusive.
+    pub start: &'a [u8],
+    /// Exclusive. Empty: no upper bound.
+    pub end: &'a [u8],
+    /// Whether to start from the end.
+    pub reverse: bool,
+    /// Fewer records are returned only if the range has no more.
+    pub limit: usize,
+    /// Whether values may be left out.
+    pub keys_only: bool,
+}
+
+/// Keys with their versions. `None`: the key does not exist.
+pub type Versions = Vec<(Bytes, Option<u64>)>;
+
+/// The live records of all shards. Every call is linearizable.
+pub trait Storage: Send + Sync {
+    /// Reads one record.
+    fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>>;
+
+    /// Reads a range, elements included.
+    fn scan<'a>(&'a self, scan: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>>;
+
+    /// Runs a program in its shard and returns its reply. `None`, without effect, if the keys span shards.
+    fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>>;
+
+    /// Applies the changes atomically if the keys still have these versions, and returns whether they did.
+    fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool>;
+
+    /// Deletes all records.
+    fn clear(&self) -> Pending<'_, ()>;
+
+    /// The exclusive end of the key's shard, as far as this node knows. Empty: no upper bound.
+    fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes>;
+}
+
+/// The front ends of the other nodes. Unreachable ones are left out.
+pub trait Peers: Send + Sync {
+    /// Delivers messages in order, and returns the number of receivers of each.
+    fn publish<'a>(&'a self, messages: &'a [Message]) -> BoxFuture<'a, Vec<u64>>;
+
+    /// The results of each node's [`Frontend::subscriptions`](crate::Frontend::subscriptions), concatenated.
+    fn subscriptions<'a>(&'a self, topic: Topic, names: &'a [Bytes]) -> BoxFuture<'a, Vec<(Bytes, u64)>>;
+
+    /// The position of a `SCAN` cursor that another node has issued.
+    fn resolve_cursor(&self, cursor: u64) -> BoxFuture<'_, Option<Bytes>>;
+}
+
+/// The process that runs the front end.
+pub trait Host: Send + Sync {
+    /// Unix time in milliseconds.
+    fn now_ms(&self) -> u64;
+
+    /// The values for `INFO` and `CONFIG GET`.
+    fn status(&self) -> HostStatus;
+
+    /// Records commands that ran together. `kind` is `read`, `write` or `other`.
+    fn observe(&self, kind: &'static str, commands: usize, took: Duration);
+}
+
+/// The state of a node.
+#[derive(Clone, Debug, Default)]
+pub struct HostStatus {
+    /// The node's name.
+    pub name: String,
+    /// The node's own version.
+    pub version: &'static str,
+    /// The port of the listener.
+    pub port: u16,
+    /// The connections that the listener allows.
+    pub max_clients: u64,
+    /// Resident memory.
+    pub memory_bytes: u64,
+    /// The memory limit.
+    pub memory_limit_bytes: u64,
+}
+
+/// Something that a client needs permission for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission<'a> {
+    /// Reading every key that starts with these bytes.
+    Read(&'a [u8]),
+    /// Reading and writing every key that starts with these bytes.
+    Write(&'a [u8]),
+    /// Listing and closing the connections of others.
+    Admin,
+}
+
+/// The reason for a refused login.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denied(pub String);
+
+/// The access control of one connection.
+pub trait Gate: Send + Sync {
+    /// Logs in with a user name and a password. A failure leaves the previous login in effect.
+    fn log_in<'a>(&'a mut self, user: &'a [u8], password: &'a [u8]) -> BoxFuture<'a, Result<(), Denied>>;
+
+    /// Drops the login, and continues anonymously if the cluster allows that.
+    fn log_out(&mut self) -> Result<(), Denied>;
+
+    /// Whether the current login has a permission.
+    fn allows(&self, permission: Permission<'_>) -> bool;
+
+    /// A token that is cancelled when the current login loses a permission.
+    fn revoked(&self) -> Option<&CancellationToken>;
+}
+
+/// The listener's view of one connection.
+pub trait Link: Send + Sync {
+    /// `ip:port` of the client.
+    fn address(&self) -> String;
+
+    /// Closes the connection between two commands when it is cancelled.
+    fn shutdown(&self) -> CancellationToken;
+
+    /// Reports that the client is logged in, and so may stay silent.
+    fn admit(&mut self);
+
+    /// Reports whether the connection has running commands or subscriptions.
+    fn set_busy(&mut self, is_busy: bool);
+}

@@ -1,0 +1,73 @@
+//! The open connections of a node, for `CLIENT LIST` and `CLIENT KILL`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) struct Client {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    /// Cancelling it closes the connection.
+    pub(crate) closed: CancellationToken,
+    pub(crate) details: Mutex<Details>,
+    opened: Instant,
+}
+
+#[derive(Default)]
+pub(crate) struct Details {
+    pub(crate) name: String,
+    pub(crate) user: String,
+    pub(crate) library: String,
+    pub(crate) library_version: String,
+    pub(crate) last_command: Option<(&'static str, Instant)>,
+    pub(crate) uses_resp3: bool,
+    /// By [`Topic`](crate::Topic).
+    pub(crate) subscriptions: [usize; 3],
+}
+
+impl Client {
+    pub(crate) fn is_subscriber(&self) -> bool {
+        self.details.lock().subscriptions != [0; 3]
+    }
+
+    /// The client's line in `CLIENT LIST`.
+    pub(crate) fn describe(&self) -> String {
+        let (Self { id, address, opened, .. }, flags) = (self, if self.is_subscriber() { 'P' } else { 'N' });
+        let details = self.details.lock();
+        let Details { name, user, library, library_version, subscriptions: [sub, psub, ssub], .. } = &*details;
+        let (command, used) = details.last_command.unwrap_or(("NULL", *opened));
+        let (age, idle, resp) =
+            (opened.elapsed().as_secs(), used.elapsed().as_secs(), 2 + u8::from(details.uses_resp3));
+        format!(
+            "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db=0 sub={sub} psub={psub} ssub={ssub} \
+             cmd={command} user={user} resp={resp} lib-name={library} lib-ver={library_version}\n"
+        )
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Clients {
+    last_id: AtomicU64,
+    open: Mutex<BTreeMap<u64, Arc<Client>>>,
+}
+
+impl Clients {
+    pub(crate) fn add(&self, address: String, closed: CancellationToken) -> Arc<Client> {
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let client = Arc::new(Client { id, address, closed, details: Mutex::default(), opened: Instant::now() });
+        self.open.lock().insert(id, Arc::clone(&client));
+        client
+    }
+
+    pub(crate) fn remove(&self, id: u64) {
+        self.open.lock().remove(&id);
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Client>> {
+        self.open.lock().values().cloned().collect()
+    }
+}

@@ -1,0 +1,66 @@
+//! Error replies.
+
+use std::borrow::Cow;
+
+use thermocline_structures::{Reply, parse_integer};
+
+use crate::Failure;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The text of an error reply, which starts with its code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Error(Cow<'static, str>);
+
+impl Error {
+    pub(crate) const SYNTAX: Self = Self::fixed("ERR syntax error");
+    const NOT_INTEGER: Self = Self::fixed("ERR value is not an integer or out of range");
+    pub(crate) const NO_MEMORY: Self =
+        Self::fixed("OOM the command or its reply does not fit into the node's client buffers; nothing was written");
+    pub(crate) const REPLY_DROPPED: Self =
+        Self::fixed("ERR the command ran, but its reply does not fit into the node's client buffers");
+    pub(crate) const NO_DATABASE: Self = Self::fixed("ERR DB index is out of range; only database 0 exists");
+
+    pub(crate) const fn fixed(text: &'static str) -> Self {
+        Self(Cow::Borrowed(text))
+    }
+
+    pub(crate) fn arity(command: &str) -> Self {
+        format!("ERR wrong number of arguments for '{command}' command").into()
+    }
+
+    pub(crate) fn subcommand(command: &str, name: &[u8]) -> Self {
+        format!("ERR unknown subcommand or wrong number of arguments for '{command} {}'", excerpt(name)).into()
+    }
+}
+
+impl From<String> for Error {
+    fn from(text: String) -> Self {
+        Self(text.into())
+    }
+}
+
+impl From<Failure> for Error {
+    /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Unavailable(reason) => format!("TRYAGAIN {reason}").into(),
+            Failure::Final(reason) => format!("ERR {reason}").into(),
+        }
+    }
+}
+
+impl From<Error> for Reply {
+    fn from(error: Error) -> Self {
+        Self::error(error.0)
+    }
+}
+
+/// The start of a client's text, escaped for an error message.
+pub(crate) fn excerpt(text: &[u8]) -> impl std::fmt::Display {
+    text[..text.len().min(128)].escape_ascii()
+}
+
+pub(crate) fn integer(argument: &[u8]) -> Result<i64> {
+    parse_integer(argument).ok_or(Error::NOT_INTEGER)
+}

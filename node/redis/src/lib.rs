@@ -1,0 +1,33 @@
+//! The Redis protocol front end. It presents a cluster as one standalone Redis server.
+//!
+//! A [`Frontend`] serves byte streams, and reaches the cluster through [`Storage`], [`Peers`] and [`Host`]. The commands on keys are
+//! programs of `thermocline_structures`.
+//!
+//! Reading order: `connection` (I/O and backpressure), `parser`, `table` (the commands), `session` (dispatch and batching), then
+//! `programs` (commands across shards), `hub` (subscriptions) and `memory` (the bound on all buffers).
+
+mod backend;
+mod clients;
+mod connection;
+mod cursors;
+mod error;
+mod frontend;
+mod hub;
+mod keyspace;
+mod memory;
+mod output;
+mod parser;
+mod programs;
+mod session;
+mod statistics;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use backend::{Denied, Failure, Gate, Host, HostStatus, Link, Peers, Pending, Permission, Scan, Storage, Versions};
+pub use connection::Stream;
+pub use frontend::Frontend;
+pub use hub::{Message, Topic};
+#[cfg(fuzzing)]
+pub use parser::fuzz;
+pub use statistics::{Counter, Statistics};

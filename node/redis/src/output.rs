@@ -1,0 +1,101 @@
+//! The encoded replies that a connection has not sent yet.
+
+use std::sync::Arc;
+
+use thermocline_structures::{Protocol, Reply};
+
+use crate::error::{Error, Result};
+use crate::memory::{ALLOWANCE, Pool, Reservation};
+use crate::statistics::Statistics;
+
+/// The framing of a reply around its strings.
+const FRAMING_BYTES: usize = 128;
+
+pub(crate) struct Output {
+    pub(crate) protocol: Protocol,
+    buffer: Vec<u8>,
+    sent: usize,
+    memory: Reservation,
+    statistics: Arc<Statistics>,
+}
+
+impl Output {
+    pub(crate) fn new(pool: &Arc<Pool>, statistics: Arc<Statistics>) -> Self {
+        // A buffer that is almost full must still have room for a small reply.
+        let memory = pool.reservation(2 * ALLOWANCE);
+        Self { protocol: Protocol::default(), buffer: Vec::new(), sent: 0, memory, statistics }
+    }
+
+    /// Whether further commands must wait until the client has read its replies.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.buffer.len() >= ALLOWANCE
+    }
+
+    /// Makes room for a reply of this size, if the pool has it.
+    pub(crate) fn try_reserve(&mut self, bytes: usize) -> bool {
+        let fits = self.memory.try_resize(self.buffer.len() + bytes + FRAMING_BYTES);
+        if fits {
+            self.buffer.reserve(bytes + FRAMING_BYTES);
+        }
+        fits
+    }
+
+    /// As [`try_reserve`](Self::try_reserve), but waits a while for room.
+    pub(crate) async fn reserve(&mut self, bytes: usize) -> Result<()> {
+        self.memory.resize(self.buffer.len() + bytes + FRAMING_BYTES).await
+    }
+
+    /// Appends a reply, or an error if a large one does not fit.
+    pub(crate) fn push(&mut self, reply: &Reply) {
+        let start = self.buffer.len();
+        reply.encode(self.protocol, &mut self.buffer);
+        if let Reply::Error(text) = reply {
+            self.statistics.count_error(text.as_bytes());
+        }
+        // Pushes are counted by their subscription or reserved beforehand.
+        let may_drop = self.buffer.len() - start > FRAMING_BYTES && !matches!(reply, Reply::Error(_) | Reply::Push(_));
+        if !self.memory.try_resize(self.buffer.len()) && may_drop {
+            self.buffer.truncate(start);
+            self.buffer.shrink_to_fit();
+            self.push(&Error::REPLY_DROPPED.into());
+        }
+    }
+
+    pub(crate) fn push_result(&mut self, result: Result<Reply>) {
+        self.push(&result.unwrap_or_else(Reply::from));
+    }
+
+    /// Appends an encoded reply for which there is room.
+    pub(crate) fn push_encoded(&mut self, reply: &[u8]) {
+        if let [b'-', text @ ..] = reply {
+            self.statistics.count_error(text);
+        }
+        self.buffer.extend_from_slice(reply);
+    }
+
+    /// Appends the encoded reply of a command that cannot run again.
+    pub(crate) async fn push_final(&mut self, reply: &[u8]) {
+        let is_small = reply.len() <= FRAMING_BYTES;
+        // A full buffer does not wait: the memory that it lacks may be its own.
+        if self.try_reserve(reply.len()) || is_small || (!self.is_full() && self.reserve(reply.len()).await.is_ok()) {
+            self.push_encoded(reply);
+        } else {
+            self.push(&Error::REPLY_DROPPED.into());
+        }
+    }
+
+    pub(crate) fn unsent(&self) -> &[u8] {
+        &self.buffer[self.sent..]
+    }
+
+    pub(crate) fn mark_sent(&mut self, bytes: usize) {
+        self.statistics.sent_bytes.add(bytes);
+        self.sent += bytes;
+        if self.sent == self.buffer.len() {
+            self.sent = 0;
+            self.buffer.clear();
+            self.buffer.shrink_to(2 * ALLOWANCE);
+            self.memory.try_resize(0);
+        }
+    }
+}

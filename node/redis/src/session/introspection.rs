@@ -1,0 +1,81 @@
+//! `COMMAND` and `CONFIG GET`. Pure.
+
+use bytes::Bytes;
+use thermocline_structures::{Reply, glob_matches};
+
+use super::{bulks, check_name, count, keyword};
+use crate::HostStatus;
+use crate::error::{Error, Result};
+use crate::parser::MAX_ARGUMENT_BYTES;
+use crate::table::{self, Action, Call, Control, Spec, Standalone};
+
+/// Bounds the reply of `COMMAND INFO`, which is many times the size of the request.
+const MAX_DESCRIBED: usize = 1024;
+
+/// `DOCS` is left out on purpose: `redis-cli` then uses its own, complete help.
+pub(super) fn command(args: &[Bytes]) -> Result<Reply> {
+    let describe_all = || Reply::Array(table::all().iter().map(describe).collect());
+    let Some((subcommand, args)) = args.split_first() else { return Ok(describe_all()) };
+    match (keyword(subcommand).as_str(), args) {
+        ("count", []) => Ok(count(table::all().len())),
+        ("list", []) => Ok(bulks(table::all().iter().map(|spec| spec.name))),
+        ("info", []) => Ok(describe_all()),
+        ("info", names) if names.len() <= MAX_DESCRIBED => {
+            Ok(Reply::Array(names.iter().map(|name| table::lookup(name).map_or(Reply::Null, describe)).collect()))
+        }
+        ("getkeys", [_, ..]) => match Call::new(args.to_vec())?.keys() {
+            keys if keys.is_empty() => Err(Error::fixed("ERR The command has no key arguments")),
+            keys => Ok(bulks(keys)),
+        },
+        _ => Err(Error::subcommand("COMMAND", subcommand)),
+    }
+}
+
+fn describe(spec: &Spec) -> Reply {
+    let (flags, keys): (&[&str], _) = match spec.action {
+        Action::Data(command) => (command.flags(), [command.first_key, command.last_key, command.key_step]),
+        Action::Control(Control::Watch) => (&[], [1, -1, 1]),
+        _ if spec.group == "pubsub" => (&["pubsub"], [0; 3]),
+        Action::Standalone(Standalone::Flush) => (&["write", "no_multi"], [0; 3]),
+        Action::Standalone(Standalone::Auth | Standalone::Hello) => (&["no_auth", "no_multi"], [0; 3]),
+        Action::Standalone(_) => (&["readonly", "no_multi"], [0; 3]),
+        Action::Local(_) | Action::Control(_) => (&[], [0; 3]),
+    };
+    let mut fields =
+        vec![Reply::bulk(spec.name), count(spec.arity), Reply::Set(flags.iter().copied().map(Reply::Status).collect())];
+    fields.extend(keys.map(count));
+    // ACL categories, tips, key specifications and subcommands.
+    fields.extend(std::iter::repeat_n(Reply::Set(Vec::new()), 4));
+    Reply::Array(fields)
+}
+
+pub(super) fn config(status: &HostStatus, subcommand: &[u8], patterns: &[Bytes]) -> Result<Reply> {
+    if keyword(subcommand) != "get" {
+        return Err(Error::fixed(
+            "ERR unknown subcommand; only CONFIG GET is supported, because manifests configure the cluster",
+        ));
+    }
+    if patterns.is_empty() {
+        return Err(Error::arity("config|get"));
+    }
+    patterns.iter().try_for_each(|pattern| check_name(pattern))?;
+    let patterns: Vec<_> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
+    let parameters = [
+        ("appendfsync", "always"),
+        ("appendonly", "yes"),
+        ("cluster-enabled", "no"),
+        ("databases", "1"),
+        ("maxclients", &status.max_clients.to_string()),
+        ("maxmemory", &status.memory_limit_bytes.to_string()),
+        ("maxmemory-policy", "noeviction"),
+        ("notify-keyspace-events", ""),
+        ("port", &status.port.to_string()),
+        ("proto-max-bulk-len", &MAX_ARGUMENT_BYTES.to_string()),
+        ("save", ""),
+        ("timeout", "0"),
+    ];
+    let selected = parameters
+        .into_iter()
+        .filter(|(name, _)| patterns.iter().any(|pattern| glob_matches(pattern, name.as_bytes())));
+    Ok(Reply::Map(selected.map(|(name, value)| (Reply::bulk(name), Reply::bulk(value.to_owned()))).collect()))
+}

@@ -1,0 +1,129 @@
+//! The commands on the whole keyspace.
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use thermocline_structures::{Kind, Reply, glob_matches, glob_prefix, type_name};
+
+use super::{Session, bulks, check_name, count, keyword};
+use crate::error::{Error, Result, integer};
+use crate::keyspace::{PAGE_RECORDS, Walk};
+use crate::memory::{ALLOWANCE, ITEM_OVERHEAD};
+use crate::{Failure, Permission};
+
+const CONCURRENT_TYPE_READS: usize = 32;
+const INVALID_CURSOR: Error = Error::fixed("ERR invalid cursor");
+const UNKNOWN_CURSOR: Error = Error::fixed(
+    "ERR invalid cursor: it has expired, or the node that issued it has restarted or is unreachable; start again from 0",
+);
+
+struct ScanOptions<'a> {
+    pattern: &'a [u8],
+    count: usize,
+    type_name: Option<String>,
+}
+
+impl<'a> ScanOptions<'a> {
+    fn parse(args: &'a [Bytes]) -> Result<Self> {
+        let (pairs, []) = args.as_chunks() else { return Err(Error::SYNTAX) };
+        let mut options = Self { pattern: b"*", count: 10, type_name: None };
+        for [option, value] in pairs {
+            match keyword(option).as_str() {
+                "match" => options.pattern = value,
+                "count" if integer(value)? > 0 => options.count = PAGE_RECORDS.min(integer(value)? as usize),
+                "type" => options.type_name = Some(keyword(value)),
+                _ => return Err(Error::SYNTAX),
+            }
+        }
+        Ok(options)
+    }
+}
+
+impl Session {
+    pub(super) async fn scan(&self, cursor: &[u8], options: &[Bytes]) -> Result<Reply> {
+        let cursor = str::from_utf8(cursor).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_CURSOR)?;
+        let options = ScanOptions::parse(options)?;
+        let mut walk = Walk::new(&self.readable_prefix(options.pattern)?, &self.position(cursor).await?);
+        let mut keys = walk.page(&*self.frontend.storage, options.count).await?.unwrap_or_default();
+        keys.retain(|(key, _)| glob_matches(options.pattern, key));
+        let keys = match &options.type_name {
+            Some(wanted) => self.keys_of_type(keys, wanted).await?,
+            None => keys.into_iter().map(|(key, _)| key).collect(),
+        };
+        let next = walk.position.map_or(0, |position| self.frontend.cursors.lock().issue(position));
+        Ok(Reply::Array(vec![Reply::bulk(next.to_string()), bulks(keys)]))
+    }
+
+    async fn position(&self, cursor: u64) -> Result<Bytes> {
+        match self.frontend.resolve_cursor(cursor) {
+            Some(position) => Ok(position),
+            None if cursor == 0 => Ok(Bytes::new()),
+            None => self.frontend.peers.resolve_cursor(cursor).await.ok_or(UNKNOWN_CURSOR),
+        }
+    }
+
+    async fn keys_of_type(&self, keys: Vec<(Bytes, Kind)>, wanted: &str) -> Result<Vec<Bytes>, Failure> {
+        let check = |(key, kind): (Bytes, Kind)| async move {
+            let actual = match kind {
+                Kind::Plain => Some(type_name(kind, b"")),
+                _ => self.frontend.storage.get(key.clone()).await?.map(|head| type_name(head.kind, &head.value)),
+            };
+            Ok::<_, Failure>((actual == Some(wanted)).then_some(key))
+        };
+        let checked: Vec<_> = stream::iter(keys).map(check).buffered(CONCURRENT_TYPE_READS).try_collect().await?;
+        Ok(checked.into_iter().flatten().collect())
+    }
+
+    pub(super) async fn keys(&self, pattern: &[u8]) -> Result<Reply> {
+        let (mut keys, mut memory) = (Vec::new(), self.frontend.pool.reservation(ALLOWANCE));
+        let collect = |key: Bytes| {
+            let too_many =
+                |_| Error::fixed("OOM the matching keys do not fit into the node's client buffers; use SCAN");
+            memory.grow(key.len() + ITEM_OVERHEAD).map(|()| keys.push(Reply::Bulk(key))).map_err(too_many)
+        };
+        self.for_each_key(pattern, collect).await?;
+        Ok(Reply::Array(keys))
+    }
+
+    pub(super) async fn count_keys(&self) -> Result<Reply> {
+        let mut keys = 0_u64;
+        let add = |_| {
+            keys += 1;
+            Ok(())
+        };
+        self.for_each_key(b"*", add).await?;
+        Ok(count(keys))
+    }
+
+    async fn for_each_key(&self, pattern: &[u8], mut visit: impl FnMut(Bytes) -> Result<()>) -> Result<()> {
+        let mut walk = Walk::new(&self.readable_prefix(pattern)?, b"");
+        while let Some(page) = walk.page(&*self.frontend.storage, PAGE_RECORDS).await? {
+            if self.is_over() {
+                return Err(Error::fixed("TRYAGAIN the connection is closing"));
+            }
+            page.into_iter().map(|(key, _)| key).filter(|key| glob_matches(pattern, key)).try_for_each(&mut visit)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn random_key(&self) -> Result<Reply> {
+        self.require(Permission::Read(b""))?;
+        Ok(self.frontend.random_key().await?.map_or(Reply::Null, Reply::Bulk))
+    }
+
+    pub(super) async fn flush(&self, args: &[Bytes]) -> Result<Reply> {
+        if args.len() > 1 || args.iter().any(|mode| !matches!(keyword(mode).as_str(), "sync" | "async")) {
+            return Err(Error::SYNTAX);
+        }
+        self.require(Permission::Write(b""))?;
+        self.frontend.storage.clear().await?;
+        Ok(Reply::OK)
+    }
+
+    /// The literal prefix of a pattern, if the client may read everything under it.
+    pub(super) fn readable_prefix(&self, pattern: &[u8]) -> Result<Vec<u8>> {
+        check_name(pattern)?;
+        let prefix = glob_prefix(pattern);
+        self.require(Permission::Read(&prefix))?;
+        Ok(prefix)
+    }
+}

@@ -1,0 +1,228 @@
+//! The state of one connection, and the dispatch of its commands.
+
+mod access;
+mod client;
+mod info;
+mod introspection;
+mod keys;
+mod pipeline;
+mod pubsub;
+mod transaction;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thermocline_structures::{Protocol, Reply};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use self::pipeline::{Batching, MAX_BATCH};
+use self::pubsub::Subscriptions;
+use self::transaction::Transaction;
+use crate::clients::Client;
+use crate::error::{Error, Result, integer};
+use crate::memory::footprint;
+use crate::output::Output;
+use crate::parser::Request;
+use crate::table::{Action, Call, Control, Local, Spec, Standalone};
+use crate::{Denied, Frontend, Gate, Link};
+
+/// The Redis version whose commands and replies the front end follows. Clients choose commands by it.
+const REDIS_VERSION: &str = "7.0.0";
+
+pub(crate) struct Session {
+    pub(crate) frontend: Arc<Frontend>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) output: Output,
+    pub(crate) has_quit: bool,
+    link: Box<dyn Link>,
+    gate: Option<Box<dyn Gate>>,
+    login: Result<(), Denied>,
+    /// Parsed commands that have not run.
+    queue: VecDeque<Result<Call>>,
+    batching: Batching,
+    transaction: Transaction,
+    subscriptions: Subscriptions,
+}
+
+impl Session {
+    pub(crate) fn new(frontend: Arc<Frontend>, link: Box<dyn Link>, gate: Option<Box<dyn Gate>>) -> Self {
+        let client = frontend.clients.add(link.address(), link.shutdown());
+        frontend.statistics.connections.add(1);
+        Self {
+            output: Output::new(&frontend.pool, Arc::clone(&frontend.statistics)),
+            has_quit: false,
+            link,
+            gate,
+            login: Err(Denied(String::new())),
+            queue: VecDeque::new(),
+            batching: Batching::default(),
+            transaction: Transaction::new(&frontend.pool),
+            subscriptions: Subscriptions::new(&frontend.pool, &client),
+            client,
+            frontend,
+        }
+    }
+
+    /// Before the login, commands are parsed one at a time, because `AUTH` changes the limits for the next one.
+    pub(crate) fn wants_commands(&self) -> bool {
+        self.queue.len() < if self.is_logged_in() { MAX_BATCH } else { 1 }
+    }
+
+    pub(crate) fn enqueue(&mut self, request: Request) {
+        self.queue.push_back(request.and_then(Call::new));
+    }
+
+    pub(crate) fn has_queue(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queue.iter().flatten().map(|call| footprint(&call.words)).sum()
+    }
+
+    /// Whether the connection must close without running further commands.
+    pub(crate) fn is_over(&self) -> bool {
+        self.client.closed.is_cancelled() || self.revoked().is_some_and(CancellationToken::is_cancelled)
+    }
+
+    /// Runs commands and delivers messages while the output has room.
+    pub(crate) async fn run_queue(&mut self) {
+        while (self.has_queue() || self.has_messages()) && !self.output.is_full() && !self.has_quit && !self.is_over() {
+            self.link.set_busy(true);
+            self.deliver_messages().await;
+            match self.queue.pop_front().map(|next| next.and_then(|call| self.admit(&call).map(|()| call))) {
+                Some(Ok(call)) => self.dispatch(call).await,
+                Some(Err(error)) => self.refuse(error),
+                None => {}
+            }
+        }
+        self.link.set_busy(self.has_queue() || self.is_subscribed());
+    }
+
+    fn refuse(&mut self, error: Error) {
+        self.transaction.fail();
+        self.output.push(&error.into());
+    }
+
+    async fn dispatch(&mut self, call: Call) {
+        let (spec, started) = (call.spec, Instant::now());
+        self.client.details.lock().last_command = Some((spec.name, started));
+        let reply = match spec.action {
+            Action::Control(command) => Box::pin(self.control(command, call.args())).await,
+            _ if self.transaction.is_open() => return self.queue_in_transaction(call),
+            Action::Data(_) | Action::Local(Local::Publish) => return self.run_batch(call, started).await,
+            Action::Local(command) => Box::pin(self.local(command, &call)).await.map(Some),
+            Action::Standalone(command) => Box::pin(self.standalone(command, &call)).await,
+        };
+        if let Some(reply) = reply.transpose() {
+            self.output.push_result(reply);
+        }
+        self.record("other", std::iter::once(spec), started);
+    }
+
+    /// `None`: the command has written its replies itself.
+    async fn control(&mut self, command: Control, args: &[Bytes]) -> Result<Option<Reply>> {
+        match command {
+            Control::Exec => return self.exec().await,
+            Control::Reset => return Ok(Some(self.reset())),
+            Control::Multi => self.transaction.open()?,
+            Control::Discard => self.discard()?,
+            Control::Watch => self.watch(args).await?,
+            Control::Quit => self.has_quit = true,
+        }
+        Ok(Some(Reply::OK))
+    }
+
+    /// `None`: the command has written its replies itself.
+    async fn standalone(&mut self, command: Standalone, call: &Call) -> Result<Option<Reply>> {
+        let args = call.args();
+        Ok(Some(match command {
+            Standalone::Subscribe(topic) => return self.subscribe(topic, call).map(|()| None),
+            Standalone::Unsubscribe(topic) => return self.unsubscribe(topic, call).await.map(|()| None),
+            Standalone::Auth => self.auth(args).await?,
+            Standalone::Hello => self.hello(args).await?,
+            Standalone::DbSize => self.count_keys().await?,
+            Standalone::Flush => self.flush(args).await?,
+            Standalone::Keys => self.keys(&args[0]).await?,
+            Standalone::RandomKey => self.random_key().await?,
+            Standalone::Scan => self.scan(&args[0], &args[1..]).await?,
+        }))
+    }
+
+    async fn local(&mut self, command: Local, call: &Call) -> Result<Reply> {
+        let args = call.args();
+        match command {
+            Local::Client => self.client_command(&args[0], &args[1..]),
+            Local::Command => introspection::command(args),
+            Local::Config => introspection::config(&self.frontend.host.status(), &args[0], &args[1..]),
+            Local::Echo => Ok(Reply::Bulk(args[0].clone())),
+            Local::Info => Ok(info::render(&self.frontend, args)),
+            Local::Move => check_database(&args[1]).and(Err(SAME_DATABASE)),
+            Local::Ping => self.ping(args),
+            Local::Publish => Ok(count(self.publish(std::slice::from_ref(call)).await.iter().sum::<u64>())),
+            Local::PubSub => self.pubsub(&args[0], &args[1..]).await,
+            Local::Role => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())])),
+            Local::Select | Local::SwapDb => args.iter().try_for_each(check_database).map(|()| Reply::OK),
+            Local::Time => {
+                let now = self.frontend.host.now_ms();
+                Ok(bulks([now / 1000, now % 1000 * 1000].map(|part| part.to_string())))
+            }
+            Local::Unwatch => {
+                self.take_transaction();
+                Ok(Reply::OK)
+            }
+        }
+    }
+
+    fn set_protocol(&mut self, protocol: Protocol) {
+        self.output.protocol = protocol;
+        self.client.details.lock().uses_resp3 = protocol == Protocol::Resp3;
+    }
+
+    /// Counts commands that ran together.
+    fn record(&self, kind: &'static str, commands: impl ExactSizeIterator<Item = &'static Spec>, started: Instant) {
+        let took = started.elapsed();
+        self.frontend.host.observe(kind, commands.len(), took);
+        for statistics in commands.map(|spec| &self.frontend.statistics.commands[spec.index]) {
+            statistics.calls.add(1);
+            statistics.micros.add(took.as_micros() as usize);
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.drop_subscriptions();
+        self.frontend.clients.remove(self.client.id);
+    }
+}
+
+const SAME_DATABASE: Error = Error::fixed("ERR source and destination objects are the same");
+
+fn check_database(index: &Bytes) -> Result<()> {
+    if integer(index)? == 0 { Ok(()) } else { Err(Error::NO_DATABASE) }
+}
+
+/// Channel names and patterns are limited, because matching takes time in proportion to the product of their lengths.
+fn check_name(name: &[u8]) -> Result<()> {
+    if name.len() <= 1024 {
+        Ok(())
+    } else {
+        Err(Error::fixed("ERR a channel name or pattern exceeds the limit of 1 KiB"))
+    }
+}
+
+/// A subcommand or an option in lower case. Anything too long to be one is cut.
+fn keyword(argument: &[u8]) -> String {
+    String::from_utf8_lossy(&argument[..argument.len().min(32)]).to_ascii_lowercase()
+}
+
+fn count(number: impl TryInto<i64>) -> Reply {
+    Reply::Integer(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn bulks(values: impl IntoIterator<Item: Into<Bytes>>) -> Reply {
+    Reply::Array(values.into_iter().map(Reply::bulk).collect())
+}

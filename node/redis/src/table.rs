@@ -1,0 +1,190 @@
+//! All commands: those of the front end, and those that programs run.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use thermocline_structures::Command;
+
+use crate::Topic;
+use crate::error::{Error, Result, excerpt};
+
+/// How a command runs, which also decides what `MULTI` does with it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Action {
+    /// Runs in a program.
+    Data(&'static Command),
+    /// Touches no record. In a transaction, it runs after the commit.
+    Local(Local),
+    /// Is not allowed in a transaction.
+    Standalone(Standalone),
+    /// Runs at once, even in a transaction.
+    Control(Control),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Local {
+    Client,
+    Command,
+    Config,
+    Echo,
+    Info,
+    Move,
+    Ping,
+    Publish,
+    PubSub,
+    Role,
+    Select,
+    SwapDb,
+    Time,
+    Unwatch,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standalone {
+    Auth,
+    DbSize,
+    Flush,
+    Hello,
+    Keys,
+    RandomKey,
+    Scan,
+    Subscribe(Topic),
+    Unsubscribe(Topic),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Control {
+    Discard,
+    Exec,
+    Multi,
+    Quit,
+    Reset,
+    Watch,
+}
+
+/// The fields are as in [`Command`].
+#[derive(Debug)]
+pub(crate) struct Spec {
+    /// The position in [`all`].
+    pub(crate) index: usize,
+    pub(crate) name: &'static str,
+    pub(crate) arity: i32,
+    pub(crate) group: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test generates the command reference from it"))]
+    pub(crate) differences: &'static str,
+    pub(crate) action: Action,
+}
+
+/// Name, arity, action and the differences from Redis.
+type Row = (&'static str, i32, Action, &'static str);
+
+#[rustfmt::skip]
+const GROUPS: [(&str, &[Row]); 5] = [
+    ("connection", &[
+        ("auth", -2, Action::Standalone(Standalone::Auth), "Logs in as a StorageUser. Without a name, the user is `default`. A cluster without security accepts any login."),
+        ("client", -2, Action::Local(Local::Client), "Only `ID`, `GETNAME`, `SETNAME`, `SETINFO`, `INFO`, `LIST` and `KILL`. The last two need an admin, see one node, and filter by `ID`, `ADDR`, `USER`, `TYPE` and `SKIPME`."),
+        ("echo", 2, Action::Local(Local::Echo), ""),
+        ("hello", -1, Action::Standalone(Standalone::Hello), ""),
+        ("ping", -1, Action::Local(Local::Ping), ""),
+        ("quit", -1, Action::Control(Control::Quit), ""),
+        ("reset", 1, Action::Control(Control::Reset), ""),
+        ("select", 2, Action::Local(Local::Select), "Only database 0 exists."),
+    ]),
+    ("generic", &[
+        ("keys", 2, Action::Standalone(Standalone::Keys), "Not a snapshot. Reads only the keys with the pattern's literal prefix."),
+        ("move", 3, Action::Local(Local::Move), "Always fails, because only database 0 exists."),
+        ("randomkey", 1, Action::Standalone(Standalone::RandomKey), "Not uniform with more than 128 records."),
+        ("scan", -2, Action::Standalone(Standalone::Scan), "Returns keys in order, each once. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
+    ]),
+    ("pubsub", &[
+        ("psubscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::Pattern)), ""),
+        ("publish", 3, Action::Local(Local::Publish), "Counts the subscribers of all reachable nodes."),
+        ("pubsub", -2, Action::Local(Local::PubSub), "Covers all reachable nodes, and only the channels that the user may read."),
+        ("punsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::Pattern)), ""),
+        ("spublish", 3, Action::Local(Local::Publish), "Goes to all nodes, like `PUBLISH`."),
+        ("ssubscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::ShardChannel)), ""),
+        ("subscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::Channel)), ""),
+        ("sunsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::ShardChannel)), ""),
+        ("unsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::Channel)), ""),
+    ]),
+    ("server", &[
+        ("command", -1, Action::Local(Local::Command), "Only `COUNT`, `INFO`, `LIST` and `GETKEYS`, without ACL categories and key specifications."),
+        ("config", -2, Action::Local(Local::Config), "Only `GET`, for the parameters that clients and exporters read."),
+        ("dbsize", 1, Action::Standalone(Standalone::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
+        ("flushall", -1, Action::Standalone(Standalone::Flush), "As `FLUSHDB`."),
+        ("flushdb", -1, Action::Standalone(Standalone::Flush), "Also deletes the keys of gRPC clients. Atomic for each shard, not for the cluster."),
+        ("info", -1, Action::Local(Local::Info), "Describes one node. The keyspace section is empty. Hits and misses count only `GET` outside transactions."),
+        ("role", 1, Action::Local(Local::Role), "Every node is a master without replicas."),
+        ("swapdb", 3, Action::Local(Local::SwapDb), "Only database 0 exists."),
+        ("time", 1, Action::Local(Local::Time), "Has millisecond resolution."),
+    ]),
+    ("transactions", &[
+        ("discard", 1, Action::Control(Control::Discard), ""),
+        ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH`, run after the others have committed."),
+        ("multi", 1, Action::Control(Control::Multi), ""),
+        ("unwatch", 1, Action::Local(Local::Unwatch), ""),
+        ("watch", -2, Action::Control(Control::Watch), "A key that is missing at `WATCH` and at `EXEC` counts as unchanged, even if it existed in between."),
+    ]),
+];
+
+static ALL: LazyLock<Vec<Spec>> = LazyLock::new(|| {
+    let own = GROUPS.iter().flat_map(|(group, rows)| rows.iter().map(|row| (*group, *row)));
+    let data = thermocline_structures::commands()
+        .map(|command| (command.group, (command.name, command.arity, Action::Data(command), command.differences)));
+    let mut rows: Vec<_> = own.chain(data).collect();
+    rows.sort_by_key(|(_, (name, ..))| *name);
+    let spec =
+        |(index, (group, (name, arity, action, differences)))| Spec { index, name, arity, group, differences, action };
+    rows.into_iter().enumerate().map(spec).collect()
+});
+
+static BY_NAME: LazyLock<HashMap<&[u8], &Spec>> =
+    LazyLock::new(|| ALL.iter().map(|spec| (spec.name.as_bytes(), spec)).collect());
+
+/// All commands, sorted by name.
+pub(crate) fn all() -> &'static [Spec] {
+    &ALL
+}
+
+pub(crate) fn lookup(name: &[u8]) -> Option<&'static Spec> {
+    let mut buffer = [0; 32];
+    let lower = buffer.get_mut(..name.len())?;
+    lower.copy_from_slice(name);
+    lower.make_ascii_lowercase();
+    BY_NAME.get(&*lower).copied()
+}
+
+/// A known command with a valid number of arguments.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) spec: &'static Spec,
+    /// The name, then the arguments.
+    pub(crate) words: Vec<Bytes>,
+}
+
+impl Call {
+    pub(crate) fn new(words: Vec<Bytes>) -> Result<Self> {
+        let name = words.first().ok_or(Error::SYNTAX)?;
+        let unknown =
+            || format!("ERR unknown command '{}'; COMMAND LIST shows those that Thermocline supports", excerpt(name));
+        let spec = lookup(name).ok_or_else(unknown)?;
+        let required = spec.arity.unsigned_abs() as usize;
+        if words.len() < required || (words.len() > required && spec.arity > 0) {
+            return Err(Error::arity(spec.name));
+        }
+        Ok(Self { spec, words })
+    }
+
+    pub(crate) fn args(&self) -> &[Bytes] {
+        &self.words[1..]
+    }
+
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
+        match self.spec.action {
+            Action::Data(command) => command.keys(&self.words),
+            Action::Control(Control::Watch) => self.args().to_vec(),
+            _ => Vec::new(),
+        }
+    }
+}

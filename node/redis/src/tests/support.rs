@@ -1,0 +1,181 @@
+//! A front end on records in memory, and a client that sees its bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use thermocline_structures::{Entry, Memory, Protocol, Records, Reply, reply_len};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio_util::sync::CancellationToken;
+
+use crate::{Failure, Frontend, Host, HostStatus, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions};
+
+pub(super) const POOL_BYTES: usize = 4 << 20;
+
+/// A key's first byte is its shard.
+#[derive(Default)]
+pub(super) struct State {
+    records: Memory,
+    pub(super) writes: usize,
+    /// The result of the next call.
+    pub(super) failure: Option<Failure>,
+    calls: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Fake(pub(super) Mutex<State>);
+
+impl Fake {
+    /// Calls take different times, so that they overtake each other.
+    fn call<'a, T>(&'a self, call: impl FnOnce(&mut State) -> T + Send + 'a) -> Pending<'a, T> {
+        Box::pin(async move {
+            self.0.lock().calls += 1;
+            let delay = self.0.lock().calls.pow(2) % 7;
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+            let state = &mut *self.0.lock();
+            state.failure.take().map_or_else(|| Ok(call(state)), Err)
+        })
+    }
+}
+
+impl Storage for Fake {
+    fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
+        self.call(move |state| state.records.entries.get(&key).cloned())
+    }
+
+    fn scan<'a>(&'a self, Scan { start, end, reverse, limit, .. }: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>> {
+        let end = if end.is_empty() { &[0xff; 2] } else { end };
+        self.call(move |state| state.records.scan(start, end, reverse, limit).unwrap())
+    }
+
+    fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        self.call(move |state| {
+            keys.iter().all(|key| key[0] == keys[0][0]).then(|| {
+                let Ok(effects) = thermocline_structures::run(&code, self.now_ms(), &mut state.records);
+                state.writes += usize::from(!read_only);
+                state.records.apply(effects.changes);
+                effects.reply
+            })
+        })
+    }
+
+    fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
+        self.call(move |state| {
+            let holds = expected
+                .iter()
+                .all(|(key, version)| state.records.entries.get(key).map(|entry| entry.version) == *version);
+            if holds {
+                state.writes += 1;
+                state.records.apply(changes);
+            }
+            holds
+        })
+    }
+
+    fn clear(&self) -> Pending<'_, ()> {
+        self.call(|state| state.records.entries.clear())
+    }
+
+    fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
+        Box::pin(async { Ok(key.iter().take(1).map(|first| first + 1).collect()) })
+    }
+}
+
+impl Peers for Fake {
+    fn publish<'a>(&'a self, messages: &'a [Message]) -> BoxFuture<'a, Vec<u64>> {
+        Box::pin(async { vec![0; messages.len()] })
+    }
+
+    fn subscriptions<'a>(&'a self, _: Topic, _: &'a [Bytes]) -> BoxFuture<'a, Vec<(Bytes, u64)>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    fn resolve_cursor(&self, _: u64) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async { None })
+    }
+}
+
+impl Host for Fake {
+    fn now_ms(&self) -> u64 {
+        1_700_000_000_250
+    }
+
+    fn status(&self) -> HostStatus {
+        HostStatus::default()
+    }
+
+    fn observe(&self, _: &'static str, _: usize, _: Duration) {}
+}
+
+impl Link for CancellationToken {
+    fn address(&self) -> String {
+        "127.0.0.1:1".to_owned()
+    }
+
+    fn shutdown(&self) -> Self {
+        self.clone()
+    }
+
+    fn admit(&mut self) {}
+
+    fn set_busy(&mut self, _: bool) {}
+}
+
+pub(super) fn start() -> (Arc<Frontend>, Arc<Fake>) {
+    let fake = Arc::new(Fake::default());
+    (Frontend::new(fake.clone(), fake.clone(), fake.clone(), POOL_BYTES, 1), fake)
+}
+
+pub(super) struct Client {
+    pub(super) stream: DuplexStream,
+    received: BytesMut,
+}
+
+impl Client {
+    pub(super) fn of(frontend: &Arc<Frontend>) -> Self {
+        let (stream, served) = tokio::io::duplex(64 << 10);
+        tokio::spawn(Arc::clone(frontend).serve(Box::new(served), Box::new(CancellationToken::new()), None));
+        Self { stream, received: BytesMut::new() }
+    }
+
+    /// Sends commands that are separated by `; ` as one pipeline.
+    pub(super) async fn send(&mut self, commands: &str) {
+        let mut encoded = Vec::new();
+        for command in commands.split_terminator("; ") {
+            let words = command.split(' ').map(|word| Reply::bulk(word.to_owned()));
+            Reply::Array(words.collect()).encode(Protocol::Resp2, &mut encoded);
+        }
+        self.stream.write_all(&encoded).await.unwrap();
+    }
+
+    /// The lines of the next reply, joined by spaces and without the lengths of strings. `None` once the connection is closed.
+    pub(super) async fn receive(&mut self) -> Option<String> {
+        loop {
+            if let Some(length) = reply_len(&self.received) {
+                let reply = self.received.split_to(length);
+                let text = String::from_utf8_lossy(&reply);
+                return Some(
+                    text.lines().filter(|line| !line.starts_with('$') || *line == "$-1").collect::<Vec<_>>().join(" "),
+                );
+            }
+            self.stream.read_buf(&mut self.received).await.ok().filter(|read| *read > 0)?;
+        }
+    }
+
+    /// One reply for each command, separated by `; `.
+    pub(super) async fn call(&mut self, commands: &str) -> String {
+        self.send(commands).await;
+        let mut replies = Vec::new();
+        for _ in commands.split_terminator("; ") {
+            replies.push(self.receive().await.unwrap());
+        }
+        replies.join("; ")
+    }
+
+    pub(super) async fn refused(&mut self, command: &str, error: &str) {
+        let reply = self.call(command).await;
+        assert!(reply.starts_with(error), "{reply:.200}");
+    }
+}

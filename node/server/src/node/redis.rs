@@ -1,0 +1,32 @@
+//! Starts the Redis listener.
+
+use std::sync::Arc;
+
+use thermocline_redis::Frontend;
+use tokio::net::TcpListener;
+
+use super::descriptors::ConnectionLimits;
+use super::{Node, connections, seed};
+use crate::redis::{self, Listening};
+use crate::store::Store;
+
+impl Node {
+    /// The listener takes half of the client connections from `limits`.
+    pub(super) fn serve_redis(
+        &mut self,
+        listener: TcpListener,
+        store: Arc<Store>,
+        limits: &mut ConnectionLimits,
+    ) -> Option<Arc<Frontend>> {
+        let listening =
+            Listening { port: listener.local_addr().map_or(0, |address| address.port()), max_clients: limits.kv / 2 };
+        let frontend = redis::frontend(&self.facade, self.facade.cluster.clone()?, store, listening, seed("redis"));
+        limits.kv -= listening.max_clients;
+        let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
+        let (served, security) = (Arc::clone(&frontend), self.security.clone());
+        self.listen(acceptor, listener, move |connection| {
+            connections::redis::serve(Arc::clone(&served), security.clone(), connection)
+        });
+        Some(frontend)
+    }
+}

@@ -1,0 +1,72 @@
+//! Connects the Redis front end to the node: `storage` to its records, `peers` and `service` to the other nodes' front ends.
+
+mod peers;
+mod service;
+mod storage;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thermocline_redis::{Frontend, Host, HostStatus};
+
+use self::peers::OtherNodes;
+pub(crate) use self::service::PeersService;
+use self::storage::ClusterStorage;
+use crate::cluster::Cluster;
+use crate::facade::Facade;
+use crate::memory;
+use crate::store::Store;
+
+/// Leaves room for a largest value in a request, a reply and a subscriber's queue.
+const MIN_BUFFER_BYTES: u64 = 32 << 20;
+
+/// The Redis listener of a node.
+#[derive(Clone, Copy)]
+pub(crate) struct Listening {
+    pub(crate) port: u16,
+    pub(crate) max_clients: u64,
+}
+
+pub(crate) fn frontend(
+    facade: &Arc<Facade>,
+    cluster: Arc<Cluster>,
+    store: Arc<Store>,
+    listening: Listening,
+    seed: u64,
+) -> Arc<Frontend> {
+    let buffers = memory::divide(facade.load.borrow().memory_limit_bytes, true).requests.max(MIN_BUFFER_BYTES);
+    let storage = Arc::new(ClusterStorage { store, cluster: Arc::clone(&cluster) });
+    let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
+    let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
+    let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);
+    facade.metrics.resources.redis.watch(&frontend);
+    frontend
+}
+
+struct ThisNode {
+    facade: Arc<Facade>,
+    cluster: Arc<Cluster>,
+    listening: Listening,
+}
+
+impl Host for ThisNode {
+    fn now_ms(&self) -> u64 {
+        self.cluster.host.now_millis()
+    }
+
+    fn status(&self) -> HostStatus {
+        let load = self.facade.load.borrow();
+        HostStatus {
+            name: self.facade.node.clone(),
+            version: crate::VERSION,
+            port: self.listening.port,
+            max_clients: self.listening.max_clients,
+            memory_bytes: load.memory_bytes,
+            memory_limit_bytes: load.memory_limit_bytes,
+        }
+    }
+
+    fn observe(&self, kind: &'static str, commands: usize, took: Duration) {
+        self.facade.metrics.resources.redis.observe(kind, commands, took);
+    }
+}

@@ -1,0 +1,104 @@
+//! Calls the front ends of all other nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, FuturesUnordered};
+use parking_lot::Mutex;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_redis::{Message, Peers, Topic};
+use thermocline_shard::NodeId;
+use tokio::time::{Instant, timeout};
+use tonic::{Response, Status};
+
+use crate::cluster::{Cluster, RedisPeer};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that refuses calls is still called for this long, so that its subscribers miss nothing after a restart.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
+pub(super) struct OtherNodes {
+    cluster: Arc<Cluster>,
+    /// A failing node is skipped from this time on, until it answers a greeting. It then delays no further commands.
+    suspended_from: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+impl OtherNodes {
+    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, suspended_from: Mutex::default() }
+    }
+
+    fn reachable(&self) -> Vec<NodeId> {
+        let (now, mut suspended_from) = (Instant::now(), self.suspended_from.lock());
+        for (node, _, silence) in self.cluster.trips.all() {
+            if suspended_from.get(&node).is_some_and(|from| *from + silence < now) {
+                suspended_from.remove(&node);
+            }
+        }
+        let (me, nodes) =
+            (self.cluster.book.me(), self.cluster.book.nodes().into_iter().map(|entry| NodeId(entry.node)));
+        nodes.filter(|node| *node != me && suspended_from.get(node).is_none_or(|from| *from > now)).collect()
+    }
+
+    /// The successful responses, as they arrive.
+    fn broadcast<'a, T: Send + 'a, F>(&'a self, call: impl Fn(RedisPeer) -> F) -> BoxStream<'a, T>
+    where
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
+    {
+        let start = |node| Some(self.track(node, call(self.cluster.lines.redis(node).ok()?)));
+        let calls: FuturesUnordered<_> = self.reachable().into_iter().filter_map(start).collect();
+        calls.filter_map(std::future::ready).boxed()
+    }
+
+    async fn track<T>(&self, node: NodeId, call: impl Future<Output = Result<Response<T>, Status>>) -> Option<T> {
+        let started = Instant::now();
+        let response = timeout(TIMEOUT, call).await.ok().and_then(Result::ok);
+        let (now, mut suspended_from) = (Instant::now(), self.suspended_from.lock());
+        if response.is_some() {
+            suspended_from.remove(&node);
+        } else if now - started >= TIMEOUT / 4 {
+            suspended_from.insert(node, now);
+        } else {
+            suspended_from.entry(node).or_insert(now + RESTART_TIME);
+        }
+        response.map(Response::into_inner)
+    }
+}
+
+impl Peers for OtherNodes {
+    fn publish<'a>(&'a self, messages: &'a [Message]) -> BoxFuture<'a, Vec<u64>> {
+        let encode = |Message { channel, payload, sharded }| wire::ChannelMessage { channel, payload, sharded };
+        let responses = self.broadcast(|mut peer| {
+            let request = wire::PublishRequest { messages: messages.iter().cloned().map(encode).collect() };
+            async move { peer.publish(request).await }
+        });
+        Box::pin(responses.fold(vec![0; messages.len()], |mut sums, response| {
+            sums.iter_mut().zip(response.receivers).for_each(|(sum, receivers)| *sum += receivers);
+            std::future::ready(sums)
+        }))
+    }
+
+    fn subscriptions<'a>(&'a self, topic: Topic, names: &'a [Bytes]) -> BoxFuture<'a, Vec<(Bytes, u64)>> {
+        let kind = match topic {
+            Topic::Channel => wire::SubscriptionKind::Channel,
+            Topic::Pattern => wire::SubscriptionKind::Pattern,
+            Topic::ShardChannel => wire::SubscriptionKind::ShardChannel,
+        };
+        let responses = self.broadcast(|mut peer| async move {
+            peer.list_subscriptions(wire::ListSubscriptionsRequest { kind: kind.into(), names: names.to_vec() }).await
+        });
+        let counts = responses.flat_map(|response| futures::stream::iter(response.counts));
+        Box::pin(counts.map(|count| (count.name, count.subscribers)).collect())
+    }
+
+    fn resolve_cursor(&self, cursor: u64) -> BoxFuture<'_, Option<Bytes>> {
+        let responses =
+            self.broadcast(|mut peer| async move { peer.resolve_cursor(wire::ResolveCursorRequest { cursor }).await });
+        let mut positions = responses.filter_map(|response| std::future::ready(response.position)).boxed();
+        Box::pin(async move { positions.next().await })
+    }
+}

@@ -1,0 +1,107 @@
+//! The cluster's records as the front end's storage.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::TryFutureExt;
+use thermocline_proto::v1::{self, condition::Expected};
+use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA};
+use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
+use thermocline_shard::program::{change_of, entry_of};
+use thermocline_structures::Entry;
+use tonic::{Code, Status};
+
+use crate::cluster::Cluster;
+use crate::store::Store;
+use crate::telemetry::chain;
+
+pub(super) struct ClusterStorage {
+    pub(super) store: Arc<Store>,
+    pub(super) cluster: Arc<Cluster>,
+}
+
+impl Storage for ClusterStorage {
+    fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
+        Box::pin(async { self.store.get(key).await.map(|record| record.map(entry_of)).map_err(failed_read) })
+    }
+
+    fn scan<'a>(
+        &'a self,
+        Scan { start, end, reverse, limit, keys_only }: Scan<'a>,
+    ) -> Pending<'a, Vec<(Bytes, Entry)>> {
+        Box::pin(async move {
+            if start >= FIRST_OWN_KEY {
+                return Ok(Vec::new());
+            }
+            let records = self.store.scan(start, end, reverse, limit, keys_only).await.map_err(failed_read)?;
+            Ok(records.into_iter().map(|record| (record.key.clone(), entry_of(record))).collect())
+        })
+    }
+
+    fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        if read_only {
+            Box::pin(self.store.query(keys, code).map_err(failed_read))
+        } else {
+            Box::pin(self.store.run(keys, code).map_err(failed_write))
+        }
+    }
+
+    fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
+        let condition = |(key, version): (Bytes, Option<u64>)| v1::Condition {
+            key,
+            expected: Some(version.map_or(Expected::Absent(true), Expected::VersionEquals)),
+        };
+        let written = self
+            .store
+            .write(expected.into_iter().map(condition).collect(), changes.into_iter().map(change_of).collect());
+        Box::pin(written.map_ok(|response| response.condition_failed.is_none()).map_err(failed_write))
+    }
+
+    fn clear(&self) -> Pending<'_, ()> {
+        Box::pin(self.store.delete_range(b"", b"").map_ok(drop).map_err(failed_write))
+    }
+
+    fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
+        Box::pin(async move {
+            if let Some(shard) = self.cluster.host.owner(key).and_then(|resident| resident.descriptor()) {
+                return Ok(Bytes::copy_from_slice(shard.range.end().unwrap_or_default()));
+            }
+            let route = Box::pin(self.cluster.router.owner(key)).await;
+            route.map(|route| route.end).map_err(|error| Failure::Unavailable(chain(&error)))
+        })
+    }
+}
+
+fn failed_read(status: Status) -> Failure {
+    let is_transient = matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted);
+    let reason = status.message().to_owned();
+    if is_transient || is_misrouted(&status) { Failure::Unavailable(reason) } else { Failure::Final(reason) }
+}
+
+/// Only a write that is known to have had no effect may be repeated.
+fn failed_write(status: Status) -> Failure {
+    let reason = status.message().to_owned();
+    match status.code() {
+        _ if is_misrouted(&status) => Failure::Unavailable(reason),
+        Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted => Failure::Final(reason),
+        _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
+    }
+}
+
+fn is_misrouted(status: &Status) -> bool {
+    status.metadata().get_bin(MISROUTED_METADATA).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::kv::with_routes;
+
+    #[test]
+    fn a_failed_write_is_retryable_only_if_it_had_no_effect() {
+        let (lost, retryable) = (Status::unavailable("no leader"), Failure::Unavailable("no leader".to_owned()));
+        assert_eq!(failed_read(lost.clone()), retryable);
+        assert_eq!(failed_write(with_routes(lost.clone(), Vec::new())), retryable);
+        assert_eq!(failed_write(lost), Failure::Final("the outcome of the write is unknown: no leader".to_owned()));
+    }
+}

@@ -1,0 +1,156 @@
+//! The Redis listener of a cluster: what spans nodes or shards, and its security.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use layers::{ADMIN, Cluster, Spec, password, until};
+use redis::Value;
+use serde_json::json;
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto};
+
+const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
+
+struct Connection<S>(S, redis::Parser);
+
+fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
+    let stream = TcpStream::connect(cluster.redis(node)?)?;
+    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+    Ok(Connection(stream, redis::Parser::new()))
+}
+
+#[allow(deprecated, reason = "ring is the only TLS provider in the build")]
+fn tls(cluster: &Cluster, node: &str) -> Result<Connection<StreamOwned<ClientConnection, TcpStream>>> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(cluster.ca_file())?)?;
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+    let Connection(stream, parser) = plaintext(cluster, node)?;
+    Ok(Connection(StreamOwned::new(ClientConnection::new(Arc::new(config), "localhost".try_into()?)?, stream), parser))
+}
+
+impl<S: Read + Write> Connection<S> {
+    fn call(&mut self, command: &str) -> Result<String> {
+        self.0.write_all(&redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).get_packed_command())?;
+        self.receive()
+    }
+
+    fn receive(&mut self) -> Result<String> {
+        Ok(words(&self.1.parse_value(&mut self.0)?))
+    }
+
+    /// Checks that each reply starts with these words.
+    fn check(&mut self, exchanges: &[(&str, &str)]) -> Result<()> {
+        for (command, expected) in exchanges {
+            let reply = self.call(command)? + " ";
+            ensure!(reply.starts_with(&format!("{expected} ")), "{command:.80} returned {reply:.200}");
+        }
+        Ok(())
+    }
+}
+
+fn words(value: &Value) -> String {
+    match value {
+        Value::Array(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
+        Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Value::SimpleString(text) => text.clone(),
+        Value::Int(number) => number.to_string(),
+        Value::Okay => "OK".to_owned(),
+        Value::ServerError(error) => format!("{} {}", error.code(), error.details().unwrap_or_default()),
+        other => format!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis())?;
+    cluster.split("m")?;
+    let mut nodes = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
+
+    let client = cluster.client().await?;
+    client.put("a", "41").await?;
+    nodes[0].check(&[("MULTI", "OK"), ("INCR a", "QUEUED"), ("SET z 1 EX 1000", "QUEUED"), ("EXEC", "42 OK")])?;
+    assert_eq!(client.get("z").await?.map(|record| record.value), Some("1".into()));
+    nodes[1].check(&[("MGET a z", "42 1"), ("PERSIST z", "1"), ("WATCH z", "OK")])?;
+    client.put("z", "2").await?;
+    nodes[1].check(&[("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "nil")])?;
+
+    let (members, largest) = ((0..300).map(|member| format!(" {member}")).collect::<String>(), "v".repeat(8 << 20));
+    nodes[2].check(&[(&format!("SADD b{members}"), "300"), ("RENAME b n", "OK"), ("SISMEMBER n 299", "1")])?;
+    nodes[2]
+        .check(&[(&format!("SET c {largest}"), "OK"), (&format!("SET c {largest}v"), "ERR an argument exceeds")])?;
+    nodes.iter_mut().try_for_each(|node| node.check(&[("GET c", &largest), ("DBSIZE", "4")]))?;
+    assert_eq!(scan_in_turn(&mut nodes)?, ["a", "c", "n", "z"]);
+    nodes[0].check(&[("FLUSHALL", "OK"), ("DBSIZE", "0")])?;
+    assert!(cluster.metric("main-0", r#"thermocline_redis_command_duration_seconds_count{kind="write"}"#)? >= 2.0);
+
+    nodes[1].check(&[("SUBSCRIBE news", "subscribe news 1"), ("SSUBSCRIBE news", "ssubscribe news 1")])?;
+    nodes[2].check(&[("PSUBSCRIBE n*", "psubscribe n* 1")])?;
+    nodes[0].check(&[
+        ("PUBSUB CHANNELS", "news"),
+        ("PUBSUB NUMPAT", "1"),
+        ("PUBLISH news a", "2"),
+        ("SPUBLISH news b", "1"),
+    ])?;
+    assert_eq!(nodes[2].receive()?, "pmessage n* news a");
+    cluster.pause("main-2")?;
+    nodes[0].check(&[("PUBLISH news c", "1")])?;
+    for expected in ["message news a", "smessage news b", "message news c"] {
+        assert_eq!(nodes[1].receive()?, expected);
+    }
+    cluster.resume("main-2")?;
+    until("the resumed node gets messages", || nodes[0].check(&[("PUBLISH news d", "2")]))?;
+    cluster.finish()
+}
+
+/// Sends each cursor to another node.
+fn scan_in_turn(nodes: &mut [Connection<TcpStream>]) -> Result<Vec<String>> {
+    let (mut cursor, mut keys) = (0_u64, Vec::new());
+    loop {
+        nodes.rotate_left(1);
+        let reply = nodes[0].call(&format!("SCAN {cursor} COUNT 1"))?;
+        let mut words = reply.split_whitespace();
+        cursor = words.next().unwrap_or_default().parse()?;
+        keys.extend(words.map(str::to_owned));
+        if cursor == 0 {
+            nodes.sort_by_key(|node| node.0.peer_addr().ok());
+            return Ok(keys);
+        }
+    }
+}
+
+#[test]
+fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis().secured())?;
+    let own = json!({"prefix": "app/", "access": "ReadWrite"});
+    cluster.add_user("app", json!([own]))?;
+    let (login, large) = (format!("AUTH app {}", password("app")), "v".repeat(1 << 20));
+    plaintext(&cluster, "main-0")?
+        .check(&[("GET app/a", "NOAUTH"), (&login, "WRONGPASS the cluster requires TLS;")])?;
+
+    let [mut app, mut subscriber, mut admin] =
+        [tls(&cluster, "main-0")?, tls(&cluster, "main-1")?, tls(&cluster, "main-2")?];
+    app.check(&[("HELLO 3", "NOAUTH"), ("AUTH app wrong", "WRONGPASS"), ("INFO", "NOAUTH"), (&login, "OK")])?;
+    subscriber.check(&[(&login, "OK"), ("PSUBSCRIBE app/*", "psubscribe")])?;
+    admin.check(&[(&format!("HELLO 2 AUTH {ADMIN} {}", password(ADMIN)), "server redis"), ("SET shared/a 1", "OK")])?;
+    app.check(&[(&format!("SET app/a {large}"), "OK"), ("GET app/a", &large), ("SCAN 0 MATCH app/*", "0 app/a")])?;
+    app.check(&[("PUBLISH app/news a", "1"), ("RESET", "RESET"), ("GET app/a", "NOAUTH"), (&login, "OK")])?;
+    assert_eq!(subscriber.receive()?, "pmessage app/* app/news a");
+    let forbidden = "GET shared/a; MSET app/b 1 b 1; COPY shared/a app/b; SORT app/l STORE b; ZUNION 2 app/z b; WATCH b; \
+                     KEYS app*; SCAN 0; DBSIZE; RANDOMKEY; FLUSHDB; PUBLISH b m; SUBSCRIBE b; PSUBSCRIBE *; CLIENT LIST";
+    forbidden.split("; ").try_for_each(|command| app.check(&[(command, "NOPERM")]))?;
+    app.check(&[("MULTI", "OK"), ("DEL shared/a", "NOPERM"), ("EXEC", "EXECABORT")])?;
+    app.0.write_all(b"DEL app/a\r\nDEL shared/a\r\n")?;
+    assert_eq!([app.receive()?, app.receive()?], ["1", "NOPERM user app has no permission to write 'shared/a'"]);
+
+    let shared = json!({"prefix": "shared/", "access": "Read"});
+    cluster.apply("StorageUser", "app", json!({"permissions": [own, shared]}))?;
+    until("the new permission applies", || app.check(&[("GET shared/a", "1"), ("DEL shared/a", "NOPERM")]))?;
+    cluster.apply("StorageUser", "app", json!({"permissions": [shared]}))?;
+    assert_eq!([app.0.read(&mut [0])?, subscriber.0.read(&mut [0])?], [0, 0], "the connections are closed");
+    admin.check(&[("PING", "PONG")])?;
+    cluster.finish()
+}

@@ -1,0 +1,66 @@
+// Checks go-redis against the server in REDIS_URL.
+package main
+
+import (
+	"context"
+	"log"
+	"os"
+	"reflect"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Panic(err)
+	}
+	return value
+}
+
+func equal[T any](actual, expected T) {
+	if !reflect.DeepEqual(actual, expected) {
+		log.Panicf("got %v, expected %v", actual, expected)
+	}
+}
+
+func main() {
+	ctx := context.Background()
+	client := redis.NewClient(must(redis.ParseURL(os.Getenv("REDIS_URL"))))
+	other := redis.NewClient(must(redis.ParseURL(os.Getenv("OTHER_REDIS_URL"))))
+	must(client.FlushDB(ctx).Result())
+
+	increment := func(pipeline redis.Pipeliner) error {
+		pipeline.Incr(ctx, "a")
+		pipeline.Incr(ctx, "z")
+		return nil
+	}
+	must(client.Set(ctx, "z", 1, time.Hour).Result())
+	must(client.Pipelined(ctx, increment))
+	must(client.TxPipelined(ctx, increment))
+	equal(must(client.MGet(ctx, "a", "z", "none").Result()), []any{"2", "3", nil})
+	must(client.HSet(ctx, "hash", "f", "v").Result())
+	equal(must(client.HGetAll(ctx, "hash").Result()), map[string]string{"f": "v"})
+	member := redis.Z{Score: 1.5, Member: "m"}
+	must(client.ZAdd(ctx, "scores", member).Result())
+	equal(must(client.ZRangeWithScores(ctx, "scores", 0, -1).Result()), []redis.Z{member})
+	equal(must(client.Command(ctx).Result())["get"].ReadOnly, true)
+
+	var keys []string
+	for scan := client.Scan(ctx, 0, "", 1).Iterator(); scan.Next(ctx); {
+		keys = append(keys, scan.Val())
+	}
+	equal(keys, []string{"a", "hash", "scores", "z"})
+
+	conflict := func(tx *redis.Tx) error {
+		must(other.Incr(ctx, "a").Result())
+		_, err := tx.TxPipelined(ctx, increment)
+		return err
+	}
+	equal[error](client.Watch(ctx, conflict, "a"), redis.TxFailedErr)
+
+	subscriber := other.Subscribe(ctx, "go")
+	must(subscriber.Receive(ctx))
+	equal(must(client.Publish(ctx, "go", "hello").Result()), 1)
+	equal(must(subscriber.ReceiveMessage(ctx)).Payload, "hello")
+}
