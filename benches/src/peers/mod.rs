@@ -1,7 +1,10 @@
 //! Three nodes of Thermocline against one Kvrocks node and three etcd members, in turn, on one file system.
 
+mod hotspot;
 mod kvrocks;
+mod resp;
 mod tls;
+mod valkey;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -54,6 +57,12 @@ pub struct Settings {
     /// The number of shards that hold the records.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=64))]
     shards: u8,
+    /// The hotspot case has this number to the fourth power of records, and one in this number of them is hot.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(10..=100))]
+    hotspot_base: u64,
+    /// Seconds in which Thermocline can promote the hotspot before it is measured.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+    warm_up: u64,
     /// Runs only these cases.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Case>,
@@ -78,37 +87,52 @@ enum Case {
     Writes,
     /// Reads, puts and scans with TLS and a login, against plaintext.
     Tls,
+    /// GET, SET and INCR through the Redis port, against Kvrocks.
+    Redis,
+    /// Hotspot reads through the Redis port with the data on the slow device, against Kvrocks.
+    RedisHotspot,
 }
 
 /// Starts the three systems, measures them in turn and adds the results to the report.
 pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime of the clients")?;
-    runtime.block_on(async {
-        let directory = tempfile::tempdir_in(&bench.folder).context("create the data directory")?;
-        let members = Members::start(&settings.etcd, directory.path()).await?;
-        let kvrocks = Kvrocks::start(&settings.programs, directory.path(), RECORDS, VALUE_BYTES).await?;
-        let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, directory.path())?;
-        let client = fleet.client(Options::default()).await?;
-        let cluster = Cluster::new(client.clone());
-        cluster.whole(2).await?;
-        let records = Records::load(&client, RECORDS, VALUE_BYTES, bench.seed).await?;
-        cluster.cut(settings.shards).await?;
-        println!(
-            "{GUARANTEES}etcd {}; {RECORDS} records of {VALUE_BYTES} B in {} shards.\n",
-            members.version(),
-            settings.shards
-        );
-        let etcd = Arc::new(members.client().await?);
-        let systems = Systems { bench, settings, fleet, client, records, kvrocks, etcd };
-        // Fills the caches.
-        systems.records.batch_gets(&systems.client, systems.load(2, 0)).await?;
-        for case in Case::value_variants() {
-            if settings.only.is_empty() || settings.only.contains(case) {
-                systems.measure(*case, report).await?;
-            }
-        }
-        Ok(())
-    })
+    let mut cases = Case::value_variants().to_vec();
+    cases.retain(|case| settings.only.is_empty() || settings.only.contains(case));
+    if cases.iter().any(|case| !matches!(case, Case::Redis | Case::RedisHotspot)) {
+        runtime.block_on(run_grpc(bench, report, settings, &cases))?;
+    }
+    if cases.contains(&Case::Redis) {
+        runtime.block_on(resp::run(bench, report, settings))?;
+    }
+    if cases.contains(&Case::RedisHotspot) {
+        runtime.block_on(hotspot::run(bench, report, settings))?;
+    }
+    Ok(())
+}
+
+async fn run_grpc(bench: &Bench, report: &mut Report, settings: &Settings, cases: &[Case]) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir_in(&bench.folder).context("create the data directory")?;
+    let members = Members::start(&settings.etcd, directory.path()).await?;
+    let kvrocks = Kvrocks::start(&settings.programs, directory.path()).await?;
+    let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, directory.path())?;
+    let client = fleet.client(Options::default()).await?;
+    let cluster = Cluster::new(client.clone());
+    cluster.whole(2).await?;
+    let records = Records::load(&client, RECORDS, VALUE_BYTES, bench.seed).await?;
+    cluster.cut(settings.shards).await?;
+    println!(
+        "{GUARANTEES}etcd {}; {RECORDS} records of {VALUE_BYTES} B in {} shards.\n",
+        members.version(),
+        settings.shards
+    );
+    let etcd = Arc::new(members.client().await?);
+    let systems = Systems { bench, settings, fleet, client, records, kvrocks, etcd };
+    // Fills the caches.
+    systems.records.batch_gets(&systems.client, systems.load(2, 0)).await?;
+    for case in cases {
+        systems.measure(*case, report).await?;
+    }
+    Ok(())
 }
 
 struct Systems<'a> {
@@ -161,6 +185,8 @@ impl Systems<'_> {
             }
             Case::Writes => self.writes(report).await?,
             Case::Tls => Box::pin(self.tls(report)).await?,
+            // These start clusters of their own.
+            Case::Redis | Case::RedisHotspot => {}
         }
         Ok(())
     }

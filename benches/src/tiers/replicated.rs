@@ -88,7 +88,8 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
     })
 }
 
-fn render(dataset: &Dataset) -> String {
+/// The manifests of a cluster for this data.
+pub fn render(dataset: &Dataset) -> String {
     let [fast, _, slow] = dataset.tier_bytes().map(|bytes| format!("{}Mi", bytes.div_ceil(MIB)));
     MANIFESTS
         .replace("@FAST_SIZE@", &fast)
@@ -115,7 +116,7 @@ async fn load(client: &Client, dataset: &Dataset, seed: u64) -> anyhow::Result<(
 }
 
 /// Waits until the nodes write less than 1 MiB in 2 s.
-async fn settle(devices: &Devices) -> anyhow::Result<()> {
+pub async fn settle(devices: &Devices) -> anyhow::Result<()> {
     let written = || anyhow::Ok(devices.traffic()?.iter().map(|device| device.written_bytes).sum::<u64>());
     ensure!(written()? > 0, "the device shim saw no write: the nodes do not preload it");
     for _ in 0..150 {
