@@ -3,9 +3,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unwrap_in_result)]
 
 mod archive;
+#[cfg(feature = "authority")]
+mod authority;
+#[cfg(feature = "authority")]
+mod demo;
 mod edge;
 mod mobile;
 mod pools;
 mod structures;
 mod watch;
 mod expiry;
+mod redis_port;
