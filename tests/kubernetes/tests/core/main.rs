@@ -8,6 +8,7 @@ mod approval;
 mod backup;
 mod chart;
 mod documentation;
+mod layers;
 mod legacy;
 mod load;
 mod manifests;

@@ -170,9 +170,16 @@ impl Place {
         }
     }
 
-    /// The names of the nodes, as pods.
+    /// The names of the Active nodes, as pods.
     pub fn nodes(&self) -> Vec<String> {
-        let names = self.kubectl(&["get", "storagenodes", "-o", "jsonpath={.items[*].metadata.name}"]);
+        let names = self.kubectl(&[
+            "get",
+            "storagenodes",
+            "-l",
+            "!thermocline.dev/layer",
+            "-o",
+            "jsonpath={.items[*].metadata.name}",
+        ]);
         names.split_whitespace().map(ToOwned::to_owned).collect()
     }
 
