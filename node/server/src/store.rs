@@ -13,6 +13,7 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{self, Change, Kind, Outcome, Update, span_of};
 use thermocline_shard::session::RequestId;
 use thermocline_shard::transaction::{Failure, Shards};
+use thermocline_structures::{elements_end, elements_start, split_point};
 use tonic::Status;
 
 pub(crate) use crate::service::kv::visibility::ArchiveReader;
@@ -63,7 +64,7 @@ impl Store {
         while records.len() < limit
             && let Some(range) = ranges.pop()
         {
-            if range.end() == Some(range.start()) {
+            if !has_keys(&range) {
                 continue;
             }
             let page = wire::ReadPage {
@@ -111,8 +112,8 @@ impl Store {
 
     /// Deletes a range shard by shard, and returns the number of parts.
     pub(crate) async fn delete_range(&self, start: &[u8], end: &[u8]) -> Result<u32, Status> {
-        let (mut parts, mut ranges) = (0, vec![user_range(start, end)?]);
-        while let Some(range) = ranges.pop().filter(|range| range.end() != Some(range.start())) {
+        let (mut parts, mut ranges) = (0, self.sparing_collections(user_range(start, end)?).await?);
+        while let Some(range) = ranges.pop() {
             match self.plane.execute(operation::new(Kind::DeleteRange(span_of(&range)), None)).await {
                 Ok(Outcome::Done(_)) => parts += 1,
                 Err(Failure::SpansShards(boundary)) => {
@@ -128,6 +129,21 @@ impl Store {
                 }
             }
         }
+        Ok(parts)
+    }
+
+    /// The parts of a range without the elements of collections whose heads lie just before it, as `k` does before `k\0`.
+    async fn sparing_collections(&self, range: KeyRange) -> Result<Vec<KeyRange>, Status> {
+        let (start, mut parts) = (range.start(), vec![range.clone()]);
+        for head in (split_point(start).len().max(1)..start.len()).map(|length| &start[..length]) {
+            let found = self.scan(head, &[head, &[0]].concat(), false, 1, true).await?;
+            if found.iter().any(|record| record.r#type() == v1::RecordType::Collection) {
+                let (first, end) = (elements_start(head), elements_end(head));
+                parts = parts.iter().flat_map(|part| [part.until_key(&first), part.from_key(&end)]).collect();
+                parts.retain(has_keys);
+            }
+        }
+        parts.retain(has_keys);
         Ok(parts)
     }
 
@@ -208,6 +224,10 @@ fn user_range(start: &[u8], end: &[u8]) -> Result<KeyRange, Status> {
     let end = if end.is_empty() { FIRST_OWN_KEY } else { end.min(FIRST_OWN_KEY) };
     KeyRange::new(start, end)
         .ok_or_else(|| Status::invalid_argument("the range ends before it starts, or starts at a reserved key"))
+}
+
+fn has_keys(range: &KeyRange) -> bool {
+    range.end().is_none_or(|end| range.start() < end)
 }
 
 fn without_values(records: Vec<(Bytes, u64)>) -> Vec<v1::Record> {

@@ -176,3 +176,17 @@ pub fn detailed(key: Bytes, record: thermocline_engine::Record) -> v1::DetailedR
         r#type: api_type(attributes.record_type).into(),
     }
 }
+
+/// The bytes that an operation adds to the store, as far as they are known before it is applied. `None` for the operations that
+/// free space or locks, which must get through on a full node.
+#[must_use]
+pub fn put_bytes(kind: &Kind) -> Option<usize> {
+    let of = |update: &Update| update.changes.iter().filter_map(|one| Some(one.key.len() + one.value.as_ref()?.len())).sum();
+    match kind {
+        Kind::Update(update) => Some(of(update)),
+        Kind::Prepare(prepare) => prepare.update.as_ref().map(of),
+        Kind::Program(program) if thermocline_structures::only_deletes(&program.code) => Some(0),
+        Kind::Program(_) | Kind::Recall(_) | Kind::SetExpiry(_) => Some(kind.encoded_len()),
+        _ => None,
+    }
+}

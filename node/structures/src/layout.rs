@@ -89,6 +89,11 @@ pub(crate) fn element_key(key: &[u8], generation: u64, subkey: &[u8]) -> Bytes {
     [key, &GAP, &MARKER, &generation.to_be_bytes(), subkey].concat().into()
 }
 
+/// A key before all element records of the collection at `key`, and after all other keys that precede them.
+pub fn elements_start(key: &[u8]) -> Bytes {
+    [key, &GAP, &MARKER].concat().into()
+}
+
 /// The first key after all element records of the collection at `key`, of any generation.
 pub fn elements_end(key: &[u8]) -> Bytes {
     let [a, b, c, last] = MARKER;

@@ -7,6 +7,7 @@
 //! was let go while the node was away). A replica that fails is stopped for itself: the node and its other replicas go on.
 
 mod ask;
+mod clock_steps;
 mod driver;
 mod entry;
 mod log_bounds;

@@ -91,13 +91,14 @@ impl Ledger {
         all
     }
 
-    /// Waits for the transactions that have staged changes in `range` now, because they may have committed in another shard.
+    /// Waits for the transactions that hold locks in `range` now: they may have committed in another shard, or depend on a record
+    /// that has expired since.
     /// Returns the clock, or `None` if they outlast `timeout` or the shard has lost a part of the range.
     pub(crate) async fn readable(&self, range: &KeyRange, timeout: Duration) -> Option<u64> {
-        let staged = |(_, lock): (&Bytes, &wire::Lock)| lock.change.as_ref().map(|_| lock.version);
-        let newest = self.published.read().0.locks_in(range).filter_map(staged).max();
+        let version = |(_, lock): (&Bytes, &wire::Lock)| lock.version;
+        let newest = self.published.read().0.locks_in(range).map(version).max();
         if let Some(newest) = newest {
-            let is_finished = |state: &LedgerState| state.locks_in(range).filter_map(staged).all(|one| one > newest);
+            let is_finished = |state: &LedgerState| state.locks_in(range).map(version).all(|one| one > newest);
             Box::pin(tokio::time::timeout(timeout, self.wait_until(is_finished))).await.ok()?;
         }
         let (state, owned) = &*self.published.read();

@@ -170,6 +170,10 @@ async fn the_elements_of_dead_collections_are_swept_and_those_of_live_ones_are_r
     assert_eq!(cluster.run(&["backup", &repository])?["records"], 5002);
     client.delete_range(&KeyRange::all()).await?;
     cluster.run(&["restore", &repository])?;
+    // The range after a collection's key contains its elements, but must not delete them.
+    client.put("kept\0", "plain").await?;
+    client.delete_range(&KeyRange::new("kept\0", "z")?).await?;
+    assert_eq!(keys(&client).await?, ["kept"]);
     assert_eq!(redis(&cluster, &format!("SREM kept {members}"))?, ":5000");
     cluster.finish()
 }

@@ -19,6 +19,10 @@ use crate::ledger::{LedgerState, transaction_key};
 use crate::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
 use crate::session::{Admission, Election, RequestId, Sessions};
 
+/// A small operation can write or return megabytes. Once an entry has produced this much, further such operations are sent back for a
+/// retry. Replicas must agree on this number.
+const OUTPUT_BYTES: usize = 8 << 20;
+
 /// What one operation may read and change.
 struct Scope<'a, S> {
     replica: ReplicaId,
@@ -49,19 +53,30 @@ impl<S: ShardStore> Machine<S> {
     ) -> Result<Vec<Outcome>, MachineError> {
         // A range delete goes to the store at once, before the applied index. It must be alone, so that a replay is harmless.
         let may_delete_range = matches!(entry.operations[..], [Operation { kind: Some(Kind::DeleteRange(_)), .. }]);
-        if may_delete_range || !batch.entries.is_empty() {
+        if may_delete_range || !batch.entries.is_empty() || batch.overlay.bytes > OUTPUT_BYTES {
             self.write(std::mem::take(batch), applied)?;
         }
         self.pass_time(election, entry.at_millis, batch);
         if self.jobs.frozen().is_none() {
             self.ledger.advance(entry.wall_ms);
         }
-        let replica = self.replica;
-        let outcomes = entry.operations.into_iter().enumerate().map(|(number, operation)| match operation.kind {
-            Some(Kind::DeleteRange(_)) if !may_delete_range => Ok(blocked(Obstacle::Invalid)),
-            _ => self.operate_one(operation, self.version(index, number), batch),
-        });
-        outcomes.collect::<Result<_, _>>().map_err(|source| MachineError::Store { replica, source })
+        let (replica, staged_before, mut replied) = (self.replica, batch.overlay.bytes, 0);
+        let mut outcomes = Vec::with_capacity(entry.operations.len());
+        for (number, operation) in entry.operations.into_iter().enumerate() {
+            let is_over_budget = batch.overlay.bytes - staged_before + replied > OUTPUT_BYTES;
+            let outcome = match operation.kind {
+                Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
+                Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
+                _ => self
+                    .operate_one(operation, self.version(index, number), batch)
+                    .map_err(|source| MachineError::Store { replica, source })?,
+            };
+            if let Outcome::Reply(reply) = &outcome {
+                replied += reply.len();
+            }
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
     }
 
     fn operate_one(

@@ -29,10 +29,13 @@ pub(in crate::machine) struct Overlay {
     /// The latest change of each key among the first `indexed`. Blind writes never need it.
     latest: BTreeMap<Bytes, usize>,
     indexed: usize,
+    /// Of the changes' keys and values.
+    pub(super) bytes: usize,
 }
 
 impl Overlay {
     pub(super) fn push(&mut self, change: RecordChange, cause: Cause) {
+        self.bytes += change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
         self.changes.push(change);
         self.causes.push(cause);
     }

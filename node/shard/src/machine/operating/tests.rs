@@ -168,6 +168,17 @@ fn a_range_delete_waits_for_locks_and_needs_its_own_entry() {
 }
 
 #[test]
+fn small_operations_that_rewrite_large_values_do_not_pile_up_in_one_entry() {
+    let mut shard = Shard::begun(MemoryStore::default());
+    let changes = vec![plain("a".into(), Some(vec![0; 5 << 20].into()))];
+    shard.version_of(Kind::Update(Update { conditions: Vec::new(), changes }));
+    let rewrite = Kind::SetExpiry(wire::SetExpiry { key: "a".into(), expiry: None });
+    let outcomes = shard.run_all(vec![rewrite.clone(); 100], None);
+    assert_eq!(outcomes.iter().filter(|outcome| **outcome == blocked(Obstacle::Locked)).count(), 98);
+    shard.version_of(rewrite);
+}
+
+#[test]
 fn a_change_that_the_engine_would_refuse_does_not_stop_the_replica() {
     let (_directory, mut shard) = on_disk();
     assert_eq!(shard.run(put("", 0)), blocked(Obstacle::Invalid));

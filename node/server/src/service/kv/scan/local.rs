@@ -228,7 +228,7 @@ impl Reader {
             return Ok((records, bytes, end));
         }
         let wanted = stubs.iter().map(|index| records[*index].clone()).collect();
-        let fetched = Handle::current().block_on(self.presentation.archive.fetch(wanted, false))?;
+        let fetched = Handle::current().block_on(self.presentation.archive.fetch(wanted, true))?;
         stubs.into_iter().zip(fetched).for_each(|(index, record)| records[index] = record);
         let all = records.len();
         bytes = truncate(&mut records, target);

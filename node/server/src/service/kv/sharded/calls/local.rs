@@ -14,6 +14,7 @@ use super::super::attempts::Attempts;
 use super::super::read::Source;
 use super::super::{Place, ShardPlane};
 use super::Call;
+use crate::byte_bound::HeldBytes;
 use crate::service::kv::throttle;
 use crate::service::{consistency, limits, status};
 
@@ -47,17 +48,15 @@ impl ShardPlane {
             Place::Elsewhere => return Ok(Served::Elsewhere(None)),
         };
         operation.epoch = epoch.0;
-        // The other operations free space or locks, and must get through when the node is full.
-        let adds_data = matches!(
-            operation.kind,
-            Some(Kind::Update(_) | Kind::Program(_) | Kind::Prepare(_) | Kind::Recall(_) | Kind::SetExpiry(_))
-        );
-        let _held = if adds_data { Some(self.admit(attempts, operation.encoded_len()).await?) } else { None };
+        let held = match operation.kind.as_ref().and_then(operation::put_bytes) {
+            Some(put_bytes) => Some(self.admit(attempts, operation.encoded_len(), put_bytes).await?),
+            None => None,
+        };
         let late = |_| Status::deadline_exceeded("the write did not reach a quorum in time; it may still take effect");
         match tokio::time::timeout(super::TIMEOUT, resident.execute(operation)).await.map_err(late)? {
             Ok(outcome) => {
                 let figures = &self.cluster.figures;
-                if adds_data {
+                if held.is_some() {
                     figures.used(resident.shard(), true, figures.name(std::iter::once(key), &Bytes::new()));
                 }
                 self.unless_blocked(outcome, key).map(Served::Here)
@@ -69,11 +68,11 @@ impl ShardPlane {
     }
 
     /// Reserves a write's memory and waits for the write throttle.
-    async fn admit(&self, attempts: &Attempts<'_>, bytes: usize) -> Result<crate::byte_bound::HeldBytes, Status> {
+    async fn admit(&self, attempts: &Attempts<'_>, bytes: usize, put_bytes: usize) -> Result<HeldBytes, Status> {
         throttle::has_room(&self.local.engine)?;
         limits::fits_memory(bytes, self.enforced_memory)?;
         let held = self.hold(bytes + OVERHEAD_BYTES)?;
-        if let Some(delay) = throttle::charge(&self.local.engine, bytes as u64)? {
+        if let Some(delay) = throttle::charge(&self.local.engine, put_bytes as u64)? {
             throttle::wait(&self.local.engine, delay, attempts.deadline).await?;
         }
         Ok(held)

@@ -36,6 +36,11 @@ const NEGOTIATION: Duration = Duration::from_secs(5);
 /// The memory of a lock besides its keys and value.
 const LOCK_OVERHEAD_BYTES: usize = 512;
 
+/// The size of a lock's record besides its keys and value.
+const LOCK_FRAMING_BYTES: usize = 64;
+/// A snapshot carries all locks of its shard in one message.
+const MAX_LOCK_BYTES: usize = 66 << 20;
+
 /// The keys of a call, and whether it may change them.
 fn extent(call: &Call) -> Result<(KeyRange, Access), Status> {
     let (keys, access) = match call {
@@ -111,8 +116,12 @@ impl ShardPlane {
         let anchor = operation::keys_of(&update).min().cloned().unwrap_or_default();
         let outcome = match self.execute(operation::new(Kind::Update(update.clone()), request)).await {
             Err(Failure::SpansShards(_)) => {
-                let locks = operation::keys_of(&update).count() * (anchor.len() + LOCK_OVERHEAD_BYTES);
-                self.commit(prost::Message::encoded_len(&update) + locks, update, request).await?
+                let keys = operation::keys_of(&update);
+                let names: usize = keys.clone().map(|key| key.len() + anchor.len() + LOCK_FRAMING_BYTES).sum();
+                let stored = prost::Message::encoded_len(&update) + names;
+                limits::at_most("a batch across shards", "bytes of locks", stored, MAX_LOCK_BYTES)?;
+                let memory = stored + keys.count() * LOCK_OVERHEAD_BYTES;
+                self.commit(memory, update, request).await?
             }
             result => result.map_err(status_of)?,
         };
