@@ -23,6 +23,8 @@ pub(crate) struct Evidence {
     pub(crate) attested: Option<Checkpoint>,
     /// For each seat, the attested checkpoint that it contradicts.
     pub(crate) contradicted: [Option<Checkpoint>; VALIDATORS],
+    /// The height that each seat reported last.
+    pub(crate) heights: [u64; VALIDATORS],
     /// Unverified.
     pub(crate) closing_certificates: Vec<Bytes>,
 }
@@ -32,6 +34,9 @@ impl Evidence {
     fn update(&mut self, membership: &Membership, attestations: &[Attestation]) {
         let mut heights: BTreeMap<u64, BTreeMap<usize, &Checkpoint>> = BTreeMap::new();
         for (seat, attestation) in attestations.iter().enumerate() {
+            if let Some(latest) = attestation.checkpoints.first() {
+                self.heights[seat] = latest.height;
+            }
             for checkpoint in &attestation.checkpoints {
                 heights.entry(checkpoint.height).or_default().insert(seat, checkpoint);
             }
@@ -61,7 +66,7 @@ fn repeated<T: PartialEq>(mut items: impl Iterator<Item = T> + Clone) -> Option<
     }
 }
 
-/// This validator's latest checkpoints, and the one at `height`.
+/// This validator's latest checkpoints, and the one at `height`. Newest first.
 pub(crate) fn own(validator: &Validator, height: u64) -> Attestation {
     let closing_certificate = validator.closing_certificate.lock().clone();
     let chain = validator.state.chain.borrow();

@@ -45,7 +45,8 @@ impl Block {
         require(writes.len() + reads.len() <= MAX_REQUESTS, "the block has too many requests")?;
         let reads = reads.iter().map(|id| decoding::hash(id).map(RequestId::Read));
         let requests = writes.iter().map(|write| write_id(write).map(RequestId::Write)).chain(reads);
-        let requests = requests.collect::<Result<_, _>>()?;
+        let requests = requests.collect::<Result<Vec<_>, _>>()?;
+        require(requests.iter().collect::<HashSet<_>>().len() == requests.len(), "the block has a request twice")?;
         Ok(Self { digest: sha256(&encoded), encoded, height, parent: decoding::hash(&parent)?, writes, requests, next })
     }
 }
@@ -71,11 +72,12 @@ pub(crate) fn check_grants(write: &Write, membership: &Membership) -> Result<(),
     require(granters.len() >= AGREEING, "a write needs the grants of two validators")
 }
 
-pub(crate) fn check_body(write: &Write, membership: &Membership) -> Result<(), Invalid> {
+pub(crate) fn check_body(write: &Write, membership: &Membership) -> Result<Shipment, Invalid> {
     let body = body(write)?;
     validation::check_write_size(&body.payload)?;
     require(Purpose::Write.verify(membership.cell.as_bytes(), body), "the writer's signature is not valid")?;
-    validation::check_shipment(&shipment(write)?)
+    let shipment = shipment(write)?;
+    validation::check_shipment(&shipment).map(|()| shipment)
 }
 
 fn body(write: &Write) -> Result<&wire::Signed, Invalid> {

@@ -1,6 +1,6 @@
 //! Keeps recent blocks, one file each, for validators that have not applied them yet. Calls block.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ pub(crate) struct BlockStore {
 #[derive(Default)]
 struct Index {
     entries: HashMap<Hash, Entry>,
+    by_height: BTreeSet<(u64, Hash)>,
     bytes: u64,
     cached: VecDeque<Arc<Block>>,
 }
@@ -40,6 +41,7 @@ struct Entry {
 impl Index {
     fn insert(&mut self, digest: Hash, height: u64, size: u64) {
         self.entries.insert(digest, Entry { height, bytes: size + FILE_OVERHEAD });
+        self.by_height.insert((height, digest));
         self.bytes += size + FILE_OVERHEAD;
     }
 }
@@ -95,19 +97,22 @@ impl BlockStore {
 
     /// Removes the oldest blocks below `height` until at most `bytes` remain.
     pub(crate) fn prune(&self, height: u64, bytes: u64) -> Result<()> {
-        let mut blocks: Vec<_> =
-            self.index.lock().entries.iter().map(|(digest, entry)| (entry.height, *digest)).collect();
-        blocks.sort_unstable();
-        blocks
-            .iter()
-            .take_while(|(old, _)| *old < height && self.bytes() > bytes)
-            .try_for_each(|(_, digest)| self.remove(digest))
+        while let Some(digest) = self.next_to_prune(height, bytes) {
+            self.remove(&digest)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn next_to_prune(&self, height: u64, bytes: u64) -> Option<Hash> {
+        let index = self.index.lock();
+        index.by_height.first().filter(|(oldest, _)| *oldest < height && index.bytes > bytes).map(|(_, digest)| *digest)
     }
 
     fn remove(&self, digest: &Hash) -> Result<()> {
         let _writing = self.writing.lock();
         let mut index = self.index.lock();
         let Some(entry) = index.entries.remove(digest) else { return Ok(()) };
+        index.by_height.remove(&(entry.height, *digest));
         index.bytes -= entry.bytes;
         drop(index);
         files::remove(&self.path(entry.height, digest))

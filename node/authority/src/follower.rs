@@ -130,10 +130,13 @@ fn apply(validator: &Validator, block: &Block) -> Result<()> {
 
 /// It frees some more than it must, because each time costs a sync of the engine.
 fn prune(validator: &Validator) -> Result<()> {
-    let limit = validator.options.block_store_bytes;
-    if validator.blocks.bytes() > limit {
-        validator.state.sync()?;
-        validator.blocks.prune(validator.state.height(), limit - limit / 32)?;
+    let (options, applied) = (&validator.options, validator.state.height());
+    let applied_by_all = validator.evidence.borrow().heights.into_iter().fold(applied, u64::min);
+    for (height, limit) in [(applied_by_all, options.block_store_bytes), (applied, options.max_block_store_bytes)] {
+        if validator.blocks.next_to_prune(height, limit).is_some() {
+            validator.state.sync()?;
+            validator.blocks.prune(height, limit - limit / 32)?;
+        }
     }
     Ok(())
 }

@@ -73,7 +73,8 @@ impl Mempool {
     /// The content of a block: the oldest requests that are not in `ordered`.
     pub(crate) fn select(&self, epoch: u64, mut ordered: HashSet<RequestId>) -> wire::Block {
         let (mut block, mut bytes) = (wire::Block::default(), 0);
-        let candidates = self.pending.iter().filter(|pending| pending.epoch == epoch && ordered.insert(pending.id));
+        let waiting = self.pending.iter().filter(|pending| !pending.caller.is_closed());
+        let candidates = waiting.filter(|pending| pending.epoch == epoch && ordered.insert(pending.id));
         for pending in candidates.take(MAX_REQUESTS) {
             bytes += pending.bytes;
             if let RequestId::Read(id) = &pending.id {

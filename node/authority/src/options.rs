@@ -17,14 +17,24 @@ pub struct Options {
     pub directory: PathBuf,
     /// The interval between the blocks of an idle cell. All timeouts of consensus are multiples of it. Default: 1 s.
     pub heartbeat: Duration,
-    /// The size above which applied blocks are deleted. A peer that needs older ones transfers state. Default: 256 MiB.
+    /// The size above which the blocks that all validators have applied are deleted. Default: 256 MiB.
     pub block_store_bytes: u64,
+    /// The size above which the blocks that a peer still needs are deleted too. That peer then transfers state. Default: 4 GiB.
+    pub max_block_store_bytes: u64,
 }
 
 impl Options {
-    /// Options with the default heartbeat and block store size.
+    /// Options with the default heartbeat and block store sizes.
     #[must_use]
     pub const fn new(name: String, cell: String, witness: bool, directory: PathBuf) -> Self {
-        Self { name, cell, witness, directory, heartbeat: Duration::from_secs(1), block_store_bytes: 256 << 20 }
+        Self {
+            name,
+            cell,
+            witness,
+            directory,
+            heartbeat: Duration::from_secs(1),
+            block_store_bytes: 256 << 20,
+            max_block_store_bytes: 4 << 30,
+        }
     }
 }

@@ -47,11 +47,14 @@ impl Voter {
     pub(super) async fn verify(&self, parent: Hash, digest: Hash) -> Result<bool> {
         let Some(height) = self.height_after(parent).await? else { return Ok(digest == parent) };
         let (block, epoch) = (self.obtain(digest).await?, Arc::clone(&self.epoch));
-        let checked =
-            move |validator: &Validator| Ok(check(validator, &epoch, &block, (height, parent)).map(|()| block));
-        match self.validator.blocking(checked).await? {
-            Ok(block) => {
-                while block.next.is_some() && block.next != self.approved_successor() {
+        let candidate = Arc::clone(&block);
+        match self
+            .validator
+            .blocking(move |validator| Ok(check(validator, &epoch, &candidate, (height, parent))))
+            .await?
+        {
+            Ok(stale) => {
+                while !self.is_wanted(&block, &stale) {
                     self.pause().await;
                 }
                 self.store(block).await.map(|()| true)
@@ -109,6 +112,13 @@ impl Voter {
         Ok(requests)
     }
 
+    /// A stale write is ordered only for a client that waits here for its result. A leader could otherwise replay writes until
+    /// they have pushed the blocks that a restarting validator needs out of the block stores.
+    fn is_wanted(&self, block: &Block, stale: &[RequestId]) -> bool {
+        (block.next.is_none() || block.next == self.approved_successor())
+            && stale.iter().all(|id| self.validator.mempool.lock().checked(id, self.epoch.number()).is_some())
+    }
+
     /// The operator tells each validator directly, so a leader cannot change the membership.
     fn approved_successor(&self) -> Option<Membership> {
         self.validator.declared().filter(|next| next.epoch == self.epoch.number() + 1)
@@ -146,14 +156,19 @@ impl Voter {
     }
 }
 
-fn check(validator: &Validator, epoch: &Epoch, block: &Block, place: (u64, Hash)) -> Result<(), Invalid> {
+/// Returns the writes that can never apply and have no caller here. The witness finds none, but every quorum has an honest data validator.
+fn check(validator: &Validator, epoch: &Epoch, block: &Block, place: (u64, Hash)) -> Result<Vec<RequestId>, Invalid> {
     require((block.height, block.parent) == place, "it does not extend its parent")?;
+    let (head, mut stale) = (validator.state.head(), Vec::new());
     for (write, id) in block.writes.iter().zip(&block.requests) {
         let checked = validator.mempool.lock().checked(id, epoch.number());
         if checked.as_ref() != Some(write) {
             block::check_grants(write, &epoch.membership)?;
-            block::check_body(write, &epoch.membership)?;
+            let shipment = block::check_body(write, &epoch.membership)?;
+            if head.as_ref().is_some_and(|head| head.data.positions.have_passed(&shipment)) {
+                stale.push(*id);
+            }
         }
     }
-    Ok(())
+    Ok(stale)
 }

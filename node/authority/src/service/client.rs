@@ -9,6 +9,7 @@ use thermocline_proto::authority::v1::authority_server::Authority;
 use thermocline_proto::authority::v1::{
     Answer, EnrollRequest, GetStatusRequest, Query, ReadRequest, Signed, ValidatorStatus, Write,
 };
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
 
 use super::{Reply, Service};
@@ -34,7 +35,7 @@ impl Authority for Service {
 
     async fn submit(&self, request: Request<Write>) -> Reply<Signed> {
         let write = request.into_inner();
-        let _memory = self.reserve(write.encoded_len())?;
+        let _memory = reserve(&self.write_bytes, write.encoded_len())?;
         let check = |service: &Self| {
             let (id, head) = (block::write_id(&write)?, service.head()?);
             let membership = &head.epoch.membership;
@@ -50,11 +51,12 @@ impl Authority for Service {
 
     async fn read(&self, request: Request<ReadRequest>) -> Reply<Signed> {
         let (_, extensions, ReadRequest { query: encoded }) = request.into_parts();
-        let _memory = self.reserve(encoded.len())?;
-        let Query { ordered, kind, .. } = decoding::bounded(&encoded, &[FETCH], 2 * MAX_VERSIONS)?;
+        let Query { nonce, ordered, kind } = decoding::bounded(&encoded, &[FETCH], 2 * MAX_VERSIONS)?;
         let query = kind.ok_or_else(|| Status::invalid_argument("the query is empty"))?;
         (self.authorize)(&extensions, &query)?;
         check_query(&query)?;
+        require(nonce.len() <= 64, "a nonce has at most 64 bytes")?;
+        let _memory = reserve(&self.read_bytes, encoded.len())?;
         let mut head = self.head()?;
         if ordered {
             let outcome = self.order(RequestId::Read(sha256(&encoded)), None, head.epoch.number()).await?;
@@ -71,11 +73,6 @@ impl Authority for Service {
 }
 
 impl Service {
-    fn reserve(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, Status> {
-        let permit = self.request_bytes.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
-        permit.map_err(|_| Status::resource_exhausted("it has too many requests in progress"))
-    }
-
     async fn order(&self, id: RequestId, write: Option<Write>, epoch: u64) -> Result<Outcome, Status> {
         let outcome = self.validator.mempool.lock().add(id, write, epoch);
         let outcome = outcome.ok_or_else(|| Status::resource_exhausted("its mempool is full"))?;
@@ -86,4 +83,9 @@ impl Service {
             () = tokio::time::sleep(ORDER_TIMEOUT) => Err(Status::unavailable("the cell has halted")),
         }
     }
+}
+
+fn reserve(memory: &Semaphore, bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
+    let permit = memory.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+    permit.map_err(|_| Status::resource_exhausted("it has too many requests in progress"))
 }

@@ -24,8 +24,9 @@ use crate::state::Head;
 const MAX_MEMBERSHIP_BYTES: usize = 16 << 10;
 /// For the requests that are being checked or answered.
 const MAX_THREADS: usize = 8;
-/// For all client requests in progress, including those in the mempool.
-const MAX_REQUEST_BYTES: usize = 48 << 20;
+/// For the requests in progress, including those in the mempool. Users' reads cannot take the share of writes.
+const MAX_WRITE_BYTES: usize = 40 << 20;
+const MAX_READ_BYTES: usize = 16 << 20;
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -38,15 +39,17 @@ pub struct Service {
     validator: Arc<Validator>,
     authorize: Authorize,
     threads: Arc<Semaphore>,
-    request_bytes: Arc<Semaphore>,
+    write_bytes: Arc<Semaphore>,
+    read_bytes: Arc<Semaphore>,
 }
 
 impl Service {
     /// Serves a validator.
     #[must_use]
     pub fn new(validator: Arc<Validator>, authorize: Authorize) -> Self {
-        let [threads, request_bytes] = [MAX_THREADS, MAX_REQUEST_BYTES].map(|limit| Arc::new(Semaphore::new(limit)));
-        Self { validator, authorize, threads, request_bytes }
+        let [threads, write_bytes, read_bytes] =
+            [MAX_THREADS, MAX_WRITE_BYTES, MAX_READ_BYTES].map(|limit| Arc::new(Semaphore::new(limit)));
+        Self { validator, authorize, threads, write_bytes, read_bytes }
     }
 
     /// The service of the client port.

@@ -26,6 +26,11 @@ impl Positions {
         pieces
     }
 
+    /// Whether the shipment can never apply again.
+    pub(crate) fn have_passed(&self, Shipment { start, end, after, .. }: &Shipment) -> bool {
+        self.0[self.overlapping(start, end)].iter().any(|range| range.position > *after)
+    }
+
     /// Moves the shipment's range to `through`. Returns false, and changes nothing, unless all of it was at `after`.
     pub(super) fn advance(&mut self, Shipment { start, end, after, through, .. }: &Shipment) -> bool {
         if self.cover(start, end).iter().any(|piece| piece.position != *after) {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use prost::Message;
-use thermocline_authority_client::Error;
 use thermocline_authority_client::signing::{Purpose, sha256};
+use thermocline_authority_client::{Error, Shipped};
 use thermocline_proto::authority::v1::validator_peer_client::ValidatorPeerClient;
 use thermocline_proto::authority::v1::{Frame, Membership, Write};
 use tokio_stream::wrappers::ReceiverStream;
@@ -112,15 +112,17 @@ async fn a_leader_cannot_forge_replay_or_reorder_writes() {
     let forged = smuggle(&cell, granted(shipment(3, vec![put("k", 3, "forged")]), [FAULTY, FAULTY]));
     until("the forged write was refused", || faults(&cell) > 0).await;
     drop(forged);
-    let mut pending = Vec::new();
-    for through in [1, 100] {
-        let write = granted(shipment(through, vec![version(through)]), [1, 2]);
-        // Epoch 0 keeps the honest validator from proposing it.
-        let outcome = cell.validator(1).mempool.lock().add(RequestId::Write(write_id(&write).unwrap()), None, 0);
-        pending.push(smuggle(&cell, write));
-        assert!(!outcome.unwrap().await.unwrap().applied);
-    }
+    // Epoch 0 keeps the honest validator from proposing the write.
+    let watch =
+        |write| cell.validator(1).mempool.lock().add(RequestId::Write(write_id(write).unwrap()), None, 0).unwrap();
+    let [early, replayed] = [100, 1].map(|through| granted(shipment(through, vec![version(through)]), [1, 2]));
+    let (early_outcome, mut replay_outcome) = (watch(&early), watch(&replayed));
+    let _early = smuggle(&cell, early);
+    assert!(!early_outcome.await.unwrap().applied);
+    let _replayed = smuggle(&cell, replayed);
     cell.write(ROUNDS).await;
+    assert!(replay_outcome.try_recv().is_err(), "the replay was ordered");
+    assert_eq!(cell.client.ship(shipment(1, Vec::new())).await.unwrap(), Shipped::Conflict);
     cell.finish(&HONEST).await;
 }
 

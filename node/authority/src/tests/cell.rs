@@ -36,7 +36,7 @@ pub(super) struct Cell {
     pub(super) world: Arc<World>,
     pub(super) membership: Membership,
     pub(super) client: Client,
-    pub(super) block_store_bytes: u64,
+    pub(super) max_block_store_bytes: u64,
     /// The key `k` has the versions from 1 to this.
     pub(super) position: u64,
     processes: Vec<Process>,
@@ -80,7 +80,7 @@ impl Cell {
             world,
             membership,
             client: Client::new(CELL, &addresses, &Dialer::default()).unwrap().with_timeout(TIMEOUT),
-            block_store_bytes: 64 << 20,
+            max_block_store_bytes: 64 << 20,
             position: 0,
             processes: Vec::new(),
             engines: tempfile::tempdir().unwrap(),
@@ -133,7 +133,12 @@ impl Cell {
 
     pub(super) fn start_on(&mut self, seat: usize, records: &Path, directory: PathBuf) {
         let defaults = Options::new(format!("v{seat}"), CELL.to_owned(), seat == WITNESS, directory);
-        let options = Options { heartbeat: HEARTBEAT, block_store_bytes: self.block_store_bytes, ..defaults };
+        let options = Options {
+            heartbeat: HEARTBEAT,
+            block_store_bytes: 128 << 10,
+            max_block_store_bytes: self.max_block_store_bytes,
+            ..defaults
+        };
         let (validator, stop) = (Validator::open(options, engine(records)).unwrap(), CancellationToken::new());
         let service = Service::new(Arc::clone(&validator), |_, _| Ok(()));
         let address = serve(service.admin_routes(Routes::default()), stop.clone());

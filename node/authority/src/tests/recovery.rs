@@ -98,7 +98,7 @@ async fn a_corrupted_row_is_detected_and_the_replica_is_rebuilt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_is_bounded_and_a_validator_behind_it_transfers_only_new_rows() {
     let mut cell = Cell::new();
-    cell.block_store_bytes = 256 << 10;
+    cell.max_block_store_bytes = 256 << 10;
     let mut cell = cell.bootstrap().await;
     cell.write_with(bulk()).await;
     until("seat 0 has the bulk", || cell.validator(0).statistics().changes > 5000).await;
@@ -111,5 +111,18 @@ async fn storage_is_bounded_and_a_validator_behind_it_transfers_only_new_rows() 
     cell.declare(1).await;
     let transferred = cell.validator(0).statistics().transferred_bytes;
     assert!((1..10_000).contains(&transferred), "{transferred}");
+    cell.finish(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_are_kept_for_a_lagging_validator_so_that_it_needs_no_transfer() {
+    let mut cell = Cell::new().bootstrap().await;
+    cell.stop(0).await;
+    cell.write(12).await;
+    cell.stop(1).await;
+    cell.start(0);
+    cell.write(1).await;
+    cell.start(1);
+    until("the blocks are pruned", || cell.validator(2).statistics().block_store_bytes <= 128 << 10).await;
     cell.finish(&ALL).await;
 }

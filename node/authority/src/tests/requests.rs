@@ -15,7 +15,7 @@ fn a_write_needs_two_grants_its_writers_signature_and_valid_changes() {
     let check = |write: &Write| check_grants(write, &membership()).and_then(|()| check_body(write, &membership()));
     let ([a, b, stranger], empty) = ([0, 3, 7].map(signer), || shipment(1, Vec::new()));
     let valid = write(empty(), &[&a, &b]);
-    assert_eq!(check(&valid), Ok(()));
+    assert_eq!(check(&valid), Ok(empty()));
     let (body, with_body) = (valid.body.clone().unwrap(), |body| Write { body: Some(body), ..valid.clone() });
     for (invalid, reason) in [
         (write(empty(), &[&a, &a]), "two validators"),
@@ -39,6 +39,16 @@ fn a_block_of_empty_elements_is_refused_before_it_is_decoded() {
         let refusal = Block::decode(wire::Block { writes, ..Default::default() }.encode_to_vec().into()).unwrap_err();
         assert_eq!(refusal.0, "the message has too many elements");
     }
+}
+
+#[test]
+fn a_block_cannot_be_inflated() {
+    let writes = vec![write(shipment(1, Vec::new()), &[]); 2];
+    let repeating = wire::Block { parent: vec![0; 32].into(), writes, ..Default::default() };
+    assert!(Block::decode(repeating.encode_to_vec().into()).unwrap_err().0.contains("twice"));
+    let mut padded = wire::Block { writes: Vec::new(), ..repeating }.encode_to_vec();
+    prost::encoding::bytes::encode(15, &vec![0_u8; 100], &mut padded);
+    assert!(Block::decode(padded.into()).unwrap_err().0.contains("unknown"));
 }
 
 #[test]

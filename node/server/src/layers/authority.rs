@@ -53,7 +53,7 @@ pub(super) async fn open(context: &Context, config: &AuthorityConfig) -> Result<
     let mut options =
         Options::new(settings.node.clone(), config.cell.clone(), config.witness, settings.root.join(DIRECTORY));
     if let Some(space) = space_of(&settings.root) {
-        options.block_store_bytes = options.block_store_bytes.min(space.total / BLOCK_STORE_DIVISOR);
+        options.max_block_store_bytes = options.max_block_store_bytes.min(space.total / BLOCK_STORE_DIVISOR);
     }
     let records = engine.clone();
     let validator = spawn_blocking(|| Validator::open(options, records)).await??;
