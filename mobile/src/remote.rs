@@ -5,6 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 use thermocline_proto::MAX_VALUE_BYTES;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::{GetRequest, Record, WatchRequest, WatchResponse, WriteRequest, WriteResponse};
@@ -22,6 +23,8 @@ const OPERATION_METADATA: &str = "thermocline-mobile";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pings during a call detect a connection that a change of network has orphaned. An idle device sends none.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// A write gets the time that its upload takes at this rate, on top of the timeout.
+const SLOW_UPLINK_BYTES_PER_SECOND: u64 = 16 << 10;
 /// The feed may deliver the cluster's largest batch in one message.
 const MAX_RESPONSE_BYTES: usize = 9 * MAX_VALUE_BYTES;
 
@@ -51,7 +54,7 @@ impl Remote {
         Ok(Self { nodes, preferred: AtomicUsize::new(0), _thread: thread })
     }
 
-    /// Limits the wait for each response. A sync that makes progress can take longer.
+    /// Limits the wait for each response. A large upload, or a sync that makes progress, can take longer.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.nodes.iter_mut().for_each(|node| node.timeout = timeout);
@@ -112,13 +115,14 @@ impl Node {
     /// Runs a call on the network thread. `block_on` would panic if the caller has a runtime of its own.
     fn wait<T: Send + 'static>(
         &self,
+        timeout: Duration,
         call: impl Future<Output = Result<T, Status>> + Send + 'static,
     ) -> Result<T, Status> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let task = self.runtime.spawn(async move { sender.send(call.await).is_ok() });
-        receiver.recv_timeout(self.timeout).unwrap_or_else(|_| {
+        receiver.recv_timeout(timeout).unwrap_or_else(|_| {
             task.abort();
-            Err(Status::deadline_exceeded(format!("no response within {:?}", self.timeout)))
+            Err(Status::deadline_exceeded(format!("no response within {timeout:?}")))
         })
     }
 
@@ -130,20 +134,24 @@ impl Node {
 impl Transport for Node {
     fn get(&self, operation: Operation, key: Bytes) -> Result<Option<Record>, Status> {
         let (mut kv, request) = (self.kv(), labelled(operation, GetRequest { key, ..GetRequest::default() }));
-        self.wait(async move { Ok(kv.get(request).await?.into_inner().record) })
+        self.wait(self.timeout, async move { Ok(kv.get(request).await?.into_inner().record) })
     }
 
     fn write(&self, operation: Operation, request: WriteRequest) -> Result<WriteResponse, Status> {
         let mut kv = self.kv();
-        self.wait(async move { Ok(kv.write(labelled(operation, request)).await?.into_inner()) })
+        let upload = Duration::from_secs(request.encoded_len() as u64 / SLOW_UPLINK_BYTES_PER_SECOND);
+        self.wait(self.timeout.saturating_add(upload), async move {
+            Ok(kv.write(labelled(operation, request)).await?.into_inner())
+        })
     }
 
     fn watch(&self, request: WatchRequest) -> Result<Feed<'_>, Status> {
         let mut client = WatchClient::new(self.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let response = self.wait(async move { client.watch(labelled(Operation::Pull, request)).await })?;
+        let response =
+            self.wait(self.timeout, async move { client.watch(labelled(Operation::Pull, request)).await })?;
         let mut open = Some(response.into_inner());
         Ok(Box::new(std::iter::from_fn(move || {
-            let next = self.wait(next_progress(open.take()?)).transpose()?;
+            let next = self.wait(self.timeout, next_progress(open.take()?)).transpose()?;
             Some(next.map(|(response, stream)| {
                 open = Some(stream);
                 response

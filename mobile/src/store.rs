@@ -145,28 +145,44 @@ impl Store {
     }
 
     pub(crate) fn sync_over(&self, transport: &dyn Transport, report: &mut SyncReport) -> Result<()> {
-        let Self { database, host, prefix, policy, device_id, syncing } = self;
-        let _syncing = syncing.try_lock().ok_or(Error::SyncInProgress)?;
-        sync::run(sync::Context { database, transport, host: host.as_ref(), prefix, policy, device_id }, report)
+        let _syncing = self.syncing.try_lock().ok_or(Error::SyncInProgress)?;
+        sync::run(self.context(transport), report)
     }
 
-    /// As [`get`](Self::get), but reads an evicted key from the cluster.
+    fn context<'a>(&'a self, transport: &'a dyn Transport) -> sync::Context<'a> {
+        let Self { database, host, prefix, policy, device_id, .. } = self;
+        sync::Context { database, transport, host: host.as_ref(), prefix, policy, device_id }
+    }
+
+    /// As [`get`](Self::get), but reads an evicted key from the cluster. If the key has changed, it receives all changes.
     pub fn fetch(&self, key: impl AsRef<[u8]>, remote: &Remote) -> Result<Option<Vec<u8>>> {
         remote.with_failover(|transport| self.fetch_over(key.as_ref(), transport))
     }
 
     pub(crate) fn fetch_over(&self, key: &[u8], transport: &dyn Transport) -> Result<Option<Vec<u8>>> {
+        let (value, is_newer) = self.read_through(key, transport)?;
+        if is_newer && let Some(_syncing) = self.syncing.try_lock() {
+            // Without the pull, an edit of this value would be based on an older version, and conflict.
+            sync::pull(self.context(transport), &mut SyncReport::default())?;
+            return Ok(self.read_through(key, transport)?.0);
+        }
+        Ok(value)
+    }
+
+    /// Also returns whether the cluster has another version than the store.
+    fn read_through(&self, key: &[u8], transport: &dyn Transport) -> Result<(Option<Vec<u8>>, bool)> {
         let local = self.get(key)?;
         if local != Lookup::Evicted {
-            return Ok(local.into_value());
+            return Ok((local.into_value(), false));
         }
         let record = transport.get(Operation::Fetch, self.prefix.absolute(key));
-        let Some(record) = record.map_err(Error::of_call("fetch an evicted value"))? else { return Ok(None) };
+        let Some(record) = record.map_err(Error::of_call("fetch an evicted value"))? else { return Ok((None, true)) };
         // A value that cannot stay must not evict all others.
         if record.value.len() as u64 <= self.database.max_bytes {
             self.database.write(|sql| records::refill(sql, key, &record.value, record.version))?;
         }
-        Ok(Some(record.value.into()))
+        let (version, _) = self.database.read(|sql| records::get(sql, key, self.host.now_ms()))?;
+        Ok((Some(record.value.into()), version != record.version))
     }
 
     /// The conflict log, oldest entry first. It also holds refused and unconfirmed writes.

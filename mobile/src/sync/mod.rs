@@ -1,4 +1,4 @@
-//! One sync: [`push`] sends the queue, and [`pull`] reads the change feed until it has caught up.
+//! One sync: [`push`] sends the queue, and [`pull()`] reads the change feed until it has caught up.
 //!
 //! Each step is one SQLite transaction, so a sync can be killed anywhere. No lock on the database is held during a call.
 
@@ -7,6 +7,9 @@ mod pull;
 mod push;
 mod resolve;
 
+use tonic::Code;
+
+pub(crate) use self::pull::pull;
 use crate::database::{Database, queue};
 use crate::error::{Error, Result};
 use crate::host::Host;
@@ -28,10 +31,10 @@ pub(crate) struct Context<'a> {
 /// Adds its work to `report`, also if it fails. Only one sync of a database may run at a time.
 pub(crate) fn run(context: Context<'_>, report: &mut SyncReport) -> Result<()> {
     let pushed = push::push(context, report);
-    // A device that may not write still receives changes.
-    if !matches!(pushed, Err(Error::Offline { .. })) {
-        pull::pull(context, report)?;
+    // A device still receives changes if it may not write, or if the cluster is full.
+    if !matches!(&pushed, Err(Error::Offline { source, .. }) if source.code() != Code::ResourceExhausted) {
+        pull(context, report)?;
     }
     report.queued = context.database.read(queue::length)?;
-    pushed
+    pushed?.map_or(Ok(()), Err)
 }

@@ -14,7 +14,7 @@ const ATTEMPTED: &str = "read the change feed";
 const PROGRESS_INTERVAL_MS: u32 = 50;
 
 /// Returns once the records include every write that the cluster acknowledged before the call.
-pub(super) fn pull(context: Context<'_>, report: &mut SyncReport) -> Result<()> {
+pub(crate) fn pull(context: Context<'_>, report: &mut SyncReport) -> Result<()> {
     let Context { database, prefix, .. } = context;
     let failed = Error::of_call(ATTEMPTED);
     let started_ms = context.host.now_ms();

@@ -17,16 +17,16 @@ const MAX_BATCH_BYTES: u64 = 256 << 10;
 /// After so many conflicts, a batch is split, and a single write waits for the next sync.
 const ATTEMPTS: usize = 3;
 
-/// Sends the writes that are queued at the time of the call.
-pub(super) fn push(context: Context<'_>, report: &mut SyncReport) -> Result<()> {
-    let mut pusher = Pusher { context, report, marker_version: None, callback_error: None };
+/// Sends the writes that are queued at the time of the call. Returns the last error that affected only some of them.
+pub(super) fn push(context: Context<'_>, report: &mut SyncReport) -> Result<Option<Error>> {
+    let mut pusher = Pusher { context, report, marker_version: None, deferred_error: None };
     if let Some(interrupted) = context.database.read(batch::in_flight)? {
         pusher.finish(marker::fence(context, &interrupted)?)?;
     }
     for ids in batches(&context.database.read(queue::sizes)?) {
         pusher.deliver(ids)?;
     }
-    pusher.callback_error.map_or(Ok(()), Err)
+    Ok(pusher.deferred_error)
 }
 
 fn batches(sizes: &[(WriteId, u64)]) -> Vec<Vec<WriteId>> {
@@ -50,13 +50,15 @@ enum Rejection {
     Conflict(usize),
     /// The cluster accepted the fence, so it refuses one of the writes and not the device.
     Refused(Status),
+    /// The call failed, but the cluster accepted the fence. The batch may be too large for the link, or its shard may be down.
+    Failed(Status),
 }
 
 struct Pusher<'a> {
     context: Context<'a>,
     report: &'a mut SyncReport,
     marker_version: Option<u64>,
-    callback_error: Option<Error>,
+    deferred_error: Option<Error>,
 }
 
 impl Pusher<'_> {
@@ -67,6 +69,10 @@ impl Pusher<'_> {
                 (Rejection::Conflict(index), _) => ids = self.resolve_conflicts(&writes, index)?,
                 (Rejection::Refused(status), [write]) => return self.set_aside(write, &status),
                 (Rejection::Refused(_), _) => break,
+                (Rejection::Failed(status), _) => {
+                    self.deferred_error = Some(Error::of_call("send queued writes")(status));
+                    return Ok(());
+                }
             }
             if ids.is_empty() {
                 return Ok(());
@@ -92,7 +98,7 @@ impl Pusher<'_> {
                 Some(failed) => Rejection::Conflict(failed.index as usize),
             },
             Err(status) if is_permanent(&status) => Rejection::Refused(status),
-            Err(status) => return Err(Error::of_call("send queued writes")(status)),
+            Err(status) => Rejection::Failed(status),
         };
         // A proxy may have duplicated the request, so a rejection does not prove that no copy is applied.
         let fate = marker::fence(context, &batch)?;
@@ -117,7 +123,7 @@ impl Pusher<'_> {
     /// Returns the writes to send again. The cluster names one failed condition, and a pull reveals the others.
     fn resolve_conflicts(&mut self, writes: &[QueuedWrite], failed: usize) -> Result<Vec<WriteId>> {
         let context = self.context;
-        pull::pull(context, self.report)?;
+        pull(context, self.report)?;
         let now_ms = context.host.now_ms();
         let mut remaining = Vec::new();
         for (index, write) in writes.iter().enumerate() {
@@ -128,7 +134,7 @@ impl Pusher<'_> {
             }
             match resolve::resolve(context, write.id, self.report) {
                 Ok(still_queued) => remaining.extend(still_queued.then_some(write.id)),
-                Err(error @ Error::Callback { .. }) => self.callback_error = Some(error),
+                Err(error @ Error::Callback { .. }) => self.deferred_error = Some(error),
                 Err(error) => return Err(error),
             }
         }

@@ -1,5 +1,7 @@
 //! Syncs in specific situations.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use thermocline_proto::v1::{Record, WatchRequest, WriteRequest, WriteResponse};
 use tonic::Status;
@@ -40,9 +42,13 @@ impl Transport for Intercepted<'_> {
 }
 
 fn sync_without_acknowledgement(store: &Store, cluster: &Cluster) {
-    let lose = |operation, request: &WriteRequest| match operation {
-        Operation::Push => cluster.apply(request, None).and_then(|_| Err(Status::unavailable("lost"))),
-        _ => Ok(()),
+    let offline = Cell::new(false);
+    let lose = |operation, request: &WriteRequest| {
+        if operation == Operation::Push {
+            cluster.apply(request, None)?;
+            offline.set(true);
+        }
+        if offline.get() { Err(Status::unavailable("lost")) } else { Ok(()) }
     };
     assert!(matches!(sync(store, &Intercepted(cluster, &lose)), Err(Error::Offline { .. })));
 }
@@ -167,4 +173,33 @@ fn a_record_expires_while_the_device_is_offline() {
     assert_eq!(store.get("k").unwrap(), value("v"));
     cluster.host.advance(1);
     assert_eq!((store.get("k").unwrap(), store.scan("", None, 9).unwrap()), (Lookup::Absent, vec![]));
+}
+
+#[test]
+fn an_upload_that_always_times_out_blocks_neither_other_writes_nor_the_pull() {
+    let (cluster, store) = device(Options::default());
+    store.put("film", vec![0; 1 << 20]).unwrap();
+    store.put("note", "mine").unwrap();
+    cluster.put("news", "x", 0);
+    let slow = |_, request: &WriteRequest| {
+        if request.conditions[0].key == absolute("film") { Err(Status::deadline_exceeded("slow")) } else { Ok(()) }
+    };
+    assert!(matches!(sync(&store, &Intercepted(&cluster, &slow)), Err(Error::Offline { .. })));
+    assert_eq!((cluster.value("note"), store.get("news").unwrap()), (Some("mine".into()), value("x")));
+
+    cluster.put("news", "y", 0);
+    assert!(sync(&store, &Intercepted(&cluster, &|_, _| Err(Status::resource_exhausted("full")))).is_err());
+    assert_eq!(store.get("news").unwrap(), value("y"));
+    assert_eq!(sync(&store, &cluster).unwrap().pushed, 1);
+}
+
+#[test]
+fn an_edit_of_a_fetched_value_is_based_on_its_version() {
+    let (cluster, store) = device(Options::default().with_max_bytes(10));
+    cluster.put("k", "larger than the cap", 0);
+    sync(&store, &cluster).unwrap();
+    cluster.put("k", "new", 0);
+    assert_eq!(store.fetch_over(b"k", &cluster).unwrap(), Some("new".into()));
+    assert!(store.compare_and_swap("k", Some(b"new"), Some(b"edit")).unwrap());
+    assert_eq!((sync(&store, &cluster).unwrap().conflicts, cluster.value("k")), (0, Some("edit".into())));
 }
