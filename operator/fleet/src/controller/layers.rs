@@ -17,7 +17,7 @@ use crate::layers::archive::Linked;
 use crate::layers::nodes::{self, Nodes};
 use crate::reconcile::{self, Action, Facts, Plan, serves};
 use crate::watch::Watches;
-use crate::{chain, roster};
+use crate::{chain, rebalance, roster};
 
 #[derive(Default)]
 pub(super) struct Layers {
@@ -130,6 +130,7 @@ impl<H: Home> Controller<H> {
         let runs: Vec<_> = active.nodes.values().chain(self.layers.nodes.values()).map(|node| &node.run).collect();
         // A Service name that is taken must not stop the rest of the round.
         self.layers.problem = self.home.publish_layers(&runs).await.err().map(|error| chain(&error));
+        self.layers.cells.observe_hosts(observed, rebalance::policy(active).triggers.node_lost_after);
         self.reconcile_cells(objects, observed).await?;
         for pool in &self.layers.pools(Layer::Edge) | &self.layers.pools(Layer::Authority) {
             let (desired, own) = self.layers.plan(&pool, objects, observed);
@@ -139,7 +140,7 @@ impl<H: Home> Controller<H> {
             plan.actions.extend(own.actions);
         }
         self.replicate_hot_keys(active);
-        self.archive_cold_data(objects, active).await;
+        self.archive_cold_data(objects, active, observed).await;
         Ok(())
     }
 

@@ -10,9 +10,9 @@ use thermocline_proto::v1::archive_client::ArchiveClient;
 use thermocline_proto::v1::{ArchivePolicy, ArchiveStatus};
 use thermocline_security::Dialer;
 
-use super::Controller;
+use super::{Controller, runs, runs_as_declared};
 use crate::desired::Desired;
-use crate::home::Home;
+use crate::home::{Home, Observed};
 use crate::layers::archive::{self, Linked};
 use crate::layers::hot_keys;
 use crate::layers::periodic::Periodic;
@@ -45,9 +45,17 @@ impl<H: Home> Controller<H> {
     }
 
     /// Sends the Active nodes their archive policy, and ends a link whose recall is complete.
-    pub(super) async fn archive_cold_data(&mut self, objects: &[Object], desired: &Desired) {
+    pub(super) async fn archive_cold_data(
+        &mut self,
+        objects: &[Object],
+        desired: &Desired,
+        observed: &BTreeMap<String, Observed>,
+    ) {
         let Some(linked) = Linked::find(&self.memory.rosters, objects) else { return };
-        let policy = linked.policy(is_enabled(desired, Trigger::ColdDataArchive));
+        // A node that has not restarted with the link cannot read archived values.
+        let all_have_link =
+            desired.nodes.keys().all(|node| !runs(observed, node) || runs_as_declared(node, desired, observed));
+        let policy = linked.policy(all_have_link && is_enabled(desired, Trigger::ColdDataArchive));
         let send = |node: &String| set_policy(self.security.dialer.clone(), self.watches.heard_at(node), policy);
         let calls = join_all(desired.nodes.keys().map(send));
         let Some(reports) = self.triggers.archive.poll(ARCHIVE_INTERVAL, calls) else { return };

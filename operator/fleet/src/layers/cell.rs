@@ -90,13 +90,22 @@ impl Cell {
             || self.validators.iter().any(|own| own.name == name && own.is_in(ValidatorPhase::Quarantined))
     }
 
-    /// Whether a validator's disks may be deleted: the other three are healthy, or the cell has not been bootstrapped.
+    /// Whether a validator's disks may be deleted, because the other three are healthy.
     pub(crate) fn can_spare(&self, name: &str) -> bool {
-        let is_new = self.memberships().next().is_none();
-        self.validators.iter().filter(|other| other.name != name).all(|other| match is_new {
-            true => other.report.is_some(),
-            false => other.is_in(ValidatorPhase::Active) && !self.is_quarantined(&other.name),
-        })
+        let mut others = self.validators.iter().filter(|other| other.name != name);
+        others.all(|other| other.is_in(ValidatorPhase::Active) && !self.is_quarantined(&other.name))
+    }
+
+    /// Whether the other three respond and wait for the bootstrap.
+    pub(crate) fn awaits(&self, name: &str) -> bool {
+        let mut others = self.validators.iter().filter(|other| other.name != name);
+        self.memberships().next().is_none() && others.all(|other| other.report.is_some())
+    }
+
+    /// The validator whose key differs between the current membership and `next`.
+    pub(crate) fn rekeyed<'a>(&self, next: &'a Membership) -> Option<&'a str> {
+        let current = self.current()?;
+        next.members.iter().find(|member| !current.members.contains(member)).map(|member| member.name.as_str())
     }
 }
 
@@ -144,7 +153,7 @@ mod tests {
     #[test]
     fn one_new_key_starts_an_epoch_and_more_never_start_another_cell() {
         let next = running(&[1]).wanted().unwrap();
-        assert_eq!(next.epoch, 2);
+        assert_eq!((next.epoch, running(&[1]).rekeyed(&next)), (2, Some("v1")));
         assert_eq!(
             Vec::from_iter(next.members.into_iter().map(|member| member.public_key)),
             ["v0", "new1", "v2", "v3"]
@@ -168,5 +177,8 @@ mod tests {
         assert!(cell.can_spare("v1") && !cell.can_spare("v0"));
         cell.validators[3].report = None;
         assert!(!cell.can_spare("v1"));
+        let mut cell = running(&[1, 2, 3]);
+        cell.validators[0].report = None;
+        assert!(!cell.can_spare("v0"), "it has the last copy");
     }
 }
