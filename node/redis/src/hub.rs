@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -10,10 +11,13 @@ use thermocline_structures::{Reply, glob_matches};
 
 use crate::Statistics;
 use crate::clients::Client;
+use crate::error::{Error, Result};
 use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Pool, Reservation};
 
 /// A subscriber that falls further behind than this, or than half of the pool, is disconnected.
 const MAX_BACKLOG_BYTES: usize = 32 << 20;
+/// The limit on the total [`weight`] of a node's patterns. It bounds the time for which one message holds the hub's lock.
+const MAX_PATTERN_WEIGHT: usize = 16 << 10;
 
 /// The kind of name in a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,17 +112,26 @@ type Subscribers = BTreeMap<u64, Arc<Mailbox>>;
 pub(crate) struct Hub {
     /// By [`Topic`]. One lock gives all subscribers of a node the same order of messages.
     names: Mutex<[BTreeMap<Bytes, Subscribers>; 3]>,
+    /// Changes only under that lock.
+    pattern_weight: AtomicUsize,
     pool: Arc<Pool>,
     statistics: Arc<Statistics>,
 }
 
 impl Hub {
     pub(crate) fn new(pool: Arc<Pool>, statistics: Arc<Statistics>) -> Self {
-        Self { names: Mutex::default(), pool, statistics }
+        Self { names: Mutex::default(), pattern_weight: AtomicUsize::new(0), pool, statistics }
     }
 
-    pub(crate) fn subscribe(&self, topic: Topic, name: Bytes, mailbox: &Arc<Mailbox>) {
-        self.names.lock()[topic as usize].entry(name).or_default().insert(mailbox.client.id, Arc::clone(mailbox));
+    pub(crate) fn subscribe(&self, topic: Topic, name: Bytes, mailbox: &Arc<Mailbox>) -> Result<()> {
+        let names = &mut self.names.lock()[topic as usize];
+        let added = if names.contains_key(&name) { 0 } else { weight(topic, &name) };
+        if self.pattern_weight.load(Ordering::Relaxed) + added > MAX_PATTERN_WEIGHT {
+            return Err(Error::fixed("ERR the node has too many or too complex subscribed patterns"));
+        }
+        self.pattern_weight.fetch_add(added, Ordering::Relaxed);
+        names.entry(name).or_default().insert(mailbox.client.id, Arc::clone(mailbox));
+        Ok(())
     }
 
     pub(crate) fn unsubscribe(&self, topic: Topic, name: &[u8], client: u64) {
@@ -127,6 +140,7 @@ impl Hub {
         subscribers.remove(&client);
         if subscribers.is_empty() {
             names.remove(name);
+            self.pattern_weight.fetch_sub(weight(topic, name), Ordering::Relaxed);
         }
     }
 
@@ -166,4 +180,9 @@ impl Hub {
         }
         receivers
     }
+}
+
+/// A match may repeat the part of a pattern from its first `*` on for every byte of the channel's name.
+fn weight(topic: Topic, name: &[u8]) -> usize {
+    if topic == Topic::Pattern { name.iter().skip_while(|byte| **byte != b'*').count().max(1) } else { 0 }
 }

@@ -75,7 +75,7 @@ impl Frontend {
             tokio::task::spawn_blocking(move || (thermocline_structures::run(&code, now_ms, &mut view), view));
         let (effects, view) = computed.await.map_err(|error| format!("ERR cannot run the command: {error}"))?;
         drop(permit);
-        let (Effects { reply, changes }, used) = (effects?, view.used_versions());
+        let (Effects { reply, changes, .. }, used) = (effects?, view.used_versions());
         let is_valid = if reply.is_empty() {
             // A watched key has changed, whatever has happened since.
             true

@@ -98,7 +98,7 @@ const GROUPS: [(&str, &[Row]); 5] = [
         ("scan", -2, Action::Standalone(Standalone::Scan), "Returns keys in order, each once. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
     ]),
     ("pubsub", &[
-        ("psubscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::Pattern)), ""),
+        ("psubscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::Pattern)), "The distinct patterns of a node may total 16 KiB, each counted from its first `*`."),
         ("publish", 3, Action::Local(Local::Publish), "Counts the subscribers of all reachable nodes."),
         ("pubsub", -2, Action::Local(Local::PubSub), "Covers all reachable nodes, and only the channels that the user may read."),
         ("punsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::Pattern)), ""),
@@ -121,7 +121,7 @@ const GROUPS: [(&str, &[Row]); 5] = [
     ]),
     ("transactions", &[
         ("discard", 1, Action::Control(Control::Discard), ""),
-        ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH`, run after the others have committed."),
+        ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH`, run after the others have committed. The commands share the size limits of one command."),
         ("multi", 1, Action::Control(Control::Multi), ""),
         ("unwatch", 1, Action::Local(Local::Unwatch), ""),
         ("watch", -2, Action::Control(Control::Watch), "A key that is missing at `WATCH` and at `EXEC` counts as unchanged, even if it existed in between."),

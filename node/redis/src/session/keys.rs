@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use thermocline_structures::{Kind, Reply, glob_matches, glob_prefix, type_name};
+use thermocline_structures::{Kind, Reply, glob_prefix, type_name};
 
-use super::{Session, bulks, check_name, count, keyword};
+use super::{Session, bulks, check_name, count, keyword, matching};
 use crate::error::{Error, Result, integer};
 use crate::keyspace::{PAGE_RECORDS, Walk};
 use crate::memory::{ALLOWANCE, ITEM_OVERHEAD};
@@ -43,8 +43,8 @@ impl Session {
         let cursor = str::from_utf8(cursor).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_CURSOR)?;
         let options = ScanOptions::parse(options)?;
         let mut walk = Walk::new(&self.readable_prefix(options.pattern)?, &self.position(cursor).await?);
-        let mut keys = walk.page(&*self.frontend.storage, options.count).await?.unwrap_or_default();
-        keys.retain(|(key, _)| glob_matches(options.pattern, key));
+        let keys = walk.page(&*self.frontend.storage, options.count).await?.unwrap_or_default();
+        let keys = matching(options.pattern, keys).await;
         let keys = match &options.type_name {
             Some(wanted) => self.keys_of_type(keys, wanted).await?,
             None => keys.into_iter().map(|(key, _)| key).collect(),
@@ -100,7 +100,7 @@ impl Session {
             if self.is_over() {
                 return Err(Error::fixed("TRYAGAIN the connection is closing"));
             }
-            page.into_iter().map(|(key, _)| key).filter(|key| glob_matches(pattern, key)).try_for_each(&mut visit)?;
+            matching(pattern, page).await.into_iter().try_for_each(|(key, _)| visit(key))?;
         }
         Ok(())
     }

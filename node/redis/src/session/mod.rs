@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_structures::{Protocol, Reply};
+use thermocline_structures::{Protocol, Reply, glob_matches};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -212,6 +212,21 @@ fn check_name(name: &[u8]) -> Result<()> {
     } else {
         Err(Error::fixed("ERR a channel name or pattern exceeds the limit of 1 KiB"))
     }
+}
+
+/// The items whose names match a pattern. It yields between expensive matches, so that other connections keep running.
+async fn matching<T>(pattern: &[u8], items: Vec<(Bytes, T)>) -> Vec<(Bytes, T)> {
+    const STEPS_PER_YIELD: usize = 1 << 20;
+    let (mut matches, mut steps) = (Vec::new(), 0);
+    for item in items {
+        steps += pattern.len() * item.0.len();
+        if steps > STEPS_PER_YIELD {
+            steps = 0;
+            tokio::task::yield_now().await;
+        }
+        matches.extend(glob_matches(pattern, &item.0).then_some(item));
+    }
+    matches
 }
 
 /// A subcommand or an option in lower case. Anything too long to be one is cut.

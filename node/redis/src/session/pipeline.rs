@@ -150,8 +150,7 @@ impl Session {
             let reply = replies.take();
             let bytes = reply.len();
             self.batching.reply_bytes = self.batching.reply_bytes.max(Some(bytes));
-            // A command may have failed only because the earlier ones used up the limits of the program.
-            if (index > 0 && reply.starts_with(b"-ERR")) || !self.output.try_reserve(bytes) {
+            if (index > 0 && is_limit_error(&reply)) || !self.output.try_reserve(bytes) {
                 drop((reply, replies));
                 return if index > 0 { index } else { self.wait_for_room(bytes).await };
             }
@@ -165,10 +164,13 @@ impl Session {
             (length, Ok(replies)) => (length, replies),
             (length, Err(error)) => return self.fail(length, error),
         };
-        for _ in 0..length {
-            self.output.push_final(&replies.take()).await;
+        let mut replies: Vec<Bytes> = (0..length).map(|_| replies.take()).collect();
+        // A failed command has changed nothing. It can run again in order only if no later one has run.
+        while replies.len() > 1 && replies.pop_if(|reply| is_limit_error(reply)).is_some() {}
+        for reply in &replies {
+            self.output.push_final(reply).await;
         }
-        length
+        replies.len()
     }
 
     fn fail(&mut self, commands: usize, error: Error) -> usize {
@@ -218,6 +220,11 @@ impl Session {
         }
         program
     }
+}
+
+/// Whether a command may have failed only because the earlier ones used up the limits of their program.
+fn is_limit_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"-ERR") && String::from_utf8_lossy(reply).contains(" limit of ")
 }
 
 fn value_bytes(found: &Result<Option<Entry>, Failure>) -> usize {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use thermocline_structures::{Protocol, Reply, glob_matches};
+use thermocline_structures::{Protocol, Reply};
 
-use super::{Session, bulks, check_name, count, keyword};
+use super::{Session, bulks, check_name, count, keyword, matching};
 use crate::clients::Client;
 use crate::error::{Error, Result};
 use crate::hub::Mailbox;
@@ -76,12 +76,13 @@ impl Session {
                 Topic::Channel | Topic::ShardChannel => self.require(Permission::Read(name))?,
             }
         }
-        self.subscriptions.memory.grow(call.args().iter().map(|name| name.len() + SUBSCRIPTION_OVERHEAD).sum())?;
         for name in call.args() {
-            if self.subscriptions.names[topic as usize].insert(name.clone()) {
-                self.frontend.hub.subscribe(topic, name.clone(), &self.subscriptions.mailbox);
-            } else {
-                self.subscriptions.memory.shrink(name.len() + SUBSCRIPTION_OVERHEAD);
+            if !self.subscriptions.names[topic as usize].contains(name) {
+                let (Subscriptions { names, mailbox, memory }, bytes) =
+                    (&mut self.subscriptions, name.len() + SUBSCRIPTION_OVERHEAD);
+                memory.grow(bytes)?;
+                self.frontend.hub.subscribe(topic, name.clone(), mailbox).inspect_err(|_| memory.shrink(bytes))?;
+                names[topic as usize].insert(name.clone());
             }
             self.confirm(topic, call, Reply::Bulk(name.clone()));
         }
@@ -153,7 +154,8 @@ impl Session {
     async fn channels(&self, topic: Topic, pattern: Option<&Bytes>) -> Result<Reply> {
         let pattern = pattern.map_or(&b"*"[..], |pattern| pattern);
         check_name(pattern)?;
-        Ok(bulks(self.census(topic, &[]).await.into_keys().filter(|name| glob_matches(pattern, name))))
+        let channels = self.census(topic, &[]).await.into_iter().collect();
+        Ok(bulks(matching(pattern, channels).await.into_iter().map(|(name, _)| name)))
     }
 
     async fn subscribers(&self, topic: Topic, names: &[Bytes]) -> Result<Reply> {

@@ -84,3 +84,23 @@ async fn a_transaction_that_outgrows_the_pool_is_aborted() {
     let replies = client.call(&format!("MULTI; {commands}EXEC; EXISTS a")).await;
     assert!(replies.contains("-OOM") && replies.ends_with("previous errors.; :0"), "{replies}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_writes_succeed_although_they_exceed_the_limits_of_one_program() {
+    let mut client = Client::of(&start().0);
+    client.call("SETRANGE a 1000000 x").await;
+    let copies: String = (0..50).map(|number| format!("COPY a a{number}; ")).collect();
+    assert_eq!(client.call(&copies).await, [":1"; 50].join("; "));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_patterns_of_a_node_are_limited_by_the_cost_of_matching_them() {
+    let (frontend, _) = start();
+    let [mut first, mut second] = [(); 2].map(|()| Client::of(&frontend));
+    let subscribe = |number: usize| format!("PSUBSCRIBE *{number:01000}; ");
+    assert!(first.call(&(0..16).map(subscribe).collect::<String>()).await.ends_with(":16"));
+    second.refused(&subscribe(16), "-ERR the node has too many").await;
+    assert!(second.call(&subscribe(0)).await.ends_with(":1"));
+    first.call("RESET").await;
+    assert!(second.call(&subscribe(16)).await.ends_with(":2"));
+}

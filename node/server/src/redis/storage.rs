@@ -1,6 +1,7 @@
 //! The cluster's records as the front end's storage.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt;
@@ -9,11 +10,15 @@ use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA};
 use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::Entry;
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use crate::cluster::Cluster;
 use crate::store::Store;
 use crate::telemetry::chain;
+
+const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
@@ -22,7 +27,9 @@ pub(super) struct ClusterStorage {
 
 impl Storage for ClusterStorage {
     fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
-        Box::pin(async { self.store.get(key).await.map(|record| record.map(entry_of)).map_err(failed_read) })
+        Box::pin(async move {
+            retry_overload(|| self.store.get(key.clone())).await.map(|record| record.map(entry_of)).map_err(failed_read)
+        })
     }
 
     fn scan<'a>(
@@ -33,16 +40,17 @@ impl Storage for ClusterStorage {
             if start >= FIRST_OWN_KEY {
                 return Ok(Vec::new());
             }
-            let records = self.store.scan(start, end, reverse, limit, keys_only).await.map_err(failed_read)?;
+            let records =
+                retry_overload(|| self.store.scan(start, end, reverse, limit, keys_only)).await.map_err(failed_read)?;
             Ok(records.into_iter().map(|record| (record.key.clone(), entry_of(record))).collect())
         })
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
         if read_only {
-            Box::pin(self.store.query(keys, code).map_err(failed_read))
+            Box::pin(retry_overload(move || self.store.query(keys.clone(), code.clone())).map_err(failed_read))
         } else {
-            Box::pin(self.store.run(keys, code).map_err(failed_write))
+            Box::pin(retry_overload(move || self.store.run(keys.clone(), code.clone())).map_err(failed_write))
         }
     }
 
@@ -69,6 +77,22 @@ impl Storage for ClusterStorage {
             let route = Box::pin(self.cluster.router.owner(key)).await;
             route.map(|route| route.end).map_err(|error| Failure::Unavailable(chain(&error)))
         })
+    }
+}
+
+/// Repeats a call that was refused before it began. gRPC clients do that themselves, but most Redis clients do not.
+async fn retry_overload<T, F: Future<Output = Result<T, Status>>>(call: impl Fn() -> F) -> Result<T, Status> {
+    let (mut first_refusal, mut backoff) = (None, Duration::from_millis(5));
+    loop {
+        let refusal = match call().await {
+            Err(status) if status.code() == Code::ResourceExhausted => status,
+            result => return result,
+        };
+        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= OVERLOAD_TIMEOUT {
+            return Err(refusal);
+        }
+        sleep(backoff).await;
+        backoff = MAX_BACKOFF.min(backoff * 2);
     }
 }
 
