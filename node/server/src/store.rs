@@ -172,9 +172,12 @@ impl Store {
         Err(Failure::Refused(Status::unavailable("cannot recall the keys from the archive; nothing was written")))
     }
 
-    async fn fetch_and_recall(&self, stubs: Vec<v1::Record>) -> Result<(), Status> {
-        for group in stubs.chunks(STUBS_PER_FETCH) {
-            self.recall(self.archived().fetch(group.to_vec(), false).await?).await?;
+    async fn fetch_and_recall(&self, mut stubs: Vec<v1::Record>) -> Result<(), Status> {
+        while !stubs.is_empty() {
+            let group = stubs[..stubs.len().min(STUBS_PER_FETCH)].to_vec();
+            let fetched = self.archived().fetch_some(group, false).await?;
+            stubs.drain(..fetched.len());
+            self.recall(fetched).await?;
         }
         Ok(())
     }

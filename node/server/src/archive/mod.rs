@@ -36,7 +36,9 @@ use crate::metrics::ArchiveMetrics;
 use crate::store::Store;
 
 /// The shards of a node that ship a page at the same time.
-const CONCURRENT_SHIPMENTS: usize = 8;
+const CONCURRENT_SHIPMENTS: usize = 4;
+/// A shard ships one page for each block of the archive, so the page size bounds its throughput.
+const PAGE_BYTES: usize = 2 << 20;
 
 pub(crate) struct Archiver {
     cluster: Arc<Cluster>,
@@ -62,7 +64,7 @@ impl Archiver {
         let reader = Arc::new(Reader::new(authority.clone(), metrics.clone()));
         store.set_archive(Arc::<Reader>::clone(&reader));
         Ok(Arc::new(Self {
-            feed: Feed::new(Arc::clone(&cluster)),
+            feed: Feed::new(Arc::clone(&cluster)).with_page_bytes(PAGE_BYTES),
             cluster,
             store,
             authority,

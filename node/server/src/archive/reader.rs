@@ -1,6 +1,6 @@
 //! Fetches the values of stubs.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use thermocline_authority_client::{Client, KeyVersion};
 use thermocline_proto::v1::Record;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::promotion::Promotions;
@@ -19,14 +19,13 @@ use crate::store::ArchiveReader;
 const KEYS_PER_FETCH: usize = 512;
 const CONCURRENT_FETCHES: usize = 32;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// After a failure, reads wait only this long. Their clients then get the cause instead of a timeout.
-const OUTAGE_TIMEOUT: Duration = Duration::from_millis(500);
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Reader {
     authority: Client,
     metrics: ArchiveMetrics,
     fetches: Arc<Semaphore>,
-    /// The error of the latest fetch.
+    /// Set from a failed fetch until a probe succeeds. Reads then fail at once, so that clients get the cause instead of a timeout.
     outage: Arc<Mutex<Option<String>>>,
     promotions: Mutex<Promotions>,
 }
@@ -45,7 +44,7 @@ impl Reader {
 
     /// Removes the first stubs, at least one, and returns them with their values.
     pub(super) async fn take_some(&self, stubs: &mut Vec<(Bytes, u64)>) -> Result<Vec<Record>, Status> {
-        let values = self.fetch_some(stubs).await?;
+        let values = self.look_up(stubs).await?;
         self.metrics.count_values("fetched", values.len());
         let record = |((key, version), value): ((Bytes, u64), _)| match value {
             Some(value) => Ok(Record { key, value, version }),
@@ -58,13 +57,10 @@ impl Reader {
     }
 
     /// The values of the first versions, at least one. `None` where the archive lacks a version.
-    pub(super) async fn fetch_some(&self, versions: &[(Bytes, u64)]) -> Result<Vec<Option<Bytes>>, Status> {
+    pub(super) async fn look_up(&self, versions: &[(Bytes, u64)]) -> Result<Vec<Option<Bytes>>, Status> {
         let wanted =
             versions.iter().take(KEYS_PER_FETCH).cloned().map(|(key, version)| KeyVersion { key, version }).collect();
-        let outage = self.outage.lock().clone();
-        let limit = if outage.is_some() { OUTAGE_TIMEOUT } else { 2 * FETCH_TIMEOUT };
-        let late = |_| Err(outage.unwrap_or_else(|| "the Authority layer is overloaded".to_owned()));
-        match timeout(limit, self.fetch_detached(wanted)).await.unwrap_or_else(late) {
+        match self.fetch_detached(wanted).await {
             Ok(values) if (1..=versions.len()).contains(&values.len()) => Ok(values),
             Ok(values) => Err(Status::internal(format!(
                 "the archive returned {} values for {} keys",
@@ -75,33 +71,46 @@ impl Reader {
         }
     }
 
-    /// The fetch outlives its caller, so that it notes the start or the end of an outage.
+    /// The fetch outlives its caller, so that it notes an outage even if the client gives up first.
     async fn fetch_detached(&self, wanted: Vec<KeyVersion>) -> Result<Vec<Option<Bytes>>, String> {
-        let permit = Arc::clone(&self.fetches).acquire_owned().await;
+        self.outage.lock().clone().map_or(Ok(()), Err)?;
+        let permit = timeout(FETCH_TIMEOUT, Arc::clone(&self.fetches).acquire_owned()).await;
+        let permit = permit.map_err(|_| "too many reads are waiting for the Authority layer")?;
         let (authority, outage, errors) =
             (self.authority.clone(), Arc::clone(&self.outage), self.metrics.errors.clone());
         let fetch = tokio::spawn(async move {
-            let values = authority.fetch(wanted).await.map_err(|error| error.to_string()).inspect_err(|_| errors.inc());
-            *outage.lock() = values.as_ref().err().cloned();
-            drop(permit);
-            values
+            let (first, _permit) = (wanted.iter().take(1).cloned().collect(), permit);
+            let values = authority.fetch(wanted).await.map_err(|error| error.to_string());
+            values.inspect_err(|error| {
+                errors.inc();
+                if outage.lock().replace(error.clone()).is_none() {
+                    tokio::spawn(probe(authority, first, Arc::downgrade(&outage)));
+                }
+            })
         });
         fetch.await.map_err(|error| error.to_string())?
     }
 }
 
+/// Repeats a fetch until it succeeds or the reader is gone.
+async fn probe(authority: Client, wanted: Vec<KeyVersion>, outage: Weak<Mutex<Option<String>>>) {
+    while let Some(outage) = outage.upgrade() {
+        if authority.fetch(wanted.clone()).await.is_ok() {
+            *outage.lock() = None;
+            return;
+        }
+        sleep(PROBE_PAUSE).await;
+    }
+}
+
 #[tonic::async_trait]
 impl ArchiveReader for Reader {
-    async fn fetch(&self, mut stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status> {
-        let mut values = Vec::with_capacity(stubs.len());
-        while !stubs.is_empty() {
-            for record in self.take_some(&mut stubs).await? {
-                if heat {
-                    self.promotions.lock().note_read(&record, Instant::now());
-                }
-                values.push(record.value);
-            }
+    async fn fetch_some(&self, mut stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status> {
+        let records = self.take_some(&mut stubs).await?;
+        if heat {
+            let (mut promotions, now) = (self.promotions.lock(), Instant::now());
+            records.iter().for_each(|record| promotions.note_read(record, now));
         }
-        Ok(values)
+        Ok(records.into_iter().map(|record| record.value).collect())
     }
 }

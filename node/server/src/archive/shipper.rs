@@ -119,7 +119,7 @@ impl Archiver {
             if !has_backlog && unsynced.is_none() {
                 shard.wait_for_changes(&cursor).await;
             }
-            let _permit = self.shipping.acquire().await;
+            let permit = self.shipping.acquire().await;
             let page = match &unsynced {
                 Some(span) => self.read(cursor.slice(span), FeedStep::Snapshot).await?,
                 None => self.read(cursor.clone(), FeedStep::Changes).await?,
@@ -129,10 +129,10 @@ impl Archiver {
             {
                 return Ok(());
             }
+            drop(permit);
             cursor.update(&page.cursor);
             if let Some(missing) = &page.missing {
-                // A former leader may have shipped them, after which the spools dropped them.
-                if self.confirmed(missing).await? != confirmed.slice(missing) {
+                if !self.is_lost(&confirmed.slice(missing)).await? {
                     return Ok(());
                 }
                 self.report_resync(missing);
@@ -150,8 +150,14 @@ impl Archiver {
     }
 
     pub(super) async fn read(&self, cursor: Cursor, step: FeedStep) -> Result<Polled, Status> {
-        let poll = Poll { cursor, step, wait: Duration::ZERO, bulk: true, keys_only: false };
-        self.feed.read(poll, Some(self.cluster.book.me()), HISTORY_GRACE).await
+        self.feed.read(bulk_poll(cursor, step), Some(self.cluster.book.me()), Duration::ZERO).await
+    }
+
+    /// Whether the changes after a cursor are really gone. A node that is down may have them, or a former leader may have shipped them.
+    async fn is_lost(&self, cursor: &Cursor) -> Result<bool, Status> {
+        let poll = Poll { keys_only: true, ..bulk_poll(cursor.clone(), FeedStep::Changes) };
+        let is_missing = self.feed.read(poll, None, HISTORY_GRACE).await?.missing.is_some();
+        Ok(is_missing && self.confirmed(&cursor.span()).await? == *cursor)
     }
 
     async fn ship(&self, shipments: Vec<Shipment>, confirmed: &mut Cursor) -> Result<Shipped, Status> {
@@ -180,6 +186,10 @@ impl Archiver {
             "no node has the changes that the archive needs next; it gets a snapshot, without the versions in between"
         );
     }
+}
+
+const fn bulk_poll(cursor: Cursor, step: FeedStep) -> Poll {
+    Poll { cursor, step, wait: Duration::ZERO, bulk: true, keys_only: false }
 }
 
 impl LedShard {

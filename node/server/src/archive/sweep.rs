@@ -7,7 +7,6 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1::{FeedChange, FeedStep};
 use thermocline_proto::v1::{self, ArchiveMode, ArchivePolicy, RecordType};
 use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
-use thermocline_shard::operation::is_expired;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -86,7 +85,7 @@ impl Archiver {
         while let Some(mut records) = self.next_page(&mut rest, RecordType::Plain).await? {
             records.retain(&selects);
             while !records.is_empty() {
-                let values = self.reader.fetch_some(&versions(&records)).await?;
+                let values = self.reader.look_up(&versions(&records)).await?;
                 let pairs = records.drain(..values.len()).zip(values);
                 let same = pairs.filter(|(record, value)| value.as_ref() == Some(&record.value));
                 let same: Vec<_> = same.map(|(record, _)| (record.key, record.version)).collect();
@@ -104,13 +103,14 @@ impl Archiver {
         let shards = self.led_shards();
         // Also lets the last proposals of an archive sweep land.
         sleep(RECALL_INTERVAL).await;
+        let mut result = Ok(());
         for shard in shards {
             if shard.progress.lock().stubs != Some(0) {
-                let found = self.recall(shard.span.clone()).await?;
-                shard.progress.lock().stubs = Some(found);
+                let found = self.recall(shard.span.clone()).await;
+                result = result.and(found.map(|found| shard.progress.lock().stubs = Some(found)));
             }
         }
-        Ok(())
+        result
     }
 
     async fn recall(&self, span: Span) -> Result<u64, Status> {
@@ -147,9 +147,7 @@ impl Archiver {
         let started = Instant::now();
         let mut page = self.read(Cursor::new(span.clone(), UNSYNCED), FeedStep::Snapshot).await?;
         *rest = Span::new(&page.cursor.span().end, &span.end);
-        let now_ms = self.cluster.host.now_millis();
-        page.changes
-            .retain(|record| record.record_type == i32::from(wanted) && !is_expired(record.expires_at_ms, now_ms));
+        page.changes.retain(|record| record.record_type == i32::from(wanted));
         sleep(started.elapsed()).await;
         Ok(Some(page.changes))
     }

@@ -28,10 +28,16 @@ const PAGE_BYTES: usize = 256 << 10;
 #[derive(Clone)]
 pub(crate) struct Feed {
     cluster: Arc<Cluster>,
+    page_bytes: usize,
 }
 
 impl Feed {
     pub(crate) const fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster }
+        Self { cluster, page_bytes: PAGE_BYTES }
+    }
+
+    /// Sets the size of the bulk pages that come from this node.
+    pub(crate) fn with_page_bytes(self, page_bytes: usize) -> Self {
+        Self { page_bytes, ..self }
     }
 }

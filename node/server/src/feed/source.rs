@@ -12,7 +12,7 @@ use thermocline_shard::operation::{api_type, is_expired};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Request, Response, Status};
 
-use super::{Feed, PAGE_BYTES, Poll};
+use super::{Feed, Poll};
 use crate::service::status;
 use crate::telemetry::chain;
 
@@ -54,7 +54,7 @@ impl Source {
 impl Feed {
     pub(super) async fn serve(&self, poll: &Poll) -> Result<FeedPage, Status> {
         if poll.step == FeedStep::History {
-            let (mut cursor, mut page) = (poll.cursor.clone(), empty_page(poll));
+            let (mut cursor, mut page) = (poll.cursor.clone(), self.empty_page(poll));
             self.cluster.journal.read(&mut cursor, u64::MAX, &mut page);
             return Ok(page_of(&cursor, page.into_changes()));
         }
@@ -86,7 +86,7 @@ impl Feed {
 
     async fn changes(&self, source: &Source, poll: &Poll) -> Result<FeedPage, Status> {
         let (arrived, journal) = (Instant::now(), &self.cluster.journal);
-        let (mut cursor, mut page) = (poll.cursor.slice(&source.span), empty_page(poll));
+        let (mut cursor, mut page) = (poll.cursor.slice(&source.span), self.empty_page(poll));
         let (mut heads, deadline, mut next_wakeup) = (source.tail.head(), arrived + poll.wait, arrived);
         while Instant::now() < deadline {
             let head = source.position(heads.borrow_and_update().as_ref())?;
@@ -116,9 +116,10 @@ impl Feed {
         let (reading, _) = source.barrier().await?;
         let (engine, tail, span) =
             (Arc::clone(self.cluster.host.store()), Arc::clone(&source.tail), source.span.clone());
+        let page_bytes = self.page_bytes;
         let read = tokio::task::spawn_blocking(move || {
             let (position, snapshot) = tail.snapshot(&span, || engine.hold_snapshot()).ok_or_else(changed)?;
-            let page = snapshot.and_then(|snapshot| snapshot.confine(span.range()).page(&span.start, PAGE_BYTES));
+            let page = snapshot.and_then(|snapshot| snapshot.confine(span.range()).page(&span.start, page_bytes));
             page.map(|page| (position, page)).map_err(|error| status::of_engine(&error))
         });
         let (position, page) = read.await.map_err(|error| Status::unavailable(chain(&error)))??;
@@ -137,10 +138,14 @@ impl Feed {
         };
         Ok(page_of(&Cursor::new(span, position), live.map(put).collect()))
     }
-}
 
-fn empty_page(poll: &Poll) -> Page {
-    if poll.bulk { Page::new(PAGE_BYTES, poll.keys_only) } else { Page::strict(SMALL_PAGE_BYTES, poll.keys_only) }
+    fn empty_page(&self, poll: &Poll) -> Page {
+        if poll.bulk {
+            Page::new(self.page_bytes, poll.keys_only)
+        } else {
+            Page::strict(SMALL_PAGE_BYTES, poll.keys_only)
+        }
+    }
 }
 
 fn page_of(cursor: &Cursor, changes: Vec<FeedChange>) -> FeedPage {

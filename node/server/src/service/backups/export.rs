@@ -115,7 +115,7 @@ async fn fill_next_stubs(store: &Store, records: &mut VecDeque<TieredRecord>) ->
         .iter()
         .map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version })
         .collect();
-    let fetched = store.archived().fetch(wanted, false).await?;
+    let fetched = store.archived().fetch_some(wanted, false).await?;
     for (stub, fetched) in stubs.into_iter().zip(fetched) {
         (stub.value, stub.rank, stub.reads) = (fetched.value, u32::MAX, 0);
         stub.attributes.record_type = RecordType::Plain;

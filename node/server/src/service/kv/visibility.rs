@@ -45,8 +45,8 @@ impl Filter {
 /// Reads values from the Authority layer.
 #[tonic::async_trait]
 pub(crate) trait ArchiveReader: Send + Sync + 'static {
-    /// The value of each key at its version. Only reads that `heat` may lead to a promotion.
-    async fn fetch(&self, stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status>;
+    /// The values of the first stubs: at least one, and no more after a few MiB. Only reads that `heat` may lead to a promotion.
+    async fn fetch_some(&self, stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status>;
 }
 
 /// The node's archive, if it has one. Cheap to clone.
@@ -60,11 +60,21 @@ impl Archive {
 
     /// The same records with their values.
     pub(crate) async fn fetch(&self, stubs: Vec<v1::Record>, heat: bool) -> Result<Vec<v1::Record>, Status> {
+        let mut records = Vec::with_capacity(stubs.len());
+        while records.len() < stubs.len() {
+            records.extend(self.fetch_some(stubs[records.len()..].to_vec(), heat).await?);
+        }
+        Ok(records)
+    }
+
+    /// The first records with their values: at least one, and no more after a few MiB.
+    pub(crate) async fn fetch_some(&self, stubs: Vec<v1::Record>, heat: bool) -> Result<Vec<v1::Record>, Status> {
         let reader = self.0.get().ok_or_else(|| {
             Status::failed_precondition("the value is archived, but this node has no archive; set spec.archive.pool")
         })?;
-        let values = reader.fetch(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await?;
-        if values.len() != stubs.len() {
+        let values =
+            reader.fetch_some(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await?;
+        if !(1..=stubs.len()).contains(&values.len()) {
             return Err(Status::internal(format!(
                 "the archive returned {} values for {} keys",
                 values.len(),

@@ -228,9 +228,10 @@ impl Reader {
             return Ok((records, bytes, end));
         }
         let wanted = stubs.iter().map(|index| records[*index].clone()).collect();
-        let fetched = Handle::current().block_on(self.presentation.archive.fetch(wanted, true))?;
-        stubs.into_iter().zip(fetched).for_each(|(index, record)| records[index] = record);
+        let fetched = Handle::current().block_on(self.presentation.archive.fetch_some(wanted, true))?;
         let all = records.len();
+        records.truncate(stubs.get(fetched.len()).copied().unwrap_or(all));
+        stubs.into_iter().zip(fetched).for_each(|(index, record)| records[index] = record);
         bytes = truncate(&mut records, target);
         end = if records.len() < all { ChunkEnd::Reseek } else { end };
         Ok((records, bytes, end))

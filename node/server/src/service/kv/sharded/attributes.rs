@@ -60,11 +60,13 @@ impl ShardPlane {
                 _ => {}
             }
         }
-        for group in stubs.chunks(STUBS_PER_FETCH) {
-            let stubs = group.iter().filter_map(|index| results[*index].record.clone()).collect();
-            for (index, record) in group.iter().zip(self.archive.fetch(stubs, true).await?) {
-                results[*index].record = Some(record);
-                size.as_mut().map(|size| size.add(&results[*index..=*index])).transpose()?;
+        while !stubs.is_empty() {
+            let wanted =
+                stubs.iter().take(STUBS_PER_FETCH).filter_map(|index| results[*index].record.clone()).collect();
+            let fetched = self.archive.fetch_some(wanted, true).await?;
+            for (index, record) in stubs.drain(..fetched.len()).zip(fetched) {
+                results[index].record = Some(record);
+                size.as_mut().map(|size| size.add(&results[index..=index])).transpose()?;
             }
         }
         Ok(())

@@ -1,0 +1,59 @@
+//! The archive, against real validators. The node must be built with the feature `authority`.
+
+mod cold;
+mod linearizable;
+mod shipping;
+
+use anyhow::{Result, ensure};
+use layers::{Cluster, NODES, Spec, eventually};
+use serde_json::json;
+use thermocline_client::Authenticated;
+use thermocline_proto::v1::{self, archive_client::ArchiveClient};
+
+const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
+/// Without these, the cell can neither order a block nor answer a read.
+const TWO_VALIDATORS: [&str; 2] = ["ledger-3", "ledger-4"];
+
+/// The size of the fastest tier gives a spool of 16 MiB.
+fn spec() -> Spec {
+    let resources = json!({"limits": {"memory": "512Mi"}});
+    let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}], "resources": resources});
+    Spec::default()
+        .object("StorageTier", "hot", json!({"size": "64Mi"}))
+        .object("StorageTier", "cold", json!({"size": "2Gi"}))
+        .object("StoragePool", "ledger", cell)
+        .pool(json!({"archive": {"pool": "ledger", "coldAfter": "10s"}}))
+}
+
+fn archivers(cluster: &Cluster) -> Result<Vec<ArchiveClient<Authenticated>>> {
+    NODES.iter().map(|node| Ok(ArchiveClient::new(cluster.channel(cluster.admin(node)?)?))).collect()
+}
+
+/// The sum of a series `thermocline_archive_NAME` over the Active nodes.
+fn total(cluster: &Cluster, name: &str) -> Result<usize> {
+    NODES.iter().map(|node| Ok(cluster.metric(node, &format!("thermocline_archive_{name}"))? as usize)).sum()
+}
+
+fn values(cluster: &Cluster, action: &str) -> Result<usize> {
+    total(cluster, &format!("values_total{{action=\"{action}\"}}"))
+}
+
+async fn every_shard(cluster: &Cluster, goal: &str, holds: impl Fn(&v1::ShardArchiveStatus) -> bool) -> Result<()> {
+    eventually(goal, async || {
+        let mut shards = Vec::new();
+        for mut node in archivers(cluster)? {
+            shards.extend(node.get_archive_status(v1::GetArchiveStatusRequest {}).await?.into_inner().shards);
+        }
+        ensure!(!shards.is_empty() && shards.iter().all(&holds), "{shards:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn all_is_shipped(cluster: &Cluster) -> Result<()> {
+    every_shard(cluster, "the archive has caught up", |shard| shard.lag_ms == 0).await?;
+    layers::until("the spools are empty", || {
+        ensure!(total(cluster, "spool_bytes")? == 0);
+        Ok(())
+    })
+}
