@@ -10,6 +10,7 @@ mod copies;
 mod hand;
 mod media;
 mod members;
+mod resp;
 mod stale;
 mod stirring;
 #[path = "../support/mod.rs"]
@@ -129,6 +130,23 @@ async fn transfers_across_shards_keep_the_total_under_kills_partitions_splits_an
     copies::must_be_equal(&hand, &hand.must_come_to_rest().await).await;
     println!("bank: {counts}");
     Minimums(Counts::of([("transfers", 20)])).check(&counts).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-redis runs it"]
+async fn the_redis_port_stays_linearizable_under_kills_partitions_and_shard_changes() {
+    let _alone = ALONE.lock().await;
+    let (members, hosts) = Members::start(4).await;
+    let (hand, stop) = (members.hand.clone(), Arc::new(AtomicBool::new(false)));
+    hand.begin(&hosts).await;
+    assert!(hand.change(hand::FIRST, Change::Split(v1::SplitShard { at: PREFIXES[3].into() })).await);
+    let stirring = tokio::spawn(stirring::stir(hand.clone(), seed(), "redis", Arc::clone(&stop)));
+    let run = run("redis", SHORT_SECONDS, Palette { kills: 2, pauses: 1, pairs: 1, islands: 2, clocks: 1, ..faults() });
+    let (_, _, members) = run.must_be_linearizable(resp::clients(&hosts, 2 * CLIENTS), members).await;
+    stop.store(true, Ordering::SeqCst);
+    println!("redis: {}", stirring.await.unwrap());
+    let _members = members.must_all_serve().await;
+    copies::must_be_equal(&hand, &hand.must_come_to_rest().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,6 +23,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A node that does not say within this whether it serves is asked again later.
 const READINESS: Duration = Duration::from_secs(5);
 
+/// The Redis port of a node in a cluster.
+pub const REDIS_PORT: u16 = 7404;
+
 /// The devices of a node, as folders of its own: its logs, its data.
 pub const DEVICES: [&str; 2] = ["log", "data"];
 
@@ -69,7 +72,8 @@ impl Node {
         let seeds: Vec<String> = seeds.iter().map(|seed| format!("'{seed}'")).collect();
         let seeds = seeds.join(", ");
         let shards = format!(
-            "shards: {{clusterId: histories-1, seeds: [{seeds}], advertise: '{advertise}', source: '{host}'}}\n"
+            "shards: {{clusterId: histories-1, seeds: [{seeds}], advertise: '{advertise}', source: '{host}'}}\n\
+             redis: {{listen: '{host}:{REDIS_PORT}'}}\n"
         );
         Self::start_in(name, host, true, (&format!(", peer: '{host}:7403'"), &shards))
     }
