@@ -1,6 +1,9 @@
 //! Serves a shard call on a replica of this node.
 
+use std::cell::{Cell, OnceCell};
+
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use thermocline_engine::{Engine, EngineError, KeyRange, ScanOptions};
 use thermocline_proto::replica::v1 as wire;
@@ -22,6 +25,11 @@ use crate::service::{consistency, limits, status};
 const PAGE_BYTES: usize = 1 << 20;
 /// The memory of an operation or a record besides its encoding.
 const OVERHEAD_BYTES: usize = 256;
+/// A query that has read this much waits for [`LARGE_QUERY`].
+const LARGE_QUERY_BYTES: usize = 1 << 20;
+
+/// Large queries run one at a time in a process, because each can use tens of MiB.
+static LARGE_QUERY: Mutex<()> = Mutex::new(());
 
 pub(super) enum Served {
     Here(Outcome),
@@ -181,7 +189,8 @@ fn read_page(engine: &Engine, keys: &KeyRange, scan: &wire::ReadPage, now_ms: u6
 
 fn run_query(engine: &Engine, shard: &KeyRange, query: &wire::Program, now_ms: u64) -> Result<Read, EngineError> {
     let snapshot = engine.snapshot()?;
-    let ran = program::run(query, shard, now_ms, &Heating { engine, snapshot })?;
+    let source = Heating { engine, snapshot, read_bytes: Cell::new(0), turn: OnceCell::new() };
+    let ran = program::run(query, shard, now_ms, &source)?;
     Ok((ran.outcome, ran.hidden_until_ms))
 }
 
@@ -189,16 +198,28 @@ fn run_query(engine: &Engine, shard: &KeyRange, query: &wire::Program, now_ms: u
 struct Heating<'a> {
     engine: &'a Engine,
     snapshot: thermocline_engine::Snapshot<'a>,
+    read_bytes: Cell<usize>,
+    turn: OnceCell<MutexGuard<'static, ()>>,
+}
+
+impl Heating<'_> {
+    fn count(&self, records: &[DetailedRecord]) {
+        let bytes: usize = records.iter().map(|record| record.encoded_len() + OVERHEAD_BYTES).sum();
+        self.read_bytes.set(self.read_bytes.get() + bytes);
+        if self.read_bytes.get() > LARGE_QUERY_BYTES {
+            self.turn.get_or_init(|| LARGE_QUERY.lock());
+        }
+    }
 }
 
 impl program::RecordSource for Heating<'_> {
     fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
         // The second read finds its block in the cache.
         self.engine.get(key)?;
-        self.snapshot.record(key)
+        self.snapshot.record(key).inspect(|record| self.count(record.as_slice()))
     }
 
     fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
-        self.snapshot.records(range, reverse, limit)
+        self.snapshot.records(range, reverse, limit).inspect(|records| self.count(records))
     }
 }
