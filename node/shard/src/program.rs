@@ -44,6 +44,8 @@ pub struct Ran {
     pub changes: Vec<Change>,
     /// The latest expiry among the records that were hidden as expired. 0: there was none.
     pub hidden_until_ms: u64,
+    /// The work done, in the steps of [`thermocline_structures::Effects`].
+    pub steps: usize,
 }
 
 /// Runs a program at `now_ms`, in the shard with this range.
@@ -56,13 +58,15 @@ pub fn run(
     now_ms: u64,
     source: &impl RecordSource,
 ) -> Result<Ran, EngineError> {
-    let mut view = View { source, range, now_ms, hidden_until_ms: 0 };
-    let (outcome, changes) = match thermocline_structures::run(&program.code, now_ms, &mut view) {
-        Ok(effects) => (Outcome::Reply(effects.reply), effects.changes.into_iter().map(change_of).collect()),
-        Err(Interruption::Stub) => (stubs_among(&program.keys, source)?, Vec::new()),
+    let mut view = View { source, range, now_ms, hidden_until_ms: 0, records_read: 0 };
+    let (outcome, changes, steps) = match thermocline_structures::run(&program.code, now_ms, &mut view) {
+        Ok(effects) => {
+            (Outcome::Reply(effects.reply), effects.changes.into_iter().map(change_of).collect(), effects.steps)
+        }
+        Err(Interruption::Stub) => (stubs_among(&program.keys, source)?, Vec::new(), view.records_read),
         Err(Interruption::Storage(error)) => return Err(error),
     };
-    Ok(Ran { outcome, changes, hidden_until_ms: view.hidden_until_ms })
+    Ok(Ran { outcome, changes, hidden_until_ms: view.hidden_until_ms, steps })
 }
 
 /// The outcome that lists all stubs among these keys, so that one recall is enough.
@@ -110,12 +114,13 @@ struct View<'a, S> {
     range: &'a KeyRange,
     now_ms: u64,
     hidden_until_ms: u64,
+    /// Stands in for the steps of a program that a stub interrupts.
+    records_read: usize,
 }
 
-impl<S: RecordSource> Records for View<'_, S> {
-    type Error = Interruption;
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Interruption> {
+impl<S: RecordSource> View<'_, S> {
+    fn live(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Interruption> {
+        self.records_read += 1;
         if !self.owns(key) {
             return Ok(None);
         }
@@ -124,9 +129,23 @@ impl<S: RecordSource> Records for View<'_, S> {
                 self.hidden_until_ms = self.hidden_until_ms.max(record.expires_at_ms);
                 Ok(None)
             }
+            found => Ok(found),
+        }
+    }
+}
+
+impl<S: RecordSource> Records for View<'_, S> {
+    type Error = Interruption;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Interruption> {
+        match self.live(key)? {
             Some(record) if record.r#type() == RecordType::Archived => Err(Interruption::Stub),
             found => Ok(found.map(entry_of)),
         }
+    }
+
+    fn metadata(&mut self, key: &[u8]) -> Result<Option<Entry>, Interruption> {
+        Ok(self.live(key)?.map(entry_of))
     }
 
     /// Programs scan only elements, which neither expire nor become stubs.
@@ -141,6 +160,7 @@ impl<S: RecordSource> Records for View<'_, S> {
             return Ok(Vec::new());
         };
         let records = self.source.records(&range, reverse, limit).map_err(Interruption::Storage)?;
+        self.records_read += records.len();
         Ok(records.into_iter().map(|record| (record.key.clone(), entry_of(record))).collect())
     }
 

@@ -27,6 +27,8 @@ impl Error {
         Self::new("ERR changes exceed the limit of 32 MiB; write in smaller parts");
     pub(crate) const TOO_MUCH_WORK: Self =
         Self::new("ERR request exceeds the work limit of 2000000 elements or 256 MB; use a cursor or a smaller range");
+    pub(crate) const TOO_MUCH_MEMORY: Self =
+        Self::new("ERR command exceeds the memory limit of 48 MiB; use a cursor or a smaller range");
     /// Never sent: the program returns the store's own error instead.
     pub(crate) const STORAGE: Self = Self::new("ERR reading a record failed");
 

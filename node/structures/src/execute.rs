@@ -20,13 +20,8 @@ use crate::{Effects, Entry, Protocol, Records, Reply, lookup};
 pub fn run<R: Records>(code: &Bytes, now_ms: u64, records: &mut R) -> Result<Effects, R::Error> {
     let Some(program) = decode(code) else {
         let reply = Bytes::from_static(b"-ERR the program is malformed or has an unknown version\r\n");
-        return Ok(Effects { reply, changes: Vec::new() });
+        return Ok(Effects { reply, ..Effects::default() });
     };
-    for (key, version) in &program.watched {
-        if records.get(key)?.map(|entry| entry.version) != *version {
-            return Ok(Effects::default());
-        }
-    }
     let mut erased = Erased { records, error: None };
     let effects = run_steps(&program, Transaction::new(&mut erased, now_ms, program.seed));
     erased.error.map_or(Ok(effects), Err)
@@ -34,6 +29,15 @@ pub fn run<R: Records>(code: &Bytes, now_ms: u64, records: &mut R) -> Result<Eff
 
 fn run_steps(program: &Decoded, mut tx: Transaction<'_>) -> Effects {
     let mut out = Vec::new();
+    match watches_hold(program, &mut tx) {
+        Ok(true) => {}
+        Ok(false) => return Effects { steps: tx.steps, ..Effects::default() },
+        // Not reported as a conflict, which clients would retry forever.
+        Err(error) => {
+            Reply::from(error).encode(program.protocol, &mut out);
+            return Effects { reply: out.repeat(program.steps.len()).into(), steps: tx.steps, changes: Vec::new() };
+        }
+    }
     for step in &program.steps {
         let result = match step {
             Step::Command(args) => dispatch(&mut tx, args).and_then(|reply| append(&reply, program.protocol, &mut out)),
@@ -51,7 +55,16 @@ fn run_steps(program: &Decoded, mut tx: Transaction<'_>) -> Effects {
             }
         }
     }
-    Effects { reply: out.into(), changes: tx.into_changes() }
+    Effects { reply: out.into(), steps: tx.steps, changes: tx.into_changes() }
+}
+
+fn watches_hold(program: &Decoded, tx: &mut Transaction<'_>) -> error::Result<bool> {
+    for (key, version) in &program.watched {
+        if tx.metadata(key)?.map(|entry| entry.version) != *version {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn dispatch(tx: &mut Transaction<'_>, args: &[Bytes]) -> error::Result<Reply> {
@@ -90,6 +103,10 @@ impl<R: Records> Records for Erased<'_, R> {
 
     fn get(&mut self, key: &[u8]) -> error::Result<Option<Entry>> {
         self.records.get(key).map_err(|error| self.fail(error))
+    }
+
+    fn metadata(&mut self, key: &[u8]) -> error::Result<Option<Entry>> {
+        self.records.metadata(key).map_err(|error| self.fail(error))
     }
 
     fn scan(&mut self, start: &[u8], end: &[u8], reverse: bool, limit: usize) -> error::Result<Vec<(Bytes, Entry)>> {

@@ -32,7 +32,9 @@ pub use command::{Command, commands, lookup};
 pub use error::wrong_type;
 pub use execute::run;
 pub use glob::{glob_matches, glob_prefix};
-pub use layout::{check_key, elements_end, elements_start, generation_prefix, head_of, is_orphan, split_point, type_name};
+pub use layout::{
+    check_key, elements_end, elements_start, generation_prefix, head_of, is_orphan, split_point, type_name,
+};
 pub use number::parse_integer;
 pub use program::{Program, only_deletes};
 pub use records::{Effects, Entry, Kind, Memory, Records};

@@ -88,7 +88,8 @@ impl Program {
 
 /// Whether a program does nothing but delete keys.
 pub fn only_deletes(code: &Bytes) -> bool {
-    let is_delete = |name: &Bytes| ["del", "unlink", "getdel"].iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes()));
+    let is_delete =
+        |name: &Bytes| ["del", "unlink", "getdel"].iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes()));
     decode(code).is_some_and(|program| {
         program.steps.iter().all(|step| match step {
             Step::Command(args) => args.first().is_some_and(is_delete),

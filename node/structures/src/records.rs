@@ -44,6 +44,11 @@ pub trait Records {
     /// Reads one record.
     fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error>;
 
+    /// As [`get`](Self::get), but may leave out the value of a plain record, so an archived one need not be fetched.
+    fn metadata(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error> {
+        self.get(key)
+    }
+
     /// Reads the first `limit` records of `[start, end)`, or the last ones in descending order if `reverse` is set.
     /// Returns fewer only if the range has no more.
     fn scan(
@@ -65,6 +70,8 @@ pub struct Effects {
     pub reply: Bytes,
     /// The records to write or delete atomically, in key order, each key once.
     pub changes: Vec<(Bytes, Option<Entry>)>,
+    /// The work done, including that of failed commands: one step per element, and one per 128 bytes.
+    pub steps: usize,
 }
 
 /// Records in memory, for tests and for programs without keys. It has no clock and hides nothing.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::error::{Error, Result, ensure};
 use crate::limits::{
-    BYTES_PER_STEP, CHANGE_OVERHEAD_BYTES, MAX_CHANGE_BYTES, MAX_KEY_BYTES, MAX_STEPS, MAX_VALUE_BYTES,
+    BYTES_PER_STEP, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_CHANGE_BYTES, MAX_HELD_BYTES, MAX_KEY_BYTES,
+    MAX_STEPS, MAX_VALUE_BYTES,
 };
 use crate::mix::{Random, mix};
 use crate::records::range;
@@ -21,7 +22,9 @@ pub(crate) struct Transaction<'a> {
     overlay_bytes: usize,
     /// The overlay's previous entry for each write since the savepoint.
     undo: Vec<(Bytes, Option<Change>)>,
-    steps: usize,
+    pub steps: usize,
+    /// The memory that the current command holds.
+    held_bytes: usize,
     pub now_ms: i64,
     pub random: Random,
 }
@@ -41,6 +44,7 @@ impl<'a> Transaction<'a> {
             overlay_bytes: 0,
             undo: Vec::new(),
             steps: 0,
+            held_bytes: 0,
             now_ms: i64::try_from(now_ms).unwrap_or(i64::MAX),
             random: Random(mix(mix(seed) ^ now_ms)),
         }
@@ -57,6 +61,21 @@ impl<'a> Transaction<'a> {
         ensure(self.steps.saturating_add(elements) <= MAX_STEPS, Error::TOO_MUCH_WORK)
     }
 
+    /// Counts data that stays in memory until the command ends.
+    pub(crate) fn hold(&mut self, elements: usize, bytes: usize) -> Result<()> {
+        let added = elements.saturating_mul(HELD_OVERHEAD_BYTES).saturating_add(bytes);
+        self.held_bytes = self.held_bytes.saturating_add(added);
+        ensure(self.held_bytes <= MAX_HELD_BYTES, Error::TOO_MUCH_MEMORY)
+    }
+
+    /// Runs a read whose data the caller drops before it reads more.
+    pub(crate) fn transient<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.held_bytes;
+        let result = read(self);
+        self.held_bytes = before;
+        result
+    }
+
     pub(crate) fn owns(&self, key: &[u8]) -> bool {
         self.records.owns(key)
     }
@@ -68,6 +87,19 @@ impl<'a> Transaction<'a> {
             None if key.len() > MAX_KEY_BYTES => None,
             None => self.records.get(key)?,
         };
+        let bytes = entry.as_ref().map_or(0, |entry| entry.value.len());
+        self.charge(0, bytes)?;
+        self.hold(0, bytes)?;
+        Ok(entry)
+    }
+
+    /// Reads a record for its existence, version, type or expiry. The value of a string may be missing.
+    pub(crate) fn metadata(&mut self, key: &[u8]) -> Result<Option<Entry>> {
+        self.charge(1, key.len())?;
+        if let Some(change) = self.overlay.get(key) {
+            return Ok(change.clone());
+        }
+        let entry = self.records.metadata(key)?;
         self.charge(0, entry.as_ref().map_or(0, |entry| entry.value.len()))?;
         Ok(entry)
     }
@@ -125,10 +157,12 @@ impl<'a> Transaction<'a> {
     /// Keeps the changes made so far.
     pub(crate) fn savepoint(&mut self) {
         self.undo.clear();
+        self.held_bytes = 0;
     }
 
     /// Discards the changes since the last savepoint.
     pub(crate) fn roll_back(&mut self) {
+        self.held_bytes = 0;
         while let Some((key, previous)) = self.undo.pop() {
             self.replace(&key, previous);
         }

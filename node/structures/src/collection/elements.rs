@@ -46,6 +46,10 @@ impl Collection {
         self.set_element(tx, subkey, (!items.is_empty()).then(|| encode_items(Vec::new(), items)))
     }
 
+    pub(super) fn max_page_records(&self) -> usize {
+        (MAX_PAGE_BYTES / self.header.largest.max(1) as usize).clamp(1, MAX_PAGE_RECORDS)
+    }
+
     /// Calls `visit` with the number in each subkey, the rest of the subkey and the value, until it returns `false`.
     /// Pages start at `expected` records and double.
     pub(super) fn walk(
@@ -54,17 +58,17 @@ impl Collection {
         subkeys: Range<&[u8]>,
         reverse: bool,
         expected: usize,
-        mut visit: impl FnMut(u64, Bytes, Bytes) -> Result<bool>,
+        mut visit: impl FnMut(&mut Transaction<'_>, u64, Bytes, Bytes) -> Result<bool>,
     ) -> Result<()> {
         let (mut start, mut end) = (self.element_key(subkeys.start), self.element_key(subkeys.end));
-        let max_limit = (MAX_PAGE_BYTES / self.header.largest.max(1) as usize).clamp(1, MAX_PAGE_RECORDS);
+        let max_limit = self.max_page_records();
         let mut limit = expected.clamp(1, max_limit);
         let number_at = self.key.len() + ELEMENT_OVERHEAD_BYTES + 1;
         while start < end {
             let page = tx.page(&start, &end, reverse, limit)?;
             for (key, value) in page.records {
                 let (number, rest) = key.get(number_at..).and_then(<[u8]>::split_first_chunk).ok_or(Error::CORRUPT)?;
-                if !visit(u64::from_be_bytes(*number), key.slice_ref(rest), value)? {
+                if !visit(tx, u64::from_be_bytes(*number), key.slice_ref(rest), value)? {
                     return Ok(());
                 }
             }

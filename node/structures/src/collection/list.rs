@@ -12,7 +12,6 @@ use crate::transaction::Transaction;
 const TAG: u8 = b'l';
 /// The first page of a search, which often ends near its start.
 const SEARCH_PAGE: usize = 16;
-const MAX_SEARCH_PAGE: usize = 1024;
 /// The approximate size of a change without its value.
 const DELETION_BYTES: usize = 100;
 
@@ -32,7 +31,8 @@ impl Collection {
             found.extend(self.get_element(tx, &self.subkey_at(range.start))?);
         } else {
             let (start, end) = (self.subkey_at(range.start), self.subkey_at(range.end));
-            self.walk(tx, &start[..]..&end[..], false, range.len(), |_, _, element| {
+            self.walk(tx, &start[..]..&end[..], false, range.len(), |tx, _, _, element| {
+                tx.hold(1, element.len())?;
                 found.push(element);
                 Ok(found.len() < range.len())
             })?;
@@ -52,14 +52,16 @@ impl Collection {
         let (len, depth) = (self.len(), depth.min(self.len()));
         let (mut found, mut searched) = (Vec::new(), 0);
         while searched < depth && found.len() < window.skip.saturating_add(window.take) {
-            let next = depth.min(searched + searched.clamp(SEARCH_PAGE, MAX_SEARCH_PAGE));
+            let next = depth.min(searched + searched.max(SEARCH_PAGE).min(self.max_page_records()));
             let range = if window.reverse { len - next..len - searched } else { searched..next };
-            let page = self.slice(tx, range.clone())?;
+            let page = tx.transient(|tx| self.slice(tx, range.clone()))?;
             let matches = range.zip(page).filter(|(_, candidate)| candidate == element).map(|(index, _)| index);
             found.extend(Window { reverse: window.reverse, ..Window::ALL }.apply(matches.collect()));
             searched = next;
         }
-        Ok(Window { reverse: false, ..window }.apply(found))
+        let found = Window { reverse: false, ..window }.apply(found);
+        tx.hold(found.len(), 0)?;
+        Ok(found)
     }
 
     /// Replaces the elements in `range`. If the length changes, the shorter side of the list is moved.

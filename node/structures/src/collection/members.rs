@@ -110,7 +110,8 @@ impl Collection {
             return Ok((0, self.inline_in_reply_order()));
         }
         let (mut next, mut items) = (0, Vec::new());
-        self.walk(tx, &numbered(TAG, cursor)[..]..&[TAG + 1], false, count, |hash, _, bucket| {
+        self.walk(tx, &numbered(TAG, cursor)[..]..&[TAG + 1], false, count, |tx, hash, _, bucket| {
+            tx.hold(1, bucket.len())?;
             items.extend(decode_items(bucket)?);
             if items.len() >= count {
                 next = hash.saturating_add(1);
@@ -144,7 +145,7 @@ impl Collection {
     pub(crate) fn sample_with_repeats(&self, tx: &mut Transaction<'_>, count: usize) -> Result<Vec<Item>> {
         let pool = self.pool(tx, count)?;
         let count = if pool.is_empty() { 0 } else { count };
-        tx.check_budget(count)?;
+        tx.hold(count, 0)?;
         tx.charge(count, 0)?;
         Ok((0..count).filter_map(|_| pool.get(tx.random.below(pool.len())).cloned()).collect())
     }

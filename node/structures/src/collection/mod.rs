@@ -14,7 +14,7 @@ pub(crate) use sorted::{Position, Score, Window};
 
 use crate::error::{Error, Result, ensure};
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
-use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES};
+use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES, MAX_UNSPILLED_ELEMENTS};
 use crate::transaction::Transaction;
 use crate::wire::{put_bytes, take_bytes};
 use crate::{Entry, Kind};
@@ -61,6 +61,9 @@ impl Collection {
     pub(crate) fn decode(tx: &mut Transaction<'_>, key: &Bytes, mut head: Entry) -> Result<Self> {
         ensure(head.kind == Kind::Collection, Error::WRONG_TYPE)?;
         let header = Header::decode(&mut head.value).ok_or(Error::CORRUPT)?;
+        if header.generation.is_none() {
+            tx.hold(header.len, 0)?;
+        }
         let inline = decode_items(head.value)?;
         tx.charge(inline.len() / 4, 0)?;
         ensure(inline.len() == if header.generation.is_some() { 0 } else { header.len }, Error::CORRUPT)?;
@@ -77,7 +80,7 @@ impl Collection {
         expires_at_ms: u64,
     ) -> Result<usize> {
         let len = items.len();
-        let changed = len > 0 || tx.get(key)?.is_some();
+        let changed = len > 0 || tx.metadata(key)?.is_some();
         let header = Header { len, ..Header::empty(of) };
         Self { header, inline: items, expires_at_ms, changed, ..Self::empty(key, of) }.save(tx)?;
         Ok(len)
@@ -136,6 +139,10 @@ impl Collection {
         if self.scores_stale && self.common_score().is_none() {
             self.narrow_scores(tx)?;
         }
+        ensure(
+            self.inline.len() <= MAX_UNSPILLED_ELEMENTS,
+            Error::new("ERR a collection under this key is limited to 65536 elements, because it must stay one record"),
+        )?;
         let value = encode_items(self.header.encode(), &self.inline);
         tx.put(&self.key, Entry::new(Kind::Collection, value, self.expires_at_ms))
     }

@@ -113,7 +113,12 @@ impl Collection {
         window: Window,
     ) -> Result<Vec<Position>> {
         let mut found = Vec::new();
-        self.visit(tx, range, window, |position| found.push(position))?;
+        self.visit(tx, range, window, |tx, position| {
+            // A member is a slice of its index key, which it keeps alive.
+            tx.hold(1, self.key.len() + position.member.len())?;
+            found.push(position);
+            Ok(())
+        })?;
         Ok(found)
     }
 
@@ -123,7 +128,10 @@ impl Collection {
             return Ok(self.len());
         }
         let mut count = 0;
-        self.visit(tx, range, Window::ALL, |_| count += 1)?;
+        self.visit(tx, range, Window::ALL, |_, _| {
+            count += 1;
+            Ok(())
+        })?;
         Ok(count)
     }
 
@@ -160,7 +168,7 @@ impl Collection {
         tx: &mut Transaction<'_>,
         range: &Range<Position>,
         window: Window,
-        mut emit: impl FnMut(Position),
+        mut emit: impl FnMut(&mut Transaction<'_>, Position) -> Result<()>,
     ) -> Result<()> {
         if window.take == 0 || window.skip >= self.len() {
             return Ok(());
@@ -174,8 +182,7 @@ impl Collection {
             let mut found = all.collect::<Result<Vec<_>>>()?;
             found.retain(|position| range.contains(position));
             found.sort();
-            window.apply(found).into_iter().for_each(emit);
-            return Ok(());
+            return window.apply(found).into_iter().try_for_each(|position| emit(tx, position));
         }
         let extent = self.extent();
         let start = (&range.start).max(&extent.start).subkey();
@@ -183,12 +190,12 @@ impl Collection {
         let mut end = (&range.end).min(&extent.end).subkey();
         end.push(0);
         let (wanted, mut seen) = (window.skip..window.skip.saturating_add(window.take), 0);
-        self.walk(tx, &start[..]..&end[..], window.reverse, wanted.end, |score, prefix, bucket| {
+        self.walk(tx, &start[..]..&end[..], window.reverse, wanted.end, |tx, score, prefix, bucket| {
             for member in indexed_members(prefix, bucket, window.reverse)? {
                 let position = Position { score: Score(score), member };
                 if range.contains(&position) {
                     if wanted.contains(&seen) {
-                        emit(position);
+                        emit(tx, position)?;
                     }
                     seen += 1;
                 }

@@ -14,7 +14,6 @@ use crate::command::MovableKeys::CountedAt;
 use crate::command::{Command, read, write};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
-use crate::limits::MAX_INLINE_ELEMENTS;
 use crate::transaction::Transaction;
 
 pub(super) const SET_COMMANDS: &[Command] = &[
@@ -88,13 +87,9 @@ impl Input {
 }
 
 fn open(tx: &mut Transaction<'_>, keys: &[Bytes], of: Type) -> Result<Vec<Input>> {
-    let inputs = keys.iter().map(|key| {
-        let collection = Collection::open_any(tx, key, of, &[Type::Set])?;
-        // All inputs stay in memory at once.
-        tx.charge(collection.len().min(MAX_INLINE_ELEMENTS), 0)?;
-        Ok(Input { collection, weight: 1.0 })
-    });
-    inputs.collect()
+    keys.iter()
+        .map(|key| Ok(Input { collection: Collection::open_any(tx, key, of, &[Type::Set])?, weight: 1.0 }))
+        .collect()
 }
 
 fn combine(

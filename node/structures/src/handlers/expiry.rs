@@ -92,7 +92,7 @@ fn expire(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Re
 }
 
 fn ttl(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Reply> {
-    let Some(entry) = tx.get(args.bytes()?)? else { return Ok(Reply::Integer(-2)) };
+    let Some(entry) = tx.metadata(args.bytes()?)? else { return Ok(Reply::Integer(-2)) };
     let Some(deadline) = deadline_of(&entry) else { return Ok(Reply::Integer(-1)) };
     let millis = (deadline - time.origin(tx.now_ms)).max(0);
     Ok(Reply::Integer(millis.saturating_add(time.unit_ms / 2) / time.unit_ms))

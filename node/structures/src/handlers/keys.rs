@@ -25,7 +25,7 @@ pub(super) const COMMANDS: &[Command] = &[
 fn del(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
     let mut deleted = 0;
     for key in args.rest {
-        if tx.get(key)?.is_some() {
+        if tx.metadata(key)?.is_some() {
             tx.delete(key)?;
             deleted += 1;
         }
@@ -34,11 +34,11 @@ fn del(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
 }
 
 fn exists(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
-    args.rest.iter().map(|key| Ok(i64::from(tx.get(key)?.is_some()))).sum::<Result<_>>().map(Reply::Integer)
+    args.rest.iter().map(|key| Ok(i64::from(tx.metadata(key)?.is_some()))).sum::<Result<_>>().map(Reply::Integer)
 }
 
 fn type_of(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    Ok(Reply::Status(tx.get(args.bytes()?)?.map_or("none", |entry| type_name(entry.kind, &entry.value))))
+    Ok(Reply::Status(tx.metadata(args.bytes()?)?.map_or("none", |entry| type_name(entry.kind, &entry.value))))
 }
 
 fn rename(tx: &mut Transaction<'_>, mut args: Args<'_>, replace: bool) -> Result<bool> {
@@ -67,7 +67,7 @@ fn copy(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 
 /// Copies a value with its expiry. Returns `false` if `to` exists and may not be replaced.
 fn duplicate(tx: &mut Transaction<'_>, from: &Bytes, entry: Entry, to: &Bytes, replace: bool) -> Result<bool> {
-    if !replace && tx.get(to)?.is_some() {
+    if !replace && tx.metadata(to)?.is_some() {
         return Ok(false);
     }
     if entry.kind == Kind::Plain {

@@ -30,6 +30,7 @@ fn lcs(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     ensure(!(indexes && length), Error::new("ERR If you want both the length and indexes, please just use IDX."))?;
     let steps = (a.len() + 1).saturating_mul(b.len() + 1) / CELLS_PER_STEP;
     tx.check_budget(steps)?;
+    tx.hold(0, (a.len() + size_of::<u32>()) * b.len())?;
     tx.charge(steps, 0)?;
 
     let pairs = align(&a, &b);

@@ -71,6 +71,7 @@ fn sort(tx: &mut Transaction<'_>, mut args: Args<'_>, may_store: bool) -> Result
     }
     let (elements, copies) = (options.window.apply(elements), options.gets.max(1));
     let bytes: usize = elements.iter().map(Bytes::len).sum();
+    tx.hold(elements.len().saturating_mul(copies - 1), bytes.saturating_mul(copies - 1))?;
     tx.charge(elements.len().saturating_mul(copies), bytes.saturating_mul(copies))?;
     let result = elements.into_iter().flat_map(|element| std::iter::repeat_n(element, copies));
     match options.destination {

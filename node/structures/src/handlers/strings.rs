@@ -94,7 +94,7 @@ fn set(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (deadline, keep_ttl) = (expiry.deadline(tx.now_ms, args.command)?, expiry.flag);
     let previous = match get {
         true => load(tx, key)?,
-        false if keep_ttl || must_exist.is_some() => tx.get(key)?,
+        false if keep_ttl || must_exist.is_some() => tx.metadata(key)?,
         false => None,
     };
     if must_exist == Some(previous.is_none()) {
@@ -157,7 +157,7 @@ fn mset(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
 
 fn msetnx(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
     for [key, _] in args.pairs()? {
-        if tx.get(key)?.is_some() {
+        if tx.metadata(key)?.is_some() {
             return Ok(Reply::Integer(0));
         }
     }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::{Database, NOW_MS, program};
-use crate::{Effects, Entry, Records, check_key, glob_matches, glob_prefix, head_of, run};
+use crate::{Entry, Kind, Records, check_key, glob_matches, glob_prefix, head_of, run};
 
-/// Fails every read, and owns no element keys.
+/// Has a string under every key, but fails every read of a value, and owns no element keys.
 struct Broken;
 
 impl Records for Broken {
@@ -13,6 +13,10 @@ impl Records for Broken {
 
     fn get(&mut self, _: &[u8]) -> Result<Option<Entry>, Self::Error> {
         Err("disk failure")
+    }
+
+    fn metadata(&mut self, _: &[u8]) -> Result<Option<Entry>, Self::Error> {
+        Ok(Some(Entry::new(Kind::Plain, Bytes::new(), 0)))
     }
 
     fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<(Bytes, Entry)>, Self::Error> {
@@ -28,6 +32,10 @@ impl Records for Broken {
 fn plain_sets_read_nothing_and_a_failed_read_aborts_the_program() {
     let run = |script| run(&program(0, script).encode(), NOW_MS, &mut Broken).map(|effects| effects.changes.len());
     assert_eq!(run("SET a 1; SET b 1 EX 5; SETEX c 5 1; MSET d 1 e 1; INCR a"), Ok(5));
+    assert_eq!(run("EXISTS a; TYPE a; TTL a; SETNX a 1; SET a 1 XX; DEL b"), Ok(2));
+    let mut database = Database::default();
+    database.call("SET a 1; SET b 1 EX 5; MSET c 1");
+    assert_eq!(database.memory.reads, 0);
     assert_eq!(run("SET a 1; GET b"), Err("disk failure"));
 }
 
@@ -57,7 +65,8 @@ fn a_watch_sees_a_change_to_one_element() {
     for change in ["HSET h m7 8", "SET absent 1"] {
         let mut changed = database.clone();
         changed.call(change);
-        assert_eq!(run(&watching.encode(), NOW_MS, &mut changed.memory), Ok(Effects::default()));
+        let Ok(effects) = run(&watching.encode(), NOW_MS, &mut changed.memory);
+        assert!(effects.reply.is_empty() && effects.changes.is_empty());
     }
 }
 
@@ -68,9 +77,11 @@ fn each_limit_has_its_own_error() {
     for (script, cause, writes) in [
         ("APPEND big x", "value exceeds", 0),
         ("SETRANGE new 9223372036854775807 x", "value exceeds", 0),
-        ("MGET big big big big big big big big big", "reply exceeds", 0),
+        ("MGET big big big big big big big big big", "memory limit", 0),
+        (&["GET big"; 9].join("; "), "reply exceeds", 0),
+        ("HRANDFIELD h -1999000 WITHVALUES", "memory limit", 0),
         ("COPY big a; COPY big b; COPY big c; COPY big d", "changes exceed", 3),
-        ("SRANDMEMBER s -9223372036854775807", "work limit", 0),
+        ("SRANDMEMBER s -9223372036854775807", "memory limit", 0),
         ("LCS big big", "work limit", 0),
         ("MSET fine 1  1", "empty key", 0),
         (&format!("SET {} 1", "k".repeat(4097)), "key exceeds", 0),
@@ -102,4 +113,25 @@ fn globs_match_without_exponential_backtracking() {
     assert!(!glob_matches(b"a\\*[^b-d]?*z", b"a*cxzz"));
     assert!(!glob_matches(("a*".repeat(100) + "b").as_bytes(), &[b'a'; 1000]));
     assert_eq!(glob_prefix(b"a\\*b[c]*"), b"a*b");
+}
+
+#[test]
+fn watched_keys_count_as_work() {
+    let mut database = Database::default();
+    database.call("SETRANGE big 8000000 x");
+    let mut watching = program(0, "SET a 1; SET b 1");
+    (0..100).for_each(|_| watching.watch("big".into(), Some(1)));
+    let Ok(effects) = run(&watching.encode(), NOW_MS, &mut database.memory);
+    assert_eq!(String::from_utf8_lossy(&effects.reply).matches("work limit").count(), 2);
+    assert!(effects.changes.is_empty() && effects.steps > 2_000_000 && database.memory.reads < 40);
+}
+
+#[test]
+fn a_search_may_pass_more_data_than_a_read_may_hold() {
+    let (mut database, push) = (Database::default(), format!("RPUSH l {}", "x".repeat(7 << 20)));
+    for _ in 0..8 {
+        database.call(&push);
+    }
+    let reply = database.call("LRANGE l 0 -1; RPUSH l last; LPOS l last");
+    assert!(reply.contains("memory limit") && reply.ends_with(":9 :8"), "{reply:.200}");
 }

@@ -22,6 +22,8 @@ use crate::session::{Admission, Election, RequestId, Sessions};
 /// A small operation can write or return megabytes. Once an entry has produced this much, further such operations are sent back for a
 /// retry. Replicas must agree on this number.
 const OUTPUT_BYTES: usize = 8 << 20;
+/// The same limit for the work of programs, which can read much and produce nothing.
+const PROGRAM_STEPS: usize = 500_000;
 
 /// What one operation may read and change.
 struct Scope<'a, S> {
@@ -31,6 +33,8 @@ struct Scope<'a, S> {
     ledger: &'a mut LedgerState,
     sessions: &'a mut Sessions,
     batch: &'a mut Batch,
+    /// The work of the entry's programs so far.
+    steps: &'a mut usize,
     request: Option<RequestId>,
     /// The operation's version.
     version: u64,
@@ -60,15 +64,15 @@ impl<S: ShardStore> Machine<S> {
         if self.jobs.frozen().is_none() {
             self.ledger.advance(entry.wall_ms);
         }
-        let (replica, staged_before, mut replied) = (self.replica, batch.overlay.bytes, 0);
+        let (replica, staged_before, mut replied, mut steps) = (self.replica, batch.overlay.bytes, 0, 0);
         let mut outcomes = Vec::with_capacity(entry.operations.len());
         for (number, operation) in entry.operations.into_iter().enumerate() {
-            let is_over_budget = batch.overlay.bytes - staged_before + replied > OUTPUT_BYTES;
+            let is_over_budget = batch.overlay.bytes - staged_before + replied > OUTPUT_BYTES || steps > PROGRAM_STEPS;
             let outcome = match operation.kind {
                 Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
                 Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
                 _ => self
-                    .operate_one(operation, self.version(index, number), batch)
+                    .operate_one(operation, self.version(index, number), batch, &mut steps)
                     .map_err(|source| MachineError::Store { replica, source })?,
             };
             if let Outcome::Reply(reply) = &outcome {
@@ -84,6 +88,7 @@ impl<S: ShardStore> Machine<S> {
         operation: Operation,
         version: Option<u64>,
         batch: &mut Batch,
+        steps: &mut usize,
     ) -> Result<Outcome, EngineError> {
         let epoch = self.descriptor.as_ref().map_or(0, |descriptor| descriptor.epoch.0);
         let Some(descriptor) = self.descriptor.as_ref().filter(|_| epoch == operation.epoch) else {
@@ -99,7 +104,7 @@ impl<S: ShardStore> Machine<S> {
             (Some(kind), Some(version)) => {
                 let (ledger, sessions) = (&mut self.ledger, &mut self.sessions);
                 let (replica, store) = (self.replica, &*self.store);
-                return Scope { replica, store, range, ledger, sessions, batch, request, version }.run(kind);
+                return Scope { replica, store, range, ledger, sessions, batch, steps, request, version }.run(kind);
             }
         };
         Ok(blocked(obstacle))

@@ -255,3 +255,31 @@ async fn a_read_waits_only_for_the_locks_that_it_found_in_its_range() {
     shard.finish(&transaction, 0);
     assert_eq!(read.await, Some(1000));
 }
+
+/// A program of Redis commands on the key `a`.
+fn redis(lines: &[&'static str]) -> Kind {
+    let mut program = thermocline_structures::Program::new(thermocline_structures::Protocol::Resp2, 0);
+    lines.iter().for_each(|line| program.push(&line.split(' ').map(Bytes::from).collect::<Vec<_>>()));
+    Kind::Program(wire::Program { keys: vec!["a".into()], code: program.encode() })
+}
+
+#[test]
+fn programs_that_read_much_and_write_nothing_do_not_pile_up_in_one_entry() {
+    let mut shard = Shard::begun(MemoryStore::default());
+    shard.run(redis(&["SETRANGE a 8000000 x"]));
+    let outcomes = shard.run_all(vec![redis(&["STRLEN a"; 5]); 3], None);
+    assert!(matches!(outcomes[..2], [Outcome::Reply(_), Outcome::Reply(_)]));
+    assert_eq!(outcomes[2], blocked(Obstacle::Locked));
+    assert_eq!(shard.run(redis(&["STRLEN a"])), Outcome::Reply(":8000001\r\n".into()));
+}
+
+#[test]
+fn only_commands_that_need_the_value_recall_a_stub() {
+    let (_directory, mut shard) = on_disk();
+    let version = shard.version_of(put("a", 5000));
+    shard.version_of(Kind::Archive(listed("a", version)));
+    assert!(matches!(shard.run(redis(&["APPEND a x"])), Outcome::Archived(_)));
+    let outcome = shard.run(redis(&["EXISTS a", "TYPE a", "TTL a", "DEL a"]));
+    assert_eq!(outcome, Outcome::Reply(":1\r\n+string\r\n:5\r\n:1\r\n".into()));
+    assert_eq!(shard.stored("a"), None);
+}

@@ -65,6 +65,7 @@ impl<S: ShardStore> Scope<'_, S> {
 
     pub(super) fn run_program(&mut self, program: &wire::Program) -> Result<Outcome, EngineError> {
         let ran = program::run(program, self.range, self.now_ms(), &self.batch.overlay.over(self.store))?;
+        *self.steps = self.steps.saturating_add(ran.steps);
         Ok(match self.update(Update { conditions: Vec::new(), changes: ran.changes })? {
             Outcome::Done(_) => ran.outcome,
             refusal => refusal,
