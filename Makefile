@@ -16,7 +16,7 @@ RELEASE := $(CARGO) build --locked --release --package thermocline-benches --pac
 
 .PHONY: help bootstrap run test test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
-	test-edge test-redis test-valkey bench-edge \
+	test-authority bench-authority test-edge test-redis test-valkey bench-edge \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
@@ -48,6 +48,17 @@ test-upgrade: bootstrap ## Build the released commit, and roll a loaded cluster 
 test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (3 minutes)
 	@scripts/build
 	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
+
+AUTHORITY := --features thermocline-node/authority,thermocline-layers-tests/authority
+
+test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
+	@scripts/build $(AUTHORITY)
+	@scripts/nextest run --locked --workspace $(AUTHORITY) --lib --test layers --run-ignored all -E \
+		'package(=thermocline-authority) | binary(=layers) & test(/^(authority|archive|demo)::|^pools::authority/) - test(ordered_operations)'
+
+bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
+	@scripts/build --release $(AUTHORITY)
+	@$(CARGO) test --locked --release --workspace $(AUTHORITY) --test layers -- --ignored --nocapture ordered_operations
 
 test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
 	@scripts/build

@@ -29,7 +29,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("thermocline_descriptor.bin"), descriptors.encode_to_vec())?;
     compile_watch(descriptors.clone(), &out.join("watch"))?;
-    for service in descriptors.file.iter_mut().flat_map(|file| &mut file.service).filter(|service| service.name() == "Kv") {
+    for service in
+        descriptors.file.iter_mut().flat_map(|file| &mut file.service).filter(|service| service.name() == "Kv")
+    {
         service.method.retain(|method| method.name() != "Watch");
     }
     tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;

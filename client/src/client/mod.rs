@@ -20,7 +20,10 @@ pub(crate) use part::{Part, Tries};
 
 use crate::{
     AdminClient, Consistency, Durability, Endpoints, EndpointsError, Error, NodeEndpoint, Options, RangeTable, Scan,
-    ScanOptions, ShardRoute, Watch, WatchOptions, connection::{Connection, KvLine}, lines::Lines, request_id::RequestIds,
+    ScanOptions, ShardRoute, Watch, WatchOptions,
+    connection::{Connection, KvLine},
+    lines::Lines,
+    request_id::RequestIds,
 };
 use learn::{Told, ask_first};
 use shards::ShardRouting;

@@ -50,6 +50,7 @@ fn the_commands_are_those_that_scripts_rely_on() {
             "restore",
             "watch",
             "expire",
+            "authority",
         ]
     );
 }

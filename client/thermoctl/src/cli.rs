@@ -3,12 +3,14 @@
 //! [`args::Command`] is public and exhaustive, so a new variant would break programs that match on it. A new command becomes a
 //! variant of [`AnyCommand`] instead.
 
+mod authority;
 mod backup;
-mod watch;
 mod expire;
+mod watch;
 
 use clap::{Args, Parser, Subcommand};
 
+pub use self::authority::{AuthorityArguments, AuthorityCommand, VersionedKey};
 pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments};
 pub use self::expire::ExpireArguments;
 pub use self::watch::WatchArguments;
@@ -46,12 +48,17 @@ pub enum AnyCommand {
     Watch(WatchArguments),
     /// Set or remove a record's expiry
     Expire(ExpireArguments),
+    /// Inspect the Authority layer, and read earlier versions of records
+    Authority(AuthorityArguments),
 }
 
 impl AnyCommand {
     /// Whether the command manages the cluster, as opposed to using its records like an application.
     pub fn is_administrative(&self) -> bool {
         use args::Command::{Bench, Del, Export, Get, Import, Put, Scan};
+        if let Self::Authority(arguments) = self {
+            return matches!(arguments.command, AuthorityCommand::Status);
+        }
         let Self::Base(command) = self else { return !matches!(self, Self::Watch(_) | Self::Expire(_)) };
         !matches!(**command, Put(_) | Get(_) | Del(_) | Scan(_) | Import(_) | Export(_) | Bench(_))
     }

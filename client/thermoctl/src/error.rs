@@ -233,7 +233,7 @@ impl CommandError {
     }
 }
 
-const fn admin_code(code: tonic::Code) -> ExitCode {
+pub(crate) const fn admin_code(code: tonic::Code) -> ExitCode {
     match code {
         tonic::Code::InvalidArgument => ExitCode::Usage,
         tonic::Code::NotFound => ExitCode::NotFound,

@@ -181,7 +181,8 @@ pub fn detailed(key: Bytes, record: thermocline_engine::Record) -> v1::DetailedR
 /// free space or locks, which must get through on a full node.
 #[must_use]
 pub fn put_bytes(kind: &Kind) -> Option<usize> {
-    let of = |update: &Update| update.changes.iter().filter_map(|one| Some(one.key.len() + one.value.as_ref()?.len())).sum();
+    let of =
+        |update: &Update| update.changes.iter().filter_map(|one| Some(one.key.len() + one.value.as_ref()?.len())).sum();
     match kind {
         Kind::Update(update) => Some(of(update)),
         Kind::Prepare(prepare) => prepare.update.as_ref().map(of),

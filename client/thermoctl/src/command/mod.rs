@@ -1,5 +1,6 @@
 //! The commands, one file each. Each takes the context and its own options and returns how it ended.
 
+mod authority;
 mod auxiliary;
 mod backup;
 mod bench;
@@ -72,6 +73,7 @@ pub fn run(arguments: Cli, added: &AddedOptions) -> Ended {
 async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) -> Ended {
     match command {
         AnyCommand::Base(command) => Box::pin(dispatch_base(context, *command, added)).await,
+        AnyCommand::Authority(arguments) => Box::pin(authority::run(context, &arguments)).await,
         AnyCommand::Expire(arguments) => expire::run(context, &arguments).await,
         AnyCommand::Watch(arguments) => Box::pin(watch::run(context, &arguments)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,

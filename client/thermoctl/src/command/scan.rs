@@ -49,7 +49,7 @@ fn line(format: Format, record: &Record, with_value: bool) -> Result<String, Com
 }
 
 /// On one line, whatever the bytes are.
-fn shown(bytes: &[u8]) -> String {
+pub(super) fn shown(bytes: &[u8]) -> String {
     match TextOrBase64::of(bytes) {
         TextOrBase64::Text(text) if text.chars().any(char::is_control) => text.escape_debug().to_string(),
         TextOrBase64::Text(text) => text,

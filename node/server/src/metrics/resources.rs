@@ -77,7 +77,8 @@ impl ResourceMetrics {
         collectors
             .into_iter()
             .flat_map(|collector| collector.collect())
-            .chain(self.security.collect()).chain(self.redis.collect())
+            .chain(self.security.collect())
+            .chain(self.redis.collect())
             .chain(self.expiry.collect())
             .chain(self.watch.collect())
             .chain(self.archive.collect())

@@ -12,12 +12,12 @@ use thermocline_proto::replica::v1::feed_server::FeedServer;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeersServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
-use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::archive_server::ArchiveServer;
 use thermocline_proto::v1::backups_server::BackupsServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
+use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::security_server::SecurityServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
 use thermocline_proto::{DESCRIPTOR_SET, MAX_BACKUP_MESSAGE_BYTES};
@@ -40,11 +40,11 @@ use crate::redis::PeersService;
 use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
-use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
 use crate::service::kv::ShardCallsService;
+use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
+use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::service::records::RecordsService;
 use crate::store::Store;
-use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::{health, http};
 
 /// Calls of one connection that are read at once. What they all hold together is bounded by [`Counted`] while they
@@ -125,7 +125,8 @@ impl Node {
             let resolving = self.running.clone().run_until_cancelled_owned(Arc::clone(&plane).resolve_transactions());
             self.background.spawn(resolving.map(drop));
             let records = RecordsServer::new(RecordsService { plane, store, metrics: Arc::clone(&facade.metrics) });
-            let records = Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
+            let records =
+                Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
         }
         if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store.clone()) {
@@ -155,14 +156,16 @@ impl Node {
             let only_ours = only_for(cluster.id.clone(), cluster.host.node());
             let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
             let calls = ShardCallsServer::new(ShardCallsService { plane, stop: self.running.clone() });
-            let calls = InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
+            let calls =
+                InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
             let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
             let redis = RedisPeersServer::new(PeersService(redis)).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let redis = InterceptedService::new(redis, only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
-            let routes = Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
+            let routes =
+                Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 
@@ -190,8 +193,12 @@ impl Node {
         Acceptor::new(limit, Timeouts::default(), self.facade.metrics.resources.listener(listener), stop.clone())
     }
 
-    pub(super) fn listen<F>(&mut self, acceptor: Acceptor, listener: TcpListener, serve: impl Fn(Connection) -> F + Send + 'static)
-    where
+    pub(super) fn listen<F>(
+        &mut self,
+        acceptor: Acceptor,
+        listener: TcpListener,
+        serve: impl Fn(Connection) -> F + Send + 'static,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
         self.servers.spawn(acceptor.run(listener, serve).map(Ok));

@@ -139,6 +139,17 @@ impl Keyed for v1::ExplainRequest {
     }
 }
 
+impl Keyed for thermocline_proto::authority::v1::query::Kind {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        match self {
+            Self::Positions(_) if caller.rights.admin => Ok(()),
+            Self::Positions(_) => Err(caller.denied("read the archive's positions, which needs admin rights")),
+            Self::Fetch(query) => query.versions.iter().try_for_each(|version| caller.check(Read, &version.key)),
+            Self::History(query) => caller.check(Read, &query.key),
+        }
+    }
+}
+
 impl Caller {
     pub(crate) fn redact_heat(&self, heat: &mut v1::HeatResponse) {
         heat.keys.retain(|one| self.may_read(&one.key));

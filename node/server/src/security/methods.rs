@@ -20,10 +20,14 @@ pub(super) fn role(path: &str) -> Role {
         ("thermocline.v1.Kv", "Get" | "BatchGet" | "Put" | "Delete" | "Write" | "WriteMany" | "Scan" | "Route")
         | ("thermocline.v1.Kv", "Watch")
         | ("thermocline.v1.Reads", "GetMany")
+        | ("thermocline.authority.v1.Authority", "Describe" | "Read")
         | ("thermocline.v1.Records", "Inspect" | "WriteExpiring" | "SetExpiry" | "DeleteRange")
         | ("thermocline.v1.Admin", "Status" | "Heat" | "Explain") => Role::Client,
         ("thermocline.v1.Admin", "Initialize") => Role::Member,
-        ("thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups" | "thermocline.v1.Archive", _) => Role::Admin,
+        (
+            "thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups" | "thermocline.v1.Archive",
+            _,
+        ) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         _ => Role::Member,
     }

@@ -65,7 +65,13 @@ pub(super) struct Entries<R> {
 
 impl<R: Replica> Entries<R> {
     pub(super) fn new(replica: Arc<R>, wall: WallClock) -> Self {
-        Self { ledger: replica.ledger(), replica, steps: Mutex::new(StepFilter::new(wall())), wall, began: Instant::now() }
+        Self {
+            ledger: replica.ledger(),
+            replica,
+            steps: Mutex::new(StepFilter::new(wall())),
+            wall,
+            began: Instant::now(),
+        }
     }
 
     /// Returns the number of proposals once they are answered. `bytes` is their size.

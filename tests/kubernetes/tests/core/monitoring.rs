@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::layers;
 use crate::load::Load;
-use crate::place::Place;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Panels that are empty where all is well.
@@ -22,7 +22,7 @@ fn panels() -> Vec<(String, String)> {
     let texts = folder.map(|entry| std::fs::read_to_string(entry.expect("an entry").path()).expect("a dashboard"));
     let boards = texts.map(|text| serde_json::from_str::<Value>(&text).expect("a dashboard is JSON"));
     let panels = boards.flat_map(|board| board["panels"].as_array().expect("a dashboard has panels").clone());
-    let queries = panels.flat_map(|panel| {
+    let queries = panels.filter(|panel| panel["type"] != "row").flat_map(|panel| {
         let title = panel["title"].as_str().expect("a panel has a title").to_owned();
         let targets = panel["targets"].as_array().expect("a panel has queries").clone();
         targets.into_iter().map(move |target| (title.clone(), target["expr"].as_str().expect("a query").to_owned()))
@@ -34,7 +34,7 @@ fn panels() -> Vec<(String, String)> {
 
 #[test]
 fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert() {
-    let place = Place::with_store("monitoring");
+    let place = layers::start("monitoring", &serde_json::json!({}));
     // The operator exports an objective only for a tier that has one. No healthy host misses this one.
     place.declare("storagetier/hot", r#"{"objective":{"readP99":"10s"}}"#);
     // Likewise, a backup is due only where there is a schedule.

@@ -8,9 +8,9 @@ mod authority;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;
+mod expiry;
 mod mobile;
 mod pools;
+mod redis_port;
 mod structures;
 mod watch;
-mod expiry;
-mod redis_port;

@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_authority_client::{Change, Client, KeyVersion, Shipment, Shipped};
 
-use super::{VALIDATORS, client, put, spec, until_active};
+use super::{VALIDATORS, client, lose_disk, put, spec, until_active};
 
 const WRITERS: u64 = 8;
 const IDLE: Duration = Duration::from_secs(10);
@@ -87,6 +87,31 @@ async fn ordered_operations_per_second_and_idle_cpu() -> Result<()> {
         (client(&cluster, &cluster.credentials()?)?, Load { shipments: 30, puts: 1000, value_bytes: 100 });
     load.write(&client).await?;
     println!("the validators used {:.1} s of CPU", cpu_seconds(&cluster)? - idle);
+    load.verify(&client).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes 3 GB; make test-authority runs it"]
+async fn a_rebuild_copies_more_than_the_caches_the_block_store_and_the_fastest_tier_hold() -> Result<()> {
+    let cluster = Cluster::start(spec())?;
+    until_active(&cluster, 1)?;
+    let (client, load) =
+        (client(&cluster, &cluster.credentials()?)?, Load { shipments: 40, puts: 64, value_bytes: 16 << 10 });
+    load.write(&client).await?;
+    let started = Instant::now();
+    lose_disk(&cluster, VALIDATORS[0])?;
+    until_active(&cluster, 2)?;
+    println!("rebuilt in {:.1?}", started.elapsed());
+    for node in VALIDATORS {
+        println!("{node}: {:.0} MB resident", cluster.metric(node, "thermocline_memory_bytes")? / 1e6);
+        layers::until("old blocks are pruned", || {
+            ensure!(cluster.metric(node, "thermocline_authority_block_store_bytes")? <= f64::from(256 << 20));
+            Ok(())
+        })?;
+        assert_eq!(cluster.metric(node, "thermocline_authority_rebuilds_total")?, 0.0);
+    }
+    cluster.pause(VALIDATORS[1])?;
     load.verify(&client).await?;
     cluster.finish()
 }

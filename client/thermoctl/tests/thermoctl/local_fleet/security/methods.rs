@@ -150,6 +150,11 @@ async fn users_are_confined(fleet: &Fleet, address: &str, paths: &BTreeSet<Strin
     let [alice, root] = ["alice", "root"].map(|user| channel(address, &fleet.login(user)));
     let plain = v1::RequestHeader::default;
     for path in paths {
+        // Only validators serve these. tests/layers checks their keys.
+        if path.ends_with(".Authority/Describe") || path.ends_with(".Authority/Read") {
+            assert_eq!(status(&alice, path, ()).await, Code::Unimplemented, "{path}");
+            continue;
+        }
         let Some(own) = status_for_key(&alice, path, b"alice/key", plain()).await else {
             // These have no key to refuse. Their responses are filtered, but for the shard boundaries.
             let is_open = ["Kv/Route", "Admin/Status", "Admin/Heat"].iter().any(|open| path.ends_with(open));
