@@ -74,7 +74,7 @@ pub fn check_query(query: &Kind) -> Result<(), Invalid> {
     let check_count = |count| require((1..=MAX_VERSIONS).contains(&count), "a read asks for 1 to 1024 versions");
     match query {
         Kind::Positions(query) => check_range(&query.start, &query.end),
-        Kind::History(query) => check_key(&query.key).and(check_count(query.limit as usize)),
+        Kind::History(query) => check_key(&query.key).and_then(|()| check_count(query.limit as usize)),
         Kind::Fetch(query) => {
             check_count(query.versions.len())?;
             query.versions.iter().try_for_each(|version| check_key(&version.key))

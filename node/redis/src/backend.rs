@@ -45,6 +45,11 @@ pub trait Storage: Send + Sync {
     /// Reads one record.
     fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>>;
 
+    /// Reads as many of the first keys as one call to one shard can, in their order. That may be none.
+    fn get_leading(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     /// Reads a range, elements included.
     fn scan<'a>(&'a self, scan: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>>;
 

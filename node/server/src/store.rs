@@ -51,6 +51,18 @@ impl Store {
         Ok(self.plane.inspect(key, None).await?.records.pop())
     }
 
+    /// Reads the first of some keys in their order, behind one read barrier. It stops at a stub, and reads none if the keys span shards.
+    pub(crate) async fn get_leading(&self, keys: Vec<Bytes>) -> Result<Vec<Option<v1::DetailedRecord>>, Status> {
+        match self.plane.call(&Call::GetMany(wire::ReadKeys { keys })).await {
+            Ok(Outcome::Page(page)) => {
+                let stored = page.records.into_iter().take_while(|record| record.r#type() != v1::RecordType::Archived);
+                Ok(stored.map(|record| (record.version != 0).then_some(record)).collect())
+            }
+            Err(Failure::SpansShards(_)) => Ok(Vec::new()),
+            other => Err(failure_of(other)),
+        }
+    }
+
     /// The first `limit` live records of a range, elements included. They are not one snapshot.
     pub(crate) async fn scan(
         &self,

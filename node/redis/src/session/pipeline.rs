@@ -1,7 +1,7 @@
 //! Runs consecutive commands of a pipeline together.
 //!
 //! A batch holds commands of one class, and ends before the next batch starts. Writes and reads become one program, which keeps
-//! their order. `GET`s run concurrently, because a plain read is much cheaper than a program.
+//! their order. `GET`s are plain reads, which are much cheaper: one call if they share a shard, and otherwise concurrent ones.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -91,6 +91,19 @@ impl Session {
     }
 
     async fn get_many(&mut self, batch: &[Call]) -> usize {
+        let keys = batch.iter().map(|call| call.args()[0].clone()).collect();
+        let leading = match self.frontend.storage.get_leading(keys).await {
+            Ok(leading) if leading.is_empty() => return self.get_concurrently(batch).await,
+            Ok(leading) => leading,
+            Err(failure) => return self.fail(batch.len(), failure.into()),
+        };
+        let (read, largest) = (leading.len(), leading.iter().flatten().map(|entry| entry.value.len()).max());
+        let answered = leading.into_iter().map_while(|found| self.answer_get(Ok(found)).then_some(())).count();
+        self.batching.reply_bytes = (answered == read).then_some(largest.unwrap_or(0));
+        answered
+    }
+
+    async fn get_concurrently(&mut self, batch: &[Call]) -> usize {
         // A repeated key is read once, so that a later reply is never older than an earlier one.
         let first_of = |index: usize| batch.iter().position(|call| call.args() == batch[index].args()).unwrap_or(index);
         let sources: Vec<usize> = (0..batch.len()).map(first_of).collect();

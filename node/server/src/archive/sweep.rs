@@ -107,7 +107,8 @@ impl Archiver {
         for shard in shards {
             if shard.progress.lock().stubs != Some(0) {
                 let found = self.recall(shard.span.clone()).await;
-                result = result.and(found.map(|found| shard.progress.lock().stubs = Some(found)));
+                let counted = found.map(|found| shard.progress.lock().stubs = Some(found));
+                result = result.and(counted);
             }
         }
         result

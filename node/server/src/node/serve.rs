@@ -129,7 +129,7 @@ impl Node {
                 Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
         }
-        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store.clone()) {
+        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store) {
             let watch = WatchService::new(Feed::new(cluster), store, &facade, self.accepting.clone());
             routes = watch.add_to(routes, &facade, ARRIVAL);
         }

@@ -32,6 +32,13 @@ impl Storage for ClusterStorage {
         })
     }
 
+    fn get_leading(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
+        Box::pin(async move {
+            let records = retry_overload(|| self.store.get_leading(keys.clone())).await.map_err(failed_read)?;
+            Ok(records.into_iter().map(|record| record.map(entry_of)).collect())
+        })
+    }
+
     fn scan<'a>(
         &'a self,
         Scan { start, end, reverse, limit, keys_only }: Scan<'a>,

@@ -154,3 +154,29 @@ fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> R
     admin.check(&[("PING", "PONG")])?;
     cluster.finish()
 }
+
+#[test]
+fn pipelined_gets_are_answered_in_order_through_every_node() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis())?;
+    // Two of these fill a page.
+    let large = "x".repeat(150_000);
+    let replies =
+        [("a", "1"), ("expired", "nil"), ("large", large.as_str()), ("missing", "nil"), ("set", "WRONGTYPE")].repeat(4);
+    for node in NODES {
+        let mut connection = plaintext(&cluster, node)?;
+        connection.check(&[
+            (&format!("MSET a 1 large {large}"), "OK"),
+            (&format!("SADD set {node}"), "1"),
+            ("SET expired 1 PX 20", "OK"),
+        ])?;
+        std::thread::sleep(Duration::from_millis(50));
+        connection
+            .0
+            .write_all(replies.iter().flat_map(|(key, _)| ["GET ", key, "\r\n"]).collect::<String>().as_bytes())?;
+        for (key, expected) in &replies {
+            let reply = connection.receive()?;
+            ensure!(reply.starts_with(expected), "GET {key} on {node} returned {reply:.200}");
+        }
+    }
+    cluster.finish()
+}

@@ -17,6 +17,7 @@ use super::super::attempts::Attempts;
 use super::super::read::Source;
 use super::super::{Place, ShardPlane};
 use super::Call;
+use super::key_page::KeyPage;
 use crate::byte_bound::HeldBytes;
 use crate::service::kv::throttle;
 use crate::service::{consistency, limits, status};
@@ -121,7 +122,11 @@ impl ShardPlane {
                 if let Outcome::Page(page) = &mut outcome {
                     (page.staleness_ms, page.now_ms) = (staleness_ms, now_ms);
                 }
-                self.count_read(attempts.routed, &resident, std::iter::once(key));
+                let count = |key: &[u8]| self.count_read(attempts.routed, &resident, std::iter::once(key));
+                match call {
+                    Call::GetMany(many) => many.keys.iter().for_each(|key| count(key)),
+                    _ => count(key),
+                }
                 return Ok(Served::Here(outcome));
             }
             let tick = operation::new(Kind::Tick(Bytes::copy_from_slice(key)), None);
@@ -145,6 +150,12 @@ impl ShardPlane {
         {
             return Ok(page_of(vec![detailed(get.key.clone(), record)], None, now_ms));
         }
+        let mut page = KeyPage::default();
+        if let Call::GetMany(many) = call
+            && page.read_cached(&self.local.engine, &many.keys)
+        {
+            return Ok(page.at(now_ms));
+        }
         let shard =
             resident.descriptor().map(|descriptor| descriptor.range).filter(|shard| shard.covers(attempts.keys));
         let shard = shard.ok_or_else(|| self.changed(attempts.keys.start()))?;
@@ -154,6 +165,7 @@ impl ShardPlane {
                 let record = engine.get(&get.key)?.map(|record| detailed(get.key, record));
                 Ok(page_of(record.into_iter().collect(), None, now_ms))
             }
+            Call::GetMany(many) => page.read_stored(&engine, &many.keys).map(|()| page.at(now_ms)),
             Call::Scan(scan) => read_page(&engine, &keys, &scan, now_ms),
             Call::Query(query) => run_query(&engine, &shard, &query, now_ms),
             Call::Operation(_) => Err(EngineError::Invalid("an operation is not a read".to_owned())),

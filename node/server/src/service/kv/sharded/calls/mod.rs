@@ -4,6 +4,7 @@
 //! and `incoming` are the two ends of the stream that carries calls to another node.
 
 mod incoming;
+mod key_page;
 mod local;
 mod outgoing;
 
@@ -46,6 +47,7 @@ fn extent(call: &Call) -> Result<(KeyRange, Access), Status> {
     let (keys, access) = match call {
         Call::Operation(operation) => (operation.kind.as_ref().and_then(operation::extent), Access::Write),
         Call::Get(get) => (Some(KeyRange::single(&get.key)), Access::Read),
+        Call::GetMany(many) => (operation::hull(many.keys.iter()), Access::Read),
         Call::Scan(scan) => (scan.span.as_ref().and_then(operation::range_of), Access::Read),
         Call::Query(program) => (operation::hull(program.keys.iter()), Access::Read),
     };
