@@ -48,7 +48,7 @@ impl Store {
 
     /// A linearizable read.
     pub(crate) async fn get(&self, key: Bytes) -> Result<Option<v1::DetailedRecord>, Status> {
-        Ok(self.plane.inspect(key, None).await?.records.pop())
+        Ok(self.plane.inspect(v1::GetRequest { key, ..v1::GetRequest::default() }).await?.records.pop())
     }
 
     /// Reads the first of some keys in their order, behind one read barrier. It stops at a stub, and reads none if the keys span shards.

@@ -34,9 +34,9 @@ impl RecordsService {
 #[tonic::async_trait]
 impl Records for RecordsService {
     async fn inspect(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::InspectResponse>, Status> {
-        let v1::GetRequest { key, read, .. } = authorized(request)?.into_inner();
-        limits::key("key", &key)?;
-        let mut page = self.timed(Rpc::Get, self.plane.inspect(key, read)).await?;
+        let request = authorized(request)?.into_inner();
+        limits::key("key", &request.key)?;
+        let mut page = self.timed(Rpc::Get, self.plane.inspect(request)).await?;
         let record = page.records.pop().filter(|record| record.r#type() != v1::RecordType::Element);
         let ttl_ms = record.as_ref().map_or(0, |record| record.expires_at_ms.saturating_sub(page.now_ms));
         Ok(Response::new(v1::InspectResponse { record, staleness_ms: page.staleness_ms, ttl_ms }))

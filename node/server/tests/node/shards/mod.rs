@@ -158,10 +158,11 @@ async fn a_shard_splits_and_requests_by_the_old_route_are_told_the_new_one() {
     let refused = cluster.kv(leader).await.get(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert_eq!(cluster::misrouted(&refused).unwrap().shards[0].epoch, old.epoch + 1);
-    // Over both halves: refused with where to cut, since it is atomic in one shard alone.
-    let refused = cluster.write_both("key10", "key30").await.unwrap_err();
-    assert!(refused.message().contains("key20"), "{refused:?}");
-    assert_eq!(cluster.get(0, "key10").await.as_deref(), Some("value"));
+    // A batch over both halves still commits.
+    cluster.write_both("key10", "key30").await.unwrap();
+    for key in ["key10", "key30"] {
+        assert_eq!(cluster.get(0, key).await.as_deref(), Some("both"));
+    }
     cluster.stop();
 }
 

@@ -49,7 +49,11 @@ impl ShardPlane {
             match (filter.judge(attributes), record.as_ref()) {
                 (Visibility::Hidden, _) => *record = None,
                 (Visibility::Due, Some(due)) => {
-                    let current = self.inspect(due.key.clone(), None).await?.records.pop();
+                    let current = self
+                        .inspect(v1::GetRequest { key: due.key.clone(), ..v1::GetRequest::default() })
+                        .await?
+                        .records
+                        .pop();
                     *record = current.map(|v1::DetailedRecord { key, value, version, .. }| v1::Record {
                         key,
                         value,
@@ -73,9 +77,10 @@ impl ShardPlane {
     }
 
     /// Reads one key of any shard, with its attributes. The page has its live record, if there is one.
-    pub(crate) async fn inspect(&self, key: Bytes, read: Option<v1::ReadOptions>) -> Result<wire::Page, Status> {
-        let Outcome::Page(mut page) = self.call(&Call::Get(wire::ReadKey { key, read })).await.map_err(status_of)?
-        else {
+    pub(crate) async fn inspect(&self, request: v1::GetRequest) -> Result<wire::Page, Status> {
+        let v1::GetRequest { header, key, read } = request;
+        let (call, zone) = (Call::Get(wire::ReadKey { key, read }), header.unwrap_or_default().zone);
+        let Outcome::Page(mut page) = self.call_from(&call, zone).await.map_err(status_of)? else {
             return Err(Status::internal("the shard's replica answered a read without records"));
         };
         self.archive.fill(&mut page.records, true).await?;

@@ -105,8 +105,8 @@ impl ShardPlane {
     /// a leader with a slower clock cannot bring the record back.
     async fn read_current(&self, attempts: &Attempts<'_>, call: &Call) -> Result<Served, Status> {
         let key = attempts.keys.start();
-        let consistency = match call {
-            Call::Get(get) if let stale @ Consistency::Stale(_) = consistency::of(get.read)? => stale,
+        let mut consistency = match call {
+            Call::Get(get) => consistency::of(get.read)?,
             _ => Consistency::Leader,
         };
         let mut has_ticked = false;
@@ -118,7 +118,7 @@ impl ShardPlane {
             let now_ms = reading.clock_ms().max(if has_ticked { 0 } else { self.cluster.host.now_millis() });
             let (mut outcome, hidden_until_ms) = self.read_at(attempts, &resident, call, now_ms).await?;
             let staleness_ms = self.confirm(&reading, key)?;
-            if hidden_until_ms <= reading.clock_ms() || consistency != Consistency::Leader {
+            if hidden_until_ms <= reading.clock_ms() || matches!(consistency, Consistency::Stale(_)) {
                 if let Outcome::Page(page) = &mut outcome {
                     (page.staleness_ms, page.now_ms) = (staleness_ms, now_ms);
                 }
@@ -134,7 +134,7 @@ impl ShardPlane {
             if let Served::Elsewhere(_) = ticked {
                 return Ok(ticked);
             }
-            has_ticked = true;
+            (has_ticked, consistency) = (true, Consistency::Leader);
         }
     }
 

@@ -11,6 +11,7 @@ mod outgoing;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1::shard_call::Kind as Call;
@@ -59,11 +60,21 @@ fn extent(call: &Call) -> Result<(KeyRange, Access), Status> {
 impl ShardPlane {
     /// Serves a call on the leader of its shard.
     pub(crate) fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<Outcome, Failure<Status>>> {
-        Box::pin(self.call_with_retries(call))
+        self.call_from(call, Bytes::new())
     }
 
-    async fn call_with_retries(&self, call: &Call) -> Result<Outcome, Failure<Status>> {
-        let ((keys, access), routed) = (extent(call).map_err(Failure::Refused)?, Routed::default());
+    /// As [`call`](Self::call). A local replica counts the request under the client's `zone`.
+    pub(super) fn call_from<'a>(
+        &'a self,
+        call: &'a Call,
+        zone: Bytes,
+    ) -> BoxFuture<'a, Result<Outcome, Failure<Status>>> {
+        Box::pin(self.call_with_retries(call, zone))
+    }
+
+    async fn call_with_retries(&self, call: &Call, zone: Bytes) -> Result<Outcome, Failure<Status>> {
+        let (keys, access) = extent(call).map_err(Failure::Refused)?;
+        let routed = Routed { header: v1::RequestHeader { zone, ..v1::RequestHeader::default() }, ..Routed::default() };
         if access == Access::Write {
             self.require_operations().await.map_err(Failure::Refused)?;
         }
