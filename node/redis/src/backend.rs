@@ -17,6 +17,8 @@ pub enum Failure {
     Unavailable(String),
     /// The call failed for good, or it is a write that may still take effect. Clients must not repeat it by themselves.
     Final(String),
+    /// Nothing was written, because the storage has no room.
+    Full(String),
 }
 
 /// A running call of [`Storage`].
@@ -58,6 +60,11 @@ pub trait Storage: Send + Sync {
 
     /// Applies the changes atomically if the keys still have these versions, and returns whether they did.
     fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool>;
+
+    /// As [`commit`](Self::commit), for the changes of commands that add no data. Full tiers do not refuse them.
+    fn commit_freeing(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
+        self.commit(expected, changes)
+    }
 
     /// Deletes all records.
     fn clear(&self) -> Pending<'_, ()>;

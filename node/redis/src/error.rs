@@ -8,6 +8,9 @@ use crate::Failure;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// Starts as the reply of Redis at its `maxmemory`.
+const STORAGE_FULL: &str = "OOM command not allowed";
+
 /// The text of an error reply, which starts with its code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Error(Cow<'static, str>);
@@ -23,6 +26,10 @@ impl Error {
 
     pub(crate) const fn fixed(text: &'static str) -> Self {
         Self(Cow::Borrowed(text))
+    }
+
+    pub(crate) fn is_storage_full(&self) -> bool {
+        self.0.starts_with(STORAGE_FULL)
     }
 
     pub(crate) fn arity(command: &str) -> Self {
@@ -46,6 +53,7 @@ impl From<Failure> for Error {
         match failure {
             Failure::Unavailable(reason) => format!("TRYAGAIN {reason}").into(),
             Failure::Final(reason) => format!("ERR {reason}").into(),
+            Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}").into(),
         }
     }
 }

@@ -81,8 +81,10 @@ impl Frontend {
             true
         } else if changes.is_empty() {
             self.versions(used.iter().map(|(key, _)| key.clone()).collect()).await? == used
-        } else {
+        } else if program.adds_data() {
             self.storage.commit(used, changes).await?
+        } else {
+            self.storage.commit_freeing(used, changes).await?
         };
         self.statistics.conflicts.add(usize::from(!is_valid));
         Ok(is_valid.then_some(Replies(reply)))

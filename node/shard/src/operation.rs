@@ -181,13 +181,16 @@ pub fn detailed(key: Bytes, record: thermocline_engine::Record) -> v1::DetailedR
 /// free space or locks, which must get through on a full node.
 #[must_use]
 pub fn put_bytes(kind: &Kind) -> Option<usize> {
-    let of =
-        |update: &Update| update.changes.iter().filter_map(|one| Some(one.key.len() + one.value.as_ref()?.len())).sum();
+    let of = |update: &Update| {
+        let adding = update.changes.iter().filter(|one| !one.frees_space);
+        adding.filter_map(|one| Some(one.key.len() + one.value.as_ref()?.len())).sum()
+    };
     match kind {
         Kind::Update(update) => Some(of(update)),
         Kind::Prepare(prepare) => prepare.update.as_ref().map(of),
         Kind::Program(program) if thermocline_structures::only_deletes(&program.code) => Some(0),
-        Kind::Program(_) | Kind::Recall(_) | Kind::SetExpiry(_) => Some(kind.encoded_len()),
+        Kind::SetExpiry(_) => Some(0),
+        Kind::Program(_) | Kind::Recall(_) => Some(kind.encoded_len()),
         _ => None,
     }
 }

@@ -100,7 +100,7 @@ pub fn change_of((key, entry): (Bytes, Option<Entry>)) -> Change {
         Kind::Element => RecordType::Element,
     };
     let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: entry.expires_at_ms });
-    Change { key, value: Some(entry.value), expiry, r#type: record_type.into() }
+    Change { key, value: Some(entry.value), expiry, r#type: record_type.into(), ..Change::default() }
 }
 
 enum Interruption {

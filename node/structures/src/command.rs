@@ -21,6 +21,14 @@ pub(crate) enum MovableKeys {
     SortDestination,
 }
 
+/// What a command does to the space in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Reads,
+    Frees,
+    Adds,
+}
+
 /// A command that programs can run. Positions count from the command's name, as in `COMMAND INFO`.
 #[derive(Clone, Copy, Debug)]
 pub struct Command {
@@ -38,7 +46,7 @@ pub struct Command {
     pub group: &'static str,
     /// Differences from Redis, in Markdown; empty if there are none.
     pub differences: &'static str,
-    read_only: bool,
+    effect: Effect,
     movable: Option<MovableKeys>,
     pub(crate) handler: Handler,
 }
@@ -53,15 +61,21 @@ pub(crate) const fn read(name: &'static str, arity: i32, handler: Handler) -> Co
         key_step: 1,
         group: "",
         differences: "",
-        read_only: true,
+        effect: Effect::Reads,
         movable: None,
         handler,
     }
 }
 
-/// A write command whose first argument is its key.
-pub(crate) const fn write(name: &'static str, arity: i32, handler: Handler) -> Command {
-    Command { read_only: false, ..read(name, arity, handler) }
+/// A write command that can add data, so full tiers refuse it. Its first argument is its key.
+pub(crate) const fn adds(name: &'static str, arity: i32, handler: Handler) -> Command {
+    Command { effect: Effect::Adds, ..read(name, arity, handler) }
+}
+
+/// A write command that only removes data, moves one member or changes an expiry, so it runs while the tiers are full. Its first
+/// argument is its key.
+pub(crate) const fn frees(name: &'static str, arity: i32, handler: Handler) -> Command {
+    Command { effect: Effect::Frees, ..read(name, arity, handler) }
 }
 
 impl Command {
@@ -84,7 +98,7 @@ impl Command {
 
     /// The flags for `COMMAND INFO`.
     pub fn flags(&self) -> &'static [&'static str] {
-        match (self.read_only, self.movable) {
+        match (self.is_read_only(), self.movable) {
             (true, None) => &["readonly"],
             (true, Some(_)) => &["readonly", "movablekeys"],
             (false, None) => &["write"],
@@ -94,7 +108,12 @@ impl Command {
 
     /// Whether the command never changes a record.
     pub fn is_read_only(&self) -> bool {
-        self.read_only
+        self.effect == Effect::Reads
+    }
+
+    /// Whether the command can add data. Full tiers refuse only these commands.
+    pub fn adds_data(&self) -> bool {
+        self.effect == Effect::Adds
     }
 
     /// Whether `count` arguments, including the name, satisfy the arity.

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::layout::validate_key;
 use crate::wire::{put_bytes, put_len, take_bytes, take_len};
-use crate::{Protocol, Reply, lookup};
+use crate::{Command, Protocol, Reply, lookup};
 
 /// Covers the encoding and the behaviour of every command, since replicas must compute the same changes.
 const VERSION: u8 = 1;
@@ -20,6 +20,7 @@ pub struct Program {
     protocol: Protocol,
     keys: Vec<Bytes>,
     read_only: bool,
+    adds_data: bool,
 }
 
 impl Program {
@@ -28,13 +29,14 @@ impl Program {
         let mut code = Vec::with_capacity(128);
         code.extend([VERSION, if protocol == Protocol::Resp3 { 3 } else { 2 }]);
         code.put_u64(seed);
-        Self { code, protocol, keys: Vec::new(), read_only: true }
+        Self { code, protocol, keys: Vec::new(), read_only: true, adds_data: false }
     }
 
     /// Appends a command; `args` starts with its name. An invalid command gets an error reply when it runs.
     pub fn push(&mut self, args: &[Bytes]) {
         if let Some(command) = args.first().and_then(|name| lookup(name)) {
             self.read_only &= command.is_read_only();
+            self.adds_data |= command.adds_data();
             self.keys.extend(command.key_args(args).filter(|key| validate_key(key).is_ok()).cloned());
         }
         self.code.push(COMMAND);
@@ -75,6 +77,11 @@ impl Program {
         self.read_only
     }
 
+    /// Whether one of the commands can add data.
+    pub fn adds_data(&self) -> bool {
+        self.adds_data
+    }
+
     /// The size of the code in bytes.
     pub fn size(&self) -> usize {
         self.code.len()
@@ -86,13 +93,11 @@ impl Program {
     }
 }
 
-/// Whether a program does nothing but delete keys.
+/// Whether a program does nothing but remove data, read it or change its expiry: none of its commands adds data.
 pub fn only_deletes(code: &Bytes) -> bool {
-    let is_delete =
-        |name: &Bytes| ["del", "unlink", "getdel"].iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes()));
     decode(code).is_some_and(|program| {
         program.steps.iter().all(|step| match step {
-            Step::Command(args) => args.first().is_some_and(is_delete),
+            Step::Command(args) => !args.first().and_then(|name| lookup(name)).is_some_and(Command::adds_data),
             Step::Reply(_) => true,
         })
     })

@@ -173,7 +173,21 @@ impl Session {
     }
 
     async fn write(&mut self, batch: &[Call]) -> usize {
-        let (length, mut replies) = match self.execute_prefix(batch).await {
+        let mut executed = self.execute_prefix(batch).await;
+        // Full tiers refuse a whole program, but only the commands that add data or recall an archived value are meant.
+        while let (length @ 2.., Err(error)) = &executed
+            && error.is_storage_full()
+        {
+            let is_adding = adds_data(&batch[0]);
+            let alike = batch[..*length].iter().take_while(|call| adds_data(call) == is_adding).count();
+            if is_adding {
+                executed.0 = alike;
+                break;
+            }
+            let fewer = if alike < *length { alike } else { 1 };
+            executed = Box::pin(self.execute_prefix(&batch[..fewer])).await;
+        }
+        let (length, mut replies) = match executed {
             (length, Ok(replies)) => (length, replies),
             (length, Err(error)) => return self.fail(length, error),
         };
@@ -233,6 +247,10 @@ impl Session {
         }
         program
     }
+}
+
+fn adds_data(call: &Call) -> bool {
+    matches!(call.spec.action, Action::Data(command) if command.adds_data())
 }
 
 /// Whether a command may have failed only because the earlier ones used up the limits of their program.

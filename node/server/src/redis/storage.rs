@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt;
 use thermocline_proto::v1::{self, condition::Expected};
-use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA};
+use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA, UNDER_RESERVE};
 use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
+use thermocline_shard::operation::Change;
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::Entry;
 use tokio::time::{Instant, sleep};
@@ -19,10 +20,23 @@ use crate::telemetry::chain;
 
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// In the message of `EngineError::Full`. Only the code and the message of a refusal pass between nodes.
+const TIERS_FULL: &str = "is full at its size";
 
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
     pub(super) cluster: Arc<Cluster>,
+}
+
+impl ClusterStorage {
+    fn write(&self, expected: Versions, changes: Vec<Change>) -> Pending<'_, bool> {
+        let condition = |(key, version): (Bytes, Option<u64>)| v1::Condition {
+            key,
+            expected: Some(version.map_or(Expected::Absent(true), Expected::VersionEquals)),
+        };
+        let written = self.store.write(expected.into_iter().map(condition).collect(), changes);
+        Box::pin(written.map_ok(|response| response.condition_failed.is_none()).map_err(failed_write))
+    }
 }
 
 impl Storage for ClusterStorage {
@@ -62,14 +76,12 @@ impl Storage for ClusterStorage {
     }
 
     fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
-        let condition = |(key, version): (Bytes, Option<u64>)| v1::Condition {
-            key,
-            expected: Some(version.map_or(Expected::Absent(true), Expected::VersionEquals)),
-        };
-        let written = self
-            .store
-            .write(expected.into_iter().map(condition).collect(), changes.into_iter().map(change_of).collect());
-        Box::pin(written.map_ok(|response| response.condition_failed.is_none()).map_err(failed_write))
+        self.write(expected, changes.into_iter().map(change_of).collect())
+    }
+
+    fn commit_freeing(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
+        let freeing = |change| Change { frees_space: true, ..change_of(change) };
+        self.write(expected, changes.into_iter().map(freeing).collect())
     }
 
     fn clear(&self) -> Pending<'_, ()> {
@@ -88,11 +100,12 @@ impl Storage for ClusterStorage {
 }
 
 /// Repeats a call that was refused before it began. gRPC clients do that themselves, but most Redis clients do not.
+/// Full tiers stay full for long, and waiting would delay the commands behind it that free space.
 async fn retry_overload<T, F: Future<Output = Result<T, Status>>>(call: impl Fn() -> F) -> Result<T, Status> {
     let (mut first_refusal, mut backoff) = (None, Duration::from_millis(5));
     loop {
         let refusal = match call().await {
-            Err(status) if status.code() == Code::ResourceExhausted => status,
+            Err(status) if status.code() == Code::ResourceExhausted && !status.message().contains(TIERS_FULL) => status,
             result => return result,
         };
         if first_refusal.get_or_insert_with(Instant::now).elapsed() >= OVERLOAD_TIMEOUT {
@@ -114,6 +127,9 @@ fn failed_write(status: Status) -> Failure {
     let reason = status.message().to_owned();
     match status.code() {
         _ if is_misrouted(&status) => Failure::Unavailable(reason),
+        Code::ResourceExhausted if reason.contains(TIERS_FULL) || reason.contains(UNDER_RESERVE) => {
+            Failure::Full(reason)
+        }
         Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted => Failure::Final(reason),
         _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
     }

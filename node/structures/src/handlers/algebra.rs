@@ -11,29 +11,29 @@ use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Position, Score, bare};
 use crate::command::MovableKeys::CountedAt;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
 use crate::transaction::Transaction;
 
 pub(super) const SET_COMMANDS: &[Command] = &[
     read("sdiff", -2, |tx, args| combine_sets(tx, args.rest, Difference).map(set_reply)).keys_to(-1),
-    write("sdiffstore", -3, |tx, args| store_sets(tx, args, Difference)).keys_to(-1),
+    adds("sdiffstore", -3, |tx, args| store_sets(tx, args, Difference)).keys_to(-1),
     read("sinter", -2, |tx, args| combine_sets(tx, args.rest, Intersection).map(set_reply)).keys_to(-1),
     read("sintercard", -3, sintercard).movable(CountedAt(1)).differs(LIMIT),
-    write("sinterstore", -3, |tx, args| store_sets(tx, args, Intersection)).keys_to(-1),
+    adds("sinterstore", -3, |tx, args| store_sets(tx, args, Intersection)).keys_to(-1),
     read("sunion", -2, |tx, args| combine_sets(tx, args.rest, Union).map(set_reply)).keys_to(-1),
-    write("sunionstore", -3, |tx, args| store_sets(tx, args, Union)).keys_to(-1),
+    adds("sunionstore", -3, |tx, args| store_sets(tx, args, Union)).keys_to(-1),
 ];
 
 pub(super) const SORTED_SET_COMMANDS: &[Command] = &[
     read("zdiff", -3, |tx, args| combine_sorted(tx, args, Difference, false)).movable(CountedAt(1)),
-    write("zdiffstore", -4, |tx, args| combine_sorted(tx, args, Difference, true)).movable(CountedAt(2)),
+    adds("zdiffstore", -4, |tx, args| combine_sorted(tx, args, Difference, true)).movable(CountedAt(2)),
     read("zinter", -3, |tx, args| combine_sorted(tx, args, Intersection, false)).movable(CountedAt(1)),
     read("zintercard", -3, zintercard).movable(CountedAt(1)).differs(LIMIT),
-    write("zinterstore", -4, |tx, args| combine_sorted(tx, args, Intersection, true)).movable(CountedAt(2)),
+    adds("zinterstore", -4, |tx, args| combine_sorted(tx, args, Intersection, true)).movable(CountedAt(2)),
     read("zunion", -3, |tx, args| combine_sorted(tx, args, Union, false)).movable(CountedAt(1)),
-    write("zunionstore", -4, |tx, args| combine_sorted(tx, args, Union, true)).movable(CountedAt(2)),
+    adds("zunionstore", -4, |tx, args| combine_sorted(tx, args, Union, true)).movable(CountedAt(2)),
 ];
 
 const LIMIT: &str = "`LIMIT` caps the result, but the smallest input is still read whole.";

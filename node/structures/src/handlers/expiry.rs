@@ -3,18 +3,18 @@
 use bytes::Bytes;
 
 use crate::args::Args;
-use crate::command::{Command, read, write};
+use crate::command::{Command, frees, read};
 use crate::error::{Error, Result, ensure, excerpt};
 use crate::transaction::Transaction;
 use crate::{Entry, Reply, parse_integer};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("expire", -3, |tx, args| expire(tx, args, Time::SECONDS)),
-    write("expireat", -3, |tx, args| expire(tx, args, Time::UNIX_SECONDS)),
+    frees("expire", -3, |tx, args| expire(tx, args, Time::SECONDS)),
+    frees("expireat", -3, |tx, args| expire(tx, args, Time::UNIX_SECONDS)),
     read("expiretime", 2, |tx, args| ttl(tx, args, Time::UNIX_SECONDS)),
-    write("persist", 2, persist),
-    write("pexpire", -3, |tx, args| expire(tx, args, Time::MILLISECONDS)),
-    write("pexpireat", -3, |tx, args| expire(tx, args, Time::UNIX_MILLISECONDS)),
+    frees("persist", 2, persist),
+    frees("pexpire", -3, |tx, args| expire(tx, args, Time::MILLISECONDS)),
+    frees("pexpireat", -3, |tx, args| expire(tx, args, Time::UNIX_MILLISECONDS)),
     read("pexpiretime", 2, |tx, args| ttl(tx, args, Time::UNIX_MILLISECONDS)),
     read("pttl", 2, |tx, args| ttl(tx, args, Time::MILLISECONDS)),
     read("ttl", 2, |tx, args| ttl(tx, args, Time::SECONDS)),

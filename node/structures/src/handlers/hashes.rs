@@ -6,27 +6,27 @@ use super::shared::{self, DECIMAL_ARITHMETIC, NOT_FINITE, SAMPLING};
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Item};
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::Hash;
 use crate::number::{add_decimals, parse_double, parse_integer};
 use crate::transaction::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("hdel", -3, |tx, args| shared::remove(tx, args, Hash)),
+    frees("hdel", -3, |tx, args| shared::remove(tx, args, Hash)),
     read("hexists", 3, |tx, args| Ok(Reply::count(shared::member(tx, args, Hash)?.is_some()))),
     read("hget", 3, |tx, args| shared::get(tx, args, Hash)),
     read("hgetall", 2, hgetall),
-    write("hincrby", 4, hincrby),
-    write("hincrbyfloat", 4, hincrbyfloat).differs(DECIMAL_ARITHMETIC),
+    adds("hincrby", 4, hincrby),
+    adds("hincrbyfloat", 4, hincrbyfloat).differs(DECIMAL_ARITHMETIC),
     read("hkeys", 2, |tx, args| Ok(Reply::bulks(items(tx, args)?.map(|(field, _)| field)))),
     read("hlen", 2, |tx, args| shared::len(tx, args, Hash)),
     read("hmget", -3, |tx, args| shared::get_many(tx, args, Hash)),
-    write("hmset", -4, |tx, args| hset(tx, args).map(|_| Reply::OK)),
+    adds("hmset", -4, |tx, args| hset(tx, args).map(|_| Reply::OK)),
     read("hrandfield", -2, |tx, args| shared::random(tx, args, Hash)).differs(SAMPLING),
     read("hscan", -3, |tx, args| shared::scan(tx, args, Hash)),
-    write("hset", -4, hset),
-    write("hsetnx", 4, hsetnx),
+    adds("hset", -4, hset),
+    adds("hsetnx", 4, hsetnx),
     read("hstrlen", 3, |tx, args| Ok(Reply::count(shared::member(tx, args, Hash)?.unwrap_or_default().len()))),
     read("hvals", 2, |tx, args| Ok(Reply::bulks(items(tx, args)?.map(|(_, value)| value)))),
 ];

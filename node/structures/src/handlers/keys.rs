@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::args::Args;
 use crate::collection::Collection;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply, type_name};
@@ -12,14 +12,14 @@ use crate::{Entry, Kind, Reply, type_name};
 const REWRITES: &str = "Rewrites every element of a collection, so it fails beyond 32 MiB of changes.";
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("copy", -3, copy).keys_to(2).differs("`DB` must be 0. Fails beyond 32 MiB of changes."),
-    write("del", -2, del).keys_to(-1),
+    adds("copy", -3, copy).keys_to(2).differs("`DB` must be 0. Fails beyond 32 MiB of changes."),
+    frees("del", -2, del).keys_to(-1),
     read("exists", -2, exists).keys_to(-1),
-    write("rename", 3, |tx, args| rename(tx, args, true).map(|_| Reply::OK)).keys_to(2).differs(REWRITES),
-    write("renamenx", 3, |tx, args| rename(tx, args, false).map(Reply::count)).keys_to(2).differs(REWRITES),
+    adds("rename", 3, |tx, args| rename(tx, args, true).map(|_| Reply::OK)).keys_to(2).differs(REWRITES),
+    adds("renamenx", 3, |tx, args| rename(tx, args, false).map(Reply::count)).keys_to(2).differs(REWRITES),
     read("touch", -2, exists).keys_to(-1),
     read("type", 2, type_of),
-    write("unlink", -2, del).keys_to(-1),
+    frees("unlink", -2, del).keys_to(-1),
 ];
 
 fn del(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {

@@ -10,7 +10,7 @@ use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Window};
 use crate::command::MovableKeys::CountedAt;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::List;
 use crate::number::index_range;
@@ -20,22 +20,22 @@ const SHIFTS: &str = "Rewrites the elements between the change and the nearer en
 
 pub(super) const COMMANDS: &[Command] = &[
     read("lindex", 3, lindex),
-    write("linsert", 5, linsert).differs(SHIFTS),
+    adds("linsert", 5, linsert).differs(SHIFTS),
     read("llen", 2, |tx, args| shared::len(tx, args, List)),
-    write("lmove", 5, lmove).keys_to(2),
-    write("lmpop", -4, lmpop).movable(CountedAt(1)),
-    write("lpop", -2, |tx, args| pop_command(tx, args, Left)),
+    adds("lmove", 5, lmove).keys_to(2),
+    frees("lmpop", -4, lmpop).movable(CountedAt(1)),
+    frees("lpop", -2, |tx, args| pop_command(tx, args, Left)),
     read("lpos", -3, lpos),
-    write("lpush", -3, |tx, args| push_command(tx, args, Left, true)),
-    write("lpushx", -3, |tx, args| push_command(tx, args, Left, false)),
+    adds("lpush", -3, |tx, args| push_command(tx, args, Left, true)),
+    adds("lpushx", -3, |tx, args| push_command(tx, args, Left, false)),
     read("lrange", 4, lrange),
-    write("lrem", 4, lrem).differs(SHIFTS),
-    write("lset", 4, lset),
-    write("ltrim", 4, ltrim),
-    write("rpop", -2, |tx, args| pop_command(tx, args, Right)),
-    write("rpoplpush", 3, |tx, mut args| transfer(tx, args.bytes()?, args.bytes()?, Right, Left)).keys_to(2),
-    write("rpush", -3, |tx, args| push_command(tx, args, Right, true)),
-    write("rpushx", -3, |tx, args| push_command(tx, args, Right, false)),
+    frees("lrem", 4, lrem).differs(SHIFTS),
+    adds("lset", 4, lset),
+    frees("ltrim", 4, ltrim),
+    frees("rpop", -2, |tx, args| pop_command(tx, args, Right)),
+    adds("rpoplpush", 3, |tx, mut args| transfer(tx, args.bytes()?, args.bytes()?, Right, Left)).keys_to(2),
+    adds("rpush", -3, |tx, args| push_command(tx, args, Right, true)),
+    adds("rpushx", -3, |tx, args| push_command(tx, args, Right, false)),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

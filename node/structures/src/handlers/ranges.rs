@@ -8,7 +8,7 @@ use super::sorted_sets::{members_reply, store_members};
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Position, Score, Window};
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::SortedSet;
 use crate::number::{index_range, parse_bound, parse_integer};
@@ -23,10 +23,10 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zrange", -4, |tx, args| range(tx, args, None, None)).differs(SEEKS),
     read("zrangebylex", -4, |tx, args| range(tx, args, Some(By::Lex), Some(false))),
     read("zrangebyscore", -4, |tx, args| range(tx, args, Some(By::Score), Some(false))),
-    write("zrangestore", -5, zrangestore).keys_to(2).differs(SEEKS),
-    write("zremrangebylex", 4, |tx, args| remove(tx, args, By::Lex)),
-    write("zremrangebyrank", 4, |tx, args| remove(tx, args, By::Rank)).differs(SEEKS),
-    write("zremrangebyscore", 4, |tx, args| remove(tx, args, By::Score)),
+    adds("zrangestore", -5, zrangestore).keys_to(2).differs(SEEKS),
+    frees("zremrangebylex", 4, |tx, args| remove(tx, args, By::Lex)),
+    frees("zremrangebyrank", 4, |tx, args| remove(tx, args, By::Rank)).differs(SEEKS),
+    frees("zremrangebyscore", 4, |tx, args| remove(tx, args, By::Score)),
     read("zrevrange", -4, |tx, args| range(tx, args, Some(By::Rank), Some(true))).differs(SEEKS),
     read("zrevrangebylex", -4, |tx, args| range(tx, args, Some(By::Lex), Some(true))),
     read("zrevrangebyscore", -4, |tx, args| range(tx, args, Some(By::Score), Some(true))),

@@ -6,21 +6,21 @@ use super::shared::{self, SAMPLING};
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::Collection;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::Result;
 use crate::layout::Type::Set;
 use crate::transaction::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("sadd", -3, sadd),
+    adds("sadd", -3, sadd),
     read("scard", 2, |tx, args| shared::len(tx, args, Set)),
     read("sismember", 3, |tx, args| shared::get(tx, args, Set)),
     read("smembers", 2, |tx, mut args| Ok(set_reply(Collection::open(tx, args.bytes()?, Set)?.names(tx)?))),
     read("smismember", -3, |tx, args| shared::get_many(tx, args, Set)),
-    write("smove", 4, smove).keys_to(2),
-    write("spop", -2, spop).differs(SAMPLING),
+    frees("smove", 4, smove).keys_to(2),
+    frees("spop", -2, spop).differs(SAMPLING),
     read("srandmember", -2, |tx, args| shared::random(tx, args, Set)).differs(SAMPLING),
-    write("srem", -3, |tx, args| shared::remove(tx, args, Set)),
+    frees("srem", -3, |tx, args| shared::remove(tx, args, Set)),
     read("sscan", -3, |tx, args| shared::scan(tx, args, Set)),
 ];
 

@@ -6,7 +6,7 @@ use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Score, Window, bare};
 use crate::command::MovableKeys::SortDestination;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
 use crate::number::parse_double;
@@ -17,7 +17,7 @@ const DIFFERENCES: &str =
 const PATTERNS: Error = Error::new("ERR SORT does not support BY and GET patterns that name other keys");
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("sort", -2, |tx, args| sort(tx, args, true)).movable(SortDestination).differs(DIFFERENCES),
+    adds("sort", -2, |tx, args| sort(tx, args, true)).movable(SortDestination).differs(DIFFERENCES),
     read("sort_ro", -2, |tx, args| sort(tx, args, false)).differs(DIFFERENCES),
 ];
 

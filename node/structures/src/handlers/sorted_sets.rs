@@ -7,7 +7,7 @@ use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Position, Score};
 use crate::command::MovableKeys::CountedAt;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::SortedSet;
 use crate::number::parse_double;
@@ -16,18 +16,18 @@ use crate::transaction::Transaction;
 const LINEAR: &str = "Takes time proportional to the rank.";
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("zadd", -4, |tx, args| zadd(tx, args, false)).differs(
+    adds("zadd", -4, |tx, args| zadd(tx, args, false)).differs(
         "A score of `-0` is stored as `0`. Scores are printed with the fewest digits that identify the double.",
     ),
     read("zcard", 2, |tx, args| shared::len(tx, args, SortedSet)),
-    write("zincrby", 4, |tx, args| zadd(tx, args, true)),
-    write("zmpop", -4, zmpop).movable(CountedAt(1)),
+    adds("zincrby", 4, |tx, args| zadd(tx, args, true)),
+    frees("zmpop", -4, zmpop).movable(CountedAt(1)),
     read("zmscore", -3, |tx, args| shared::get_many(tx, args, SortedSet)),
-    write("zpopmax", -2, |tx, args| zpop(tx, args, true)),
-    write("zpopmin", -2, |tx, args| zpop(tx, args, false)),
+    frees("zpopmax", -2, |tx, args| zpop(tx, args, true)),
+    frees("zpopmin", -2, |tx, args| zpop(tx, args, false)),
     read("zrandmember", -2, |tx, args| shared::random(tx, args, SortedSet)).differs(SAMPLING),
     read("zrank", -3, |tx, args| zrank(tx, args, false)).differs(LINEAR),
-    write("zrem", -3, |tx, args| shared::remove(tx, args, SortedSet)),
+    frees("zrem", -3, |tx, args| shared::remove(tx, args, SortedSet)),
     read("zrevrank", -3, |tx, args| zrank(tx, args, true)).differs(LINEAR),
     read("zscan", -3, |tx, args| shared::scan(tx, args, SortedSet)),
     read("zscore", 3, |tx, args| shared::get(tx, args, SortedSet)),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::expiry::{Time, put_until};
 use super::shared::{DECIMAL_ARITHMETIC, NOT_FINITE};
 use crate::args::Args;
-use crate::command::{Command, read, write};
+use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::number::{add_decimals, index_range, parse_double, parse_integer};
@@ -13,25 +13,25 @@ use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("append", 3, append),
-    write("decr", 2, |tx, mut args| increment(tx, args.bytes()?, -1)),
-    write("decrby", 3, decrby),
+    adds("append", 3, append),
+    adds("decr", 2, |tx, mut args| increment(tx, args.bytes()?, -1)),
+    adds("decrby", 3, decrby),
     read("get", 2, |tx, mut args| Ok(value_reply(load(tx, args.bytes()?)?))),
-    write("getdel", 2, getdel),
-    write("getex", -2, getex),
+    frees("getdel", 2, getdel),
+    frees("getex", -2, getex),
     read("getrange", 4, getrange),
-    write("getset", 3, getset),
-    write("incr", 2, |tx, mut args| increment(tx, args.bytes()?, 1)),
-    write("incrby", 3, |tx, mut args| increment(tx, args.bytes()?, args.integer()?)),
-    write("incrbyfloat", 3, incrbyfloat).differs(DECIMAL_ARITHMETIC),
+    adds("getset", 3, getset),
+    adds("incr", 2, |tx, mut args| increment(tx, args.bytes()?, 1)),
+    adds("incrby", 3, |tx, mut args| increment(tx, args.bytes()?, args.integer()?)),
+    adds("incrbyfloat", 3, incrbyfloat).differs(DECIMAL_ARITHMETIC),
     read("mget", -2, mget).keys_to(-1),
-    write("mset", -3, mset).key_value_pairs(),
-    write("msetnx", -3, msetnx).key_value_pairs(),
-    write("psetex", 4, |tx, args| setex(tx, args, Time::MILLISECONDS)),
-    write("set", -3, set),
-    write("setex", 4, |tx, args| setex(tx, args, Time::SECONDS)),
-    write("setnx", 3, msetnx),
-    write("setrange", 4, setrange),
+    adds("mset", -3, mset).key_value_pairs(),
+    adds("msetnx", -3, msetnx).key_value_pairs(),
+    adds("psetex", 4, |tx, args| setex(tx, args, Time::MILLISECONDS)),
+    adds("set", -3, set),
+    adds("setex", 4, |tx, args| setex(tx, args, Time::SECONDS)),
+    adds("setnx", 3, msetnx),
+    adds("setrange", 4, setrange),
     read("strlen", 2, |tx, mut args| Ok(Reply::count(load_or(tx, args.bytes()?, "")?.value.len()))),
     read("substr", 4, getrange),
 ];

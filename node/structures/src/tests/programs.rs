@@ -135,3 +135,13 @@ fn a_search_may_pass_more_data_than_a_read_may_hold() {
     let reply = database.call("LRANGE l 0 -1; RPUSH l last; LPOS l last");
     assert!(reply.contains("memory limit") && reply.ends_with(":9 :8"), "{reply:.200}");
 }
+
+#[test]
+fn only_a_command_that_adds_data_makes_a_program_add_data() {
+    for (script, adds) in
+        [("LRANGE l 0 9; ltrim l 10 -1; EXPIRE l 5", false), ("DEL a; SET a 1", true), ("NOPE", false)]
+    {
+        let program = super::program(1, script);
+        assert_eq!((program.adds_data(), !crate::only_deletes(&program.encode())), (adds, adds), "{script}");
+    }
+}

@@ -57,7 +57,7 @@ impl<S: ShardStore> Scope<'_, S> {
                 program::stubs_among(&[set.key], &self.batch.overlay.over(self.store))
             }
             Some(DetailedRecord { key, value, r#type, .. }) => {
-                self.stage(Change { key, value: Some(value), expiry: set.expiry, r#type }, 0, Cause::Change);
+                self.stage(Change { expiry: set.expiry, r#type, ..plain(key, Some(value)) }, 0, Cause::Change);
                 Ok(Outcome::Done(self.version))
             }
         }
@@ -106,7 +106,7 @@ impl<S: ShardStore> Scope<'_, S> {
     fn relocate(&mut self, listed: v1::Record, from: RecordType, to: RecordType) -> Result<(), EngineError> {
         let Some(record) = self.unchanged(&listed)?.filter(|record| record.r#type() == from) else { return Ok(()) };
         let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: record.expires_at_ms });
-        let change = Change { key: listed.key, value: Some(listed.value), expiry, r#type: to.into() };
+        let change = Change { expiry, r#type: to.into(), ..plain(listed.key, Some(listed.value)) };
         if self.is_storable(&change) && !is_expired(record.expires_at_ms, self.now_ms()) {
             self.stage(change, listed.version, Cause::Relocation);
         }
