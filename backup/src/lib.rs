@@ -25,6 +25,7 @@ mod shard_writer;
 mod store;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 pub use backing_up::{BackupRequest, back_up};
 pub use cluster::Cluster;

@@ -4,6 +4,8 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use thermocline_proto::VERSION_FLOOR_METADATA;
 use thermocline_proto::v1::{self, TieredRecord};
 
 use crate::chunk;
@@ -13,6 +15,7 @@ use crate::format::Page;
 use crate::manifest::{BackupName, Summary};
 use crate::progress::percent;
 use crate::repository::Repository;
+use crate::versions;
 
 /// One load is one Raft entry, and at most one SST file in each slower tier.
 const LOAD_BYTES: u64 = 4 << 20;
@@ -27,9 +30,14 @@ pub async fn restore(cluster: &Cluster, repository: &Repository, name: Option<Ba
     let description = cluster.describe().await?;
     let unfinished = description.restore.as_ref().filter(|state| !state.done);
     let manifest = repository.select(name.or_else(|| unfinished?.backup_name.parse().ok())).await?;
-    let version_floor = manifest.shards.iter().map(|shard| shard.highest_version).max().unwrap_or(0);
+    let highest_version = manifest.shards.iter().map(|shard| shard.highest_version).max().unwrap_or(0);
+    let version_floor = versions::floor(highest_version, manifest.summary.started_at, Timestamp::now());
     let run = Run { cluster, repository, summary: &manifest.summary, header: header(&description), version_floor };
-    let send = |mut client: Client, request| async move { client.begin_restore(request).await };
+    let send = |mut client: Client, message| async move {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert(VERSION_FLOOR_METADATA, version_floor.into());
+        client.begin_restore(request).await
+    };
     let loaded = cluster.call("start the restore", run.request(0, false), send).await?.pages;
     let mut pages = 0;
     for shard in &manifest.shards {

@@ -81,5 +81,7 @@ pub const NODE_METADATA: &str = "thermocline-node";
 pub const MISROUTED_METADATA: &str = "thermocline-misrouted-bin";
 /// The metadata key with which a BatchGet call sets the size limit of its response, in bytes.
 pub const MAX_RESPONSE_METADATA: &str = "thermocline-max-response-bytes";
+/// The metadata key with which a BeginRestore call raises the versions of every shard above a decimal number.
+pub const VERSION_FLOOR_METADATA: &str = "thermocline-version-floor";
 /// In a cluster with shards the keys from this one on are the cluster's own.
 pub const FIRST_OWN_KEY: &[u8] = &[0xff, 0xff];

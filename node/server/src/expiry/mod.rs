@@ -7,7 +7,7 @@ mod schedule;
 #[cfg(test)]
 mod schedule_test;
 mod segment;
-mod survey;
+pub(crate) mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;

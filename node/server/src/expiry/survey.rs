@@ -12,16 +12,16 @@ use super::segment::{MAX_DELAY_MS, SWEEP_WEIGHT, Segment};
 const SEEK_WEIGHT: u64 = 16;
 
 /// Keys with their versions.
-pub(super) type Garbage = Vec<(Bytes, u64)>;
+pub(crate) type Garbage = Vec<(Bytes, u64)>;
 
 #[derive(Default)]
-pub(super) struct Survey {
-    pub(super) expired: Garbage,
-    pub(super) orphans: Garbage,
+pub(crate) struct Survey {
+    pub(crate) expired: Garbage,
+    pub(crate) orphans: Garbage,
     /// The collections with live elements.
     pub(super) heads: Vec<Bytes>,
     /// The first key that was not read, if the range has one.
-    pub(super) unread: Option<Bytes>,
+    pub(crate) unread: Option<Bytes>,
     pub(super) records: u64,
     weight: u64,
     live_weight: u64,
@@ -31,7 +31,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Reads up to [`SWEEP_WEIGHT`] of `range`, which lies in `shard`.
-    pub(super) fn take(engine: &Engine, shard: &KeyRange, range: &KeyRange, now_ms: u64) -> Result<Self, EngineError> {
+    pub(crate) fn take(engine: &Engine, shard: &KeyRange, range: &KeyRange, now_ms: u64) -> Result<Self, EngineError> {
         let snapshot = engine.snapshot()?;
         let (mut survey, mut heads) = (Self::default(), Heads::new(&snapshot));
         let mut scan = snapshot.peek_scan(range, ScanOptions::default());
@@ -90,7 +90,7 @@ impl Survey {
 }
 
 /// The elements that are orphans now too.
-pub(super) fn still_orphans(engine: &Engine, elements: Garbage) -> Result<Garbage, EngineError> {
+pub(crate) fn still_orphans(engine: &Engine, elements: Garbage) -> Result<Garbage, EngineError> {
     let snapshot = engine.snapshot()?;
     let (mut heads, mut orphans) = (Heads::new(&snapshot), Vec::new());
     for (key, version) in elements {

@@ -4,8 +4,10 @@
 
 mod export;
 mod last_backup;
+mod leftovers;
 mod load;
 mod restore;
+mod versions;
 
 use std::sync::Arc;
 
@@ -147,9 +149,14 @@ impl Backups for BackupsService {
     }
 
     async fn begin_restore(&self, request: Request<v1::RestoreRequest>) -> Result<Response<v1::RestoreState>, Status> {
+        let version_floor = versions::requested_floor(request.metadata())?;
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
-        restore::begin(&self.cluster, request.state.unwrap_or_default()).await.map(Response::new)
+        let state = restore::begin(&self.cluster, request.state.unwrap_or_default()).await?;
+        if let Some(version_floor) = version_floor {
+            self.raise_versions(version_floor).await?;
+        }
+        Ok(Response::new(state))
     }
 
     async fn load_records(
@@ -160,6 +167,7 @@ impl Backups for BackupsService {
         let may_forward = self.accept(&mut request.header)?;
         let (first_key, _permit) = (load::check(&request)?, self.admit()?);
         if let Some((resident, descriptor)) = self.led(&first_key) {
+            leftovers::reclaim(&self.cluster, &self.store, &resident, &descriptor.range, &request.records).await?;
             return load::propose(&self.cluster, &resident, &descriptor, request).await.map(Response::new);
         }
         let request = &request;
