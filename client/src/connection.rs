@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use thermocline_proto::v1::transfer_client::TransferClient;
 use thermocline_proto::v1::{kv_client::KvClient, reads_client::ReadsClient, records_client::RecordsClient};
 use thermocline_proto::watch::WatchClient;
 use thermocline_security::{Authenticated, Dialer};
@@ -80,6 +81,11 @@ impl KvLine {
     /// `Records` on the next channel.
     pub(crate) fn records(&self) -> RecordsClient<Authenticated> {
         RecordsClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
+    }
+
+    /// `Transfer` on the next channel.
+    pub(crate) fn transfer(&self) -> TransferClient<Authenticated> {
+        TransferClient::new(self.next_channel()).max_decoding_message_size(self.max_message_bytes)
     }
 
     fn next_channel(&self) -> Authenticated {

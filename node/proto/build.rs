@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/v1/edge.proto",
         "thermocline/v1/records.proto",
         "thermocline/v1/security.proto",
+        "thermocline/v1/transfer.proto",
         "thermocline/authority/v1/authority.proto",
         "thermocline/authority/v1/peers.proto",
         "thermocline/replica/v1/feed.proto",

@@ -8,6 +8,7 @@ mod read;
 mod records;
 mod shards;
 mod span;
+mod transfer;
 mod write;
 
 use std::{sync::Arc, time::Duration};

@@ -115,7 +115,7 @@ impl Client {
         Ok(response.map_err(explain_unimplemented)?.shards)
     }
 
-    async fn call_records<T, Sent>(
+    pub(super) async fn call_records<T, Sent>(
         &self,
         operation: &'static str,
         kind: CallKind,
@@ -153,7 +153,7 @@ fn explain_unimplemented(mut error: Error) -> Error {
         && source.message().is_empty()
     {
         **source = Status::unimplemented(
-            "expiry and range deletes are not supported: the node is standalone or needs an upgrade",
+            "expiry, collections and range deletes are not supported: the node is standalone or needs an upgrade",
         );
     }
     error

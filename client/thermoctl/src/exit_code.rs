@@ -33,7 +33,7 @@ Exit codes:
     3  not found
     4  a condition did not hold; nothing was written
     5  unavailable, overloaded or timed out; nothing was changed
-    6  an import or export stopped early; --resume continues it
+    6  an import or export stopped early, and --resume continues it; or it left out what its warnings name
     7  the outcome is unknown, or the change was made in part; the message says which
   130  interrupted";
 

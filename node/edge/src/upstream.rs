@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use thermocline_proto::MISROUTED_METADATA;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::records_client::RecordsClient;
+use thermocline_proto::v1::transfer_client::TransferClient;
 use thermocline_proto::watch::WatchClient;
 use thermocline_security::Dialer;
 use tokio::time::{Instant, timeout_at};
@@ -92,6 +93,12 @@ impl Connection {
     #[must_use]
     pub fn records(self) -> RecordsClient<Channel> {
         RecordsClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
+    /// A Transfer client on the connection.
+    #[must_use]
+    pub fn transfer(self) -> TransferClient<Channel> {
+        TransferClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
     /// A client of the change feed on the connection.

@@ -19,10 +19,14 @@ const EXTERNAL: u8 = 1;
 
 /// The type of a collection. The discriminants are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Type {
+pub enum Type {
+    /// Fields with values.
     Hash = 1,
+    /// Distinct members.
     Set = 2,
+    /// Distinct members with scores.
     SortedSet = 3,
+    /// A sequence.
     List = 4,
 }
 

@@ -20,6 +20,8 @@ mod layout;
 mod limits;
 mod mix;
 mod number;
+#[doc(hidden)]
+pub mod portable;
 mod program;
 mod records;
 mod reply;

@@ -113,6 +113,9 @@ pub struct ExportOptions {
     /// import keeps the apostrophes
     #[arg(long, conflicts_with = "resume")]
     pub spreadsheet: bool,
+    /// Exit with 0 although CSV holds neither Redis collections nor TTLs. Warnings still name the keys
+    #[arg(long)]
+    pub allow_loss: bool,
 }
 
 /// `bench`

@@ -1,5 +1,6 @@
 //! `export`: writes records to a file, and goes on after the last whole record of an earlier run.
 
+mod losses;
 mod output_file;
 
 use std::{
@@ -9,10 +10,11 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use losses::Losses;
 use output_file::{Begun, OutputFile};
 use serde::Serialize;
-use thermocline_client::{Client, DisplayKey, ScanOptions, key_after, prefix_end};
-use thermocline_proto::MAX_KEY_BYTES;
+use thermocline_client::{Client, DisplayKey, Record, ScanOptions};
+use thermocline_proto::v1::ValueType;
 
 use super::{Ended, key_range, progress};
 use crate::{
@@ -21,13 +23,15 @@ use crate::{
     context::Context,
     interrupt::Interrupt,
     output::{Format, count, record_count},
-    transfer::{FileFormat, RecordWriter, TransferError},
+    transfer::{ExportSource, Exported, FileFormat, RecordWriter, TransferError, resume_after, type_name},
 };
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Exported {
+struct Report {
     records: u64,
+    skipped: u64,
+    dropped_ttls: u64,
     seconds: f64,
 }
 
@@ -65,21 +69,23 @@ pub(super) async fn run(context: &Context, arguments: &ExportArguments, added: &
 
     let start = Instant::now();
     let bar = progress::bar(&context.printer, None, false);
-    let mut scan = client.scan(options);
+    let mut source = ExportSource::new(client, options, format == FileFormat::Csv);
+    let (mut losses, mut interrupted) = (Losses::default(), std::pin::pin!(interrupt.wait()));
     loop {
         let next = tokio::select! {
-            () = interrupt.clone().wait() => {
+            () = &mut interrupted => {
                 bar.finish_and_clear();
                 return Err(TransferError::ExportInterrupted { advice, records: writer.finish()? }.into());
             }
-            next = scan.next_chunk() => next,
+            next = source.next() => next,
         };
         match next {
-            Ok(Some(chunk)) => {
-                for record in &chunk {
-                    writer.write(record).map_err(|error| given_up(place.as_ref(), error))?;
+            Ok(Some(exported)) => {
+                let written = write(&mut writer, format, exported, &mut losses);
+                if let Some(warning) = written.map_err(|error| given_up(place.as_ref(), error))? {
+                    bar.suspend(|| context.printer.warn(&warning));
                 }
-                bar.inc(chunk.len() as u64);
+                bar.inc(1);
             }
             Ok(None) => break,
             Err(source) => {
@@ -100,17 +106,47 @@ pub(super) async fn run(context: &Context, arguments: &ExportArguments, added: &
             count(writer.formulas())
         ));
     }
+    let loss = losses.summary().inspect(|summary| context.printer.warn(summary));
     let seconds = start.elapsed().as_secs_f64();
     if to_stdout {
         if context.printer.format == Format::Table && context.printer.draws_progress() {
             context.printer.remark(&format!("{} exported in {seconds:.1} s", record_count(records)));
         }
     } else {
-        context.printer.print(&Exported { records, seconds }, |exported| {
+        let report = Report { records, skipped: losses.skipped, dropped_ttls: losses.dropped_ttls, seconds };
+        context.printer.print(&report, |exported| {
             format!("{} exported in {:.1} s", record_count(exported.records), exported.seconds)
         })?;
     }
-    Ok(ExitCode::Success)
+    let is_accepted = loss.is_none() || (added.allow_loss && !losses.has_unreadable);
+    Ok(if is_accepted { ExitCode::Success } else { ExitCode::Partial })
+}
+
+/// Writes as much of a key as the format holds. Returns a warning about the rest.
+fn write<W: Write>(
+    writer: &mut RecordWriter<W>,
+    format: FileFormat,
+    exported: Exported,
+    losses: &mut Losses,
+) -> Result<Option<String>, TransferError> {
+    match exported {
+        Exported::Collection(spool) => writer.write_collection(*spool).map(|()| None),
+        Exported::Unreadable { key, reason } => {
+            losses.has_unreadable = true;
+            Ok(losses.skip(&key, reason))
+        }
+        Exported::Record(record) if record.r#type() != ValueType::String => {
+            Ok(losses.skip(&record.key, &format!("CSV cannot hold a {}", type_name(record.r#type()))))
+        }
+        Exported::Record(record) if record.expires_at_ms != 0 && format == FileFormat::Jsonl => {
+            writer.write_expiring(&record).map(|()| None)
+        }
+        Exported::Record(record) => {
+            let plain = Record { key: record.key, value: record.value, version: 0 };
+            writer.write(&plain)?;
+            Ok(if record.expires_at_ms == 0 { None } else { losses.drop_ttl(&plain.key) })
+        }
+    }
 }
 
 fn format(arguments: &ExportArguments, added: &ExportOptions) -> Result<FileFormat, CommandError> {
@@ -124,15 +160,6 @@ fn format(arguments: &ExportArguments, added: &ExportOptions) -> Result<FileForm
         )),
         (None, true) => Ok(FileFormat::Csv),
         (None, false) => Ok(FileFormat::of(&arguments.file)),
-    }
-}
-
-/// Restricts a scan to the keys after `last`.
-fn resume_after(options: &mut ScanOptions, last: &[u8]) {
-    // Nodes refuse a bound that is longer than a key. No key extends one of the maximum length.
-    options.start = if last.len() < MAX_KEY_BYTES { key_after(last) } else { prefix_end(last) };
-    if options.start.is_empty() {
-        options.limit = Some(0);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     CommandError, ExitCode,
     args::GetArguments,
     context::{Context, typed_bytes},
-    output::{RecordView, TextOrBase64, record_view},
+    output::{CollectionView, RecordView, TextOrBase64, record_view},
 };
 
 #[derive(Debug, Serialize)]
@@ -21,6 +21,8 @@ use crate::{
 struct View {
     #[serde(flatten)]
     record: RecordView,
+    #[serde(flatten)]
+    collection: Option<CollectionView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,7 +58,7 @@ pub(super) async fn run(context: &Context, arguments: &GetArguments) -> Ended {
     if found.is_collection {
         context
             .printer
-            .warn("the key is a Redis collection, and this is its internal encoding; read it with a Redis client");
+            .warn("the key is a Redis collection, and this is its internal encoding; read it with a Redis client or `thermoctl export`");
     }
     if arguments.raw {
         let mut output = std::io::stdout().lock();
@@ -71,6 +73,7 @@ fn print(context: &Context, found: &InspectedRecord) -> Ended {
     let record = &found.record;
     let view = View {
         record: record_view(record, true, true),
+        collection: CollectionView::of(&record.value).filter(|_| found.is_collection),
         expires_at: found.expires_at.and_then(|time| Timestamp::try_from(time).ok()),
         ttl_ms: found.ttl.map(|ttl| ttl.as_millis() as u64),
     };

@@ -75,6 +75,7 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
         prefix: added.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into()),
         batch_records: arguments.batch as usize,
         concurrency: arguments.concurrency as usize,
+        now_ms: u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0),
         resume_hint: resume_hint.to_owned(),
     };
     let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()));

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use thermocline_client::Error as ClientError;
 
-use super::LineError;
+use super::{LineError, export_source::SourceError};
 use crate::{ExitCode, output::record_count};
 
 /// Why a transfer stopped.
@@ -40,6 +40,23 @@ pub enum TransferError {
         /// Why.
         #[source]
         source: Box<ClientError>,
+    },
+    /// A collection that takes several requests was not written to its end.
+    #[error(
+        "the import stopped in the collection {key} of line {line}, which may be incomplete and then expires in 10 minutes; it wrote {} before that line; {resume}", record_count(*records)
+    )]
+    Collection {
+        /// The key, as it is shown.
+        key: String,
+        /// Its first line.
+        line: u64,
+        /// Records written.
+        records: u64,
+        /// How to go on.
+        resume: String,
+        /// Why.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// A person stopped it.
     #[error("interrupted after writing {}; {resume}", record_count(*records))]
@@ -131,7 +148,7 @@ pub enum TransferError {
         records: u64,
         /// Why.
         #[source]
-        source: Box<ClientError>,
+        source: Box<SourceError>,
     },
     /// A person stopped an export.
     #[error("interrupted after writing {}; {advice}", record_count(*records))]
@@ -159,9 +176,12 @@ impl TransferError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Refused { .. } | Self::Line { .. } | Self::Store { .. } | Self::Lost { .. } | Self::Export { .. } => {
-                ExitCode::Partial
-            }
+            Self::Refused { .. }
+            | Self::Line { .. }
+            | Self::Store { .. }
+            | Self::Collection { .. }
+            | Self::Lost { .. }
+            | Self::Export { .. } => ExitCode::Partial,
             Self::Interrupted { .. } | Self::ExportInterrupted { .. } => ExitCode::Interrupted,
             Self::Unfinished { .. }
             | Self::NothingToResume { .. }

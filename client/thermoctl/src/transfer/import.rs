@@ -1,7 +1,7 @@
 //! The pipeline of an import: read, gather into batches, write several at once, acknowledge in order.
 //!
 //! Invariants: what is acknowledged is a beginning of the file; two batches in flight never hold the same key, so a
-//! later line wins over an earlier one.
+//! later line wins over an earlier one. A collection that takes several requests is written while nothing else is in flight.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -10,24 +10,29 @@ use std::{
 };
 
 use bytes::Bytes;
-use thermocline_client::Error as ClientError;
-use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use thermocline_client::{DisplayKey, Error as ClientError};
+use thermocline_proto::v1::{TypedRecord, ValueType};
 use tokio::task::JoinHandle;
 
 use super::{
     TransferError,
-    parse::{FileRecord, LineError, Mark},
+    parse::{LineError, Mark},
     record_reader::RecordReader,
+    spool::Spool,
+    whole_record::{self, Content, WholeRecord},
 };
 use crate::interrupt::Interrupt;
 
 /// A batch is closed when it holds so many bytes, whatever its count: well under what one message may carry.
 const BATCH_BYTES: usize = 1024 * 1024;
 
-/// Takes batches of keys and values.
+/// Takes batches of records.
 pub trait BatchSink: Send + Sync + 'static {
     /// Writes all of them, in order where a key repeats.
     fn write(&self, batch: Vec<(Bytes, Bytes)>) -> impl Future<Output = Result<(), ClientError>> + Send;
+
+    /// As [`write`](Self::write), with types and expiry times. For one part of a collection, it returns the length so far.
+    fn write_typed(&self, batch: Vec<TypedRecord>) -> impl Future<Output = Result<u64, ClientError>> + Send;
 }
 
 /// How an import runs.
@@ -39,6 +44,8 @@ pub struct ImportPlan {
     pub batch_records: usize,
     /// Batches in flight.
     pub concurrency: usize,
+    /// The Unix time, for the warning about expired records. The cluster's clock decides what has expired.
+    pub now_ms: u64,
     /// For messages: how to go on after it stopped.
     pub resume_hint: String,
 }
@@ -50,6 +57,19 @@ pub struct ImportSummary {
     pub records: u64,
     /// How far the file was read.
     pub mark: Mark,
+}
+
+struct Batch {
+    records: Vec<TypedRecord>,
+    first_line: u64,
+    end: Mark,
+}
+
+/// What no batch can hold.
+enum Stop {
+    /// A collection that takes several requests, with its first line and its end.
+    Large(Box<Spool>, u64, Mark),
+    Unusable(LineError),
 }
 
 struct InFlight {
@@ -68,7 +88,9 @@ pub struct Importer<S, R> {
     /// A person's Ctrl-C: the batches in flight are still acknowledged.
     interrupt: Interrupt,
     in_flight: VecDeque<InFlight>,
-    held_back: Option<FileRecord>,
+    held_back: Option<WholeRecord>,
+    /// The number of records that had expired, and the first one's key.
+    expired: Option<(u64, Bytes)>,
     done: ImportSummary,
 }
 
@@ -83,13 +105,18 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
             interrupt,
             in_flight: VecDeque::new(),
             held_back: None,
+            expired: None,
             done: ImportSummary { records, mark },
         }
     }
 
-    /// The reader's warnings since the last call.
+    /// The warnings since the last call.
     pub fn take_warnings(&mut self) -> Vec<String> {
-        self.reader.take_warnings()
+        let mut warnings = self.reader.take_warnings();
+        warnings.extend(self.expired.take().map(|(records, first)| {
+            format!("records that have expired, and whose keys are deleted: {records}, first {}", DisplayKey(&first))
+        }));
+        warnings
     }
 
     /// Runs to the end of the file; `acknowledged` hears of every step forward.
@@ -102,7 +129,8 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
     ) -> Result<ImportSummary, TransferError> {
         let ended = self.run_to_end(&mut acknowledged).await;
         // A read or a batch that fails after the interruption mostly fails by it, and to resume is right after any.
-        if ended.is_err() && self.interrupt.asked() {
+        // An incomplete collection must still be named.
+        if self.interrupt.asked() && !matches!(ended, Ok(_) | Err(TransferError::Collection { .. })) {
             return Err(TransferError::Interrupted {
                 records: self.done.records,
                 resume: self.plan.resume_hint.clone(),
@@ -124,21 +152,31 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
                 });
             }
             let (batch, stop) = self.gather();
-            let ended = batch.is_empty() && stop.is_none();
-            if !batch.is_empty() {
-                let shares_a_key = |flight: &InFlight| batch.iter().any(|record| flight.keys.contains(&record.key));
+            let ended = batch.records.is_empty() && stop.is_none();
+            if !batch.records.is_empty() {
+                let shares_a_key =
+                    |flight: &InFlight| batch.records.iter().any(|record| flight.keys.contains(&record.key));
                 let allowed =
                     if self.in_flight.iter().any(shares_a_key) { 0 } else { self.plan.concurrency.max(1) - 1 };
                 self.drain(allowed, acknowledged).await?;
                 self.send(batch);
             }
-            if let Some(source) = stop {
-                self.drain(0, acknowledged).await?;
-                return Err(TransferError::Line {
-                    source,
-                    records: self.done.records,
-                    resume: self.plan.resume_hint.clone(),
-                });
+            match stop {
+                Some(Stop::Large(spool, line, end)) => {
+                    self.drain(0, acknowledged).await?;
+                    self.write_large(*spool, line).await?;
+                    self.done = ImportSummary { records: self.done.records + 1, mark: end };
+                    acknowledged(self.done)?;
+                }
+                Some(Stop::Unusable(source)) => {
+                    self.drain(0, acknowledged).await?;
+                    return Err(TransferError::Line {
+                        source,
+                        records: self.done.records,
+                        resume: self.plan.resume_hint.clone(),
+                    });
+                }
+                None => {}
             }
             if ended {
                 self.drain(0, acknowledged).await?;
@@ -147,68 +185,72 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
         }
     }
 
-    /// The next batch, and the line that ends the import where one is not usable.
-    fn gather(&mut self) -> (Vec<FileRecord>, Option<LineError>) {
-        let mut batch = Vec::with_capacity(self.plan.batch_records);
-        let mut bytes = 0;
-        while batch.len() < self.plan.batch_records.max(1) {
-            let next = match self.held_back.take() {
-                Some(record) => Ok(Some(record)),
-                None => self.reader.next_record().and_then(|record| self.checked(record)),
-            };
-            match next {
-                Ok(Some(record)) => {
-                    bytes += record.key.len() + record.value.len();
-                    if bytes > BATCH_BYTES && !batch.is_empty() {
-                        self.held_back = Some(record);
-                        break;
-                    }
-                    batch.push(record);
-                }
+    /// The next batch, and what ended it early.
+    fn gather(&mut self) -> (Batch, Option<Stop>) {
+        let records = Vec::with_capacity(self.plan.batch_records);
+        let (mut batch, mut bytes) = (Batch { records, first_line: 0, end: self.done.mark }, 0);
+        while batch.records.len() < self.plan.batch_records.max(1) {
+            let WholeRecord { key, content, line, end } = match self.next_record() {
+                Ok(Some(record)) => record,
                 Ok(None) => break,
-                Err(error) => return (batch, Some(error)),
+                Err(error) => return (batch, Some(Stop::Unusable(error))),
+            };
+            let record = match content {
+                Content::Small(record) => record,
+                Content::Large(spool) => return (batch, Some(Stop::Large(spool, line, end))),
+            };
+            bytes += whole_record::weight(&record);
+            if batch.records.is_empty() {
+                batch.first_line = line;
+            } else if bytes > BATCH_BYTES {
+                self.held_back = Some(WholeRecord { key, content: Content::Small(record), line, end });
+                break;
             }
+            batch.records.push(record);
+            batch.end = end;
         }
         (batch, None)
     }
 
-    /// Prefixes the key and checks the limits here, where the line is known.
-    fn checked(&self, record: Option<FileRecord>) -> Result<Option<FileRecord>, LineError> {
-        let Some(mut record) = record else {
-            return Ok(None);
-        };
-        if !self.plan.prefix.is_empty() {
-            record.key = [self.plan.prefix.as_ref(), record.key.as_ref()].concat().into();
+    fn next_record(&mut self) -> Result<Option<WholeRecord>, LineError> {
+        if let Some(record) = self.held_back.take() {
+            return Ok(Some(record));
         }
-        let problem = if record.key.is_empty() || record.key.len() > MAX_KEY_BYTES {
-            Some(format!(
-                "a key of {} bytes is not allowed; keys have 1 to {MAX_KEY_BYTES} bytes, the prefix included",
-                record.key.len()
-            ))
-        } else if record.value.len() > MAX_VALUE_BYTES {
-            Some(format!(
-                "a value of {} bytes is not allowed; values have up to {MAX_VALUE_BYTES} bytes",
-                record.value.len()
-            ))
-        } else {
-            None
+        let Some(record) = whole_record::read(&mut self.reader, &self.plan.prefix)? else { return Ok(None) };
+        let expires_at_ms = match &record.content {
+            Content::Small(record) => record.expires_at_ms,
+            Content::Large(spool) => spool.head().expires_at_ms,
         };
-        match problem {
-            Some(detail) => Err(LineError::Bad { line: record.line, detail }),
-            None => Ok(Some(record)),
+        if (1..=self.plan.now_ms).contains(&expires_at_ms) {
+            self.expired.get_or_insert_with(|| (0, record.key.clone())).0 += 1;
         }
+        Ok(Some(record))
     }
 
-    fn send(&mut self, batch: Vec<FileRecord>) {
-        let (Some(first), Some(last)) = (batch.first(), batch.last()) else {
-            return;
-        };
-        let (first_line, end, records) = (first.line, last.end, batch.len() as u64);
-        let keys = batch.iter().map(|record| record.key.clone()).collect();
-        let pairs = batch.into_iter().map(|record| (record.key, record.value)).collect();
+    fn send(&mut self, Batch { records, first_line, end }: Batch) {
+        let (keys, count) = (records.iter().map(|record| record.key.clone()).collect(), records.len() as u64);
         let sink = Arc::clone(&self.sink);
-        let task = tokio::spawn(async move { sink.write(pairs).await });
-        self.in_flight.push_back(InFlight { task, keys, first_line, records, end });
+        let task = tokio::spawn(async move {
+            // Plain writes also work on a standalone node, and on those of every release.
+            if records.iter().all(|record| record.r#type() == ValueType::String && record.expires_at_ms == 0) {
+                let pairs: Vec<_> = records.into_iter().map(|record| (record.key, record.value)).collect();
+                sink.write(pairs).await
+            } else {
+                sink.write_typed(records).await.map(drop)
+            }
+        });
+        self.in_flight.push_back(InFlight { task, keys, first_line, records: count, end });
+    }
+
+    async fn write_large(&self, spool: Spool, line: u64) -> Result<(), TransferError> {
+        let key = spool.head().key.clone();
+        Box::pin(write_parts(&*self.sink, spool)).await.map_err(|source| TransferError::Collection {
+            key: DisplayKey(&key).to_string(),
+            line,
+            records: self.done.records,
+            resume: self.plan.resume_hint.clone(),
+            source,
+        })
     }
 
     /// Waits, in order, until at most `allowed` batches are in flight.
@@ -242,6 +284,16 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
         }
         Ok(())
     }
+}
+
+async fn write_parts(sink: &impl BatchSink, spool: Spool) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let overhead = whole_record::element_overhead(spool.head().key.len());
+    let (mut parts, mut stored) = (spool.into_parts(usize::MAX, overhead)?, 0);
+    while let Some(part) = parts.next_part()? {
+        // Members that repeat make the stored length smaller than the offset in the file.
+        stored = sink.write_typed(vec![TypedRecord { offset: stored, ..part }]).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,12 +3,15 @@
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
+use thermocline_proto::MAX_KEY_BYTES;
+
 use super::*;
 use crate::transfer::FileFormat;
 
 #[derive(Default)]
 struct Memory {
     records: Mutex<BTreeMap<Bytes, Bytes>>,
+    typed: Mutex<Vec<TypedRecord>>,
     /// A batch that holds this key is refused.
     refuses: Option<&'static str>,
     /// A batch that holds this key is written late.
@@ -26,6 +29,15 @@ impl BatchSink for Memory {
         }
         self.records.lock().unwrap().extend(batch);
         Ok(())
+    }
+
+    async fn write_typed(&self, batch: Vec<TypedRecord>) -> Result<u64, ClientError> {
+        if batch.iter().any(|record| record.offset > 0 && self.refuses.is_some_and(|key| record.key == key)) {
+            return Err(ClientError::OutcomeUnknown { operation: "import", node: "n".into(), source: None });
+        }
+        let length = batch.last().map_or(0, |record| record.offset + record.elements.len() as u64);
+        self.typed.lock().unwrap().extend(batch);
+        Ok(length)
     }
 }
 
@@ -51,8 +63,13 @@ fn importer<'a>(
         assert!(reader.skip_to(mark).unwrap());
         records
     });
-    let plan =
-        ImportPlan { prefix: prefix.into(), batch_records: 2, concurrency: 3, resume_hint: "run it again".to_owned() };
+    let plan = ImportPlan {
+        prefix: prefix.into(),
+        batch_records: 2,
+        concurrency: 3,
+        now_ms: 1_800_000_000_000,
+        resume_hint: "run it again".to_owned(),
+    };
     Importer::new(Arc::clone(memory), reader, plan, Interrupt::never(), records)
 }
 
@@ -132,4 +149,58 @@ async fn an_interrupted_import_says_how_far_it_came() {
     let error = importer.run(|_| Ok(())).await.unwrap_err();
     assert!(matches!(error, TransferError::Interrupted { records: 0, .. }));
     assert_eq!(error.exit_code(), crate::ExitCode::Interrupted);
+}
+
+/// Lines of the list `big`, which has 9000 elements.
+fn list_lines(thousands: std::ops::Range<u64>) -> String {
+    let line = |offset: u64| {
+        let elements: Vec<u64> = (offset..offset + 1000).collect();
+        let fields = format!(r#""length":9000,"offset":{offset},"elements":{elements:?}"#);
+        format!("{{\"key\":\"big\",\"thermoclineType\":\"list\",{fields}}}\n")
+    };
+    thousands.map(|thousand| line(thousand * 1000)).collect()
+}
+
+#[tokio::test]
+async fn a_large_collection_is_written_only_if_the_file_has_all_of_it() {
+    let memory = Arc::new(Memory::default());
+    let (mut last, cut) = (None, lines(&["a"]) + &list_lines(0..8));
+    let note = |step| {
+        last = Some(step);
+        Ok(())
+    };
+    let error = importer(&cut, &memory, "", None).run(note).await.unwrap_err();
+    assert!(error.to_string().contains("ends after 8000 of its 9000 elements"), "{error}");
+    assert!(memory.typed.lock().unwrap().is_empty());
+
+    let (whole, step) = (cut + &list_lines(8..9) + &lines(&["z"]), last.unwrap());
+    let summary = importer(&whole, &memory, "", Some((step.mark, step.records))).run(|_| Ok(())).await.unwrap();
+    assert_eq!((summary.records, memory.keys()), (3, vec!["a".to_owned(), "z".to_owned()]));
+    let parts = memory.typed.lock().unwrap().clone();
+    assert_eq!(parts.iter().map(|part| part.more).collect::<Vec<_>>(), [true, true, false]);
+    let names = parts.into_iter().flat_map(|part| part.elements).map(|element| element.name);
+    assert!(names.eq((0..9000).map(|number| Bytes::from(number.to_string()))));
+}
+
+#[tokio::test]
+async fn a_collection_that_stays_incomplete_is_named() {
+    let memory = Arc::new(Memory { refuses: Some("big"), ..Memory::default() });
+    let error = importer(&(lines(&["a"]) + &list_lines(0..9)), &memory, "", None).run(|_| Ok(())).await.unwrap_err();
+    assert!(
+        matches!(&error, TransferError::Collection { key, line: 2, records: 1, .. } if key.contains("big")),
+        "{error}"
+    );
+    assert_eq!(error.exit_code(), crate::ExitCode::Partial);
+}
+
+#[tokio::test]
+async fn expired_records_cause_a_warning() {
+    let line = |key: &str, at_ms: u64| {
+        format!(r#"{{"key":"{key}","value":"1","thermoclineType":"string","expiresAtMs":{at_ms}}}"#)
+    };
+    let (text, memory) = (line("new", 1_900_000_000_000) + &line("old", 1_700_000_000_000), Arc::default());
+    let mut importer = importer(&text, &memory, "", None);
+    importer.run(|_| Ok(())).await.unwrap();
+    let warnings = importer.take_warnings();
+    assert!(matches!(&warnings[..], [one] if one.contains("deleted: 1, first") && one.contains("old")), "{warnings:?}");
 }

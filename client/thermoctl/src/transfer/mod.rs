@@ -3,20 +3,27 @@
 //! Contract: an import acknowledges records in the order of the file, so "written up to line N" is true of every line
 //! before; a later line with the same key wins, as it would one by one. A batch is sent again only if it was certainly
 //! not written; else the import stops. A resumed run writes the batches that were under way again, whatever became of
-//! them.
+//! them. A collection is one record, however many lines it has.
 
 mod error;
+mod export_source;
 mod import;
 mod input;
 mod parse;
 mod progress_file;
 mod record_reader;
 mod record_writer;
+mod spool;
 mod spreadsheet;
 mod store_sink;
 mod streamed_input;
+mod typed_line;
+#[cfg(test)]
+mod typed_line_test;
+mod whole_record;
 
 pub use error::TransferError;
+pub use export_source::{ExportSource, Exported, resume_after};
 pub use import::{BatchSink, ImportPlan, ImportSummary, Importer};
 pub use input::{Source, SourcePosition, TextEncoding, open_text};
 pub use parse::{LineError, Mark, ReadOptions, Selection};
@@ -25,6 +32,7 @@ pub use record_reader::RecordReader;
 pub use record_writer::{RecordWriter, csv_header};
 pub use store_sink::StoreSink;
 pub use streamed_input::StreamedInput;
+pub use typed_line::type_name;
 
 use std::path::Path;
 

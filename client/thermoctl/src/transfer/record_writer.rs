@@ -7,9 +7,13 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use thermocline_client::{DisplayKey, Record};
+use thermocline_proto::v1::TypedRecord;
 
-use super::{FileFormat, TransferError, spreadsheet};
+use super::{FileFormat, TransferError, spool::Spool, spreadsheet, typed_line};
 use crate::output::record_view;
+
+/// The elements in one line of a collection.
+const LINE_ELEMENTS: usize = 1000;
 
 /// The first line of a CSV export, without its ending.
 #[must_use]
@@ -81,6 +85,35 @@ impl<W: Write> RecordWriter<W> {
         written.map_err(|source| self.failed(source))?;
         self.records += 1;
         Ok(())
+    }
+
+    /// Writes a string with its expiry. The format must be JSON Lines.
+    ///
+    /// # Errors
+    /// That the output cannot be written.
+    pub fn write_expiring(&mut self, record: &TypedRecord) -> Result<(), TransferError> {
+        self.write_typed_line(record).map_err(|source| self.failed(source))?;
+        self.records += 1;
+        Ok(())
+    }
+
+    /// Writes all lines of a collection. The format must be JSON Lines.
+    ///
+    /// # Errors
+    /// That the output cannot be written, or the spool cannot be read.
+    pub fn write_collection(&mut self, spool: Spool) -> Result<(), TransferError> {
+        let mut parts = spool.into_parts(LINE_ELEMENTS, 0).map_err(|source| self.failed(source))?;
+        while let Some(part) = parts.next_part().map_err(|source| self.failed(source))? {
+            self.write_typed_line(&part).map_err(|source| self.failed(source))?;
+        }
+        self.records += 1;
+        Ok(())
+    }
+
+    fn write_typed_line(&mut self, record: &TypedRecord) -> io::Result<()> {
+        let mut line = typed_line::encode(record)?;
+        line.push(b'\n');
+        self.output.write_all(&line)
     }
 
     fn csv_line(&mut self, record: &Record) -> Result<Vec<u8>, TransferError> {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange, Options};
+use thermocline_proto::v1::TypedRecord;
 use tokio::time::Instant;
 
 use super::import::BatchSink;
@@ -22,8 +23,27 @@ pub struct StoreSink {
     resends_unknown: bool,
 }
 
-/// A key, and its value where it is put and not deleted.
-type Change = (Bytes, Option<Bytes>);
+/// The changes of one batch are all plain or all typed.
+#[derive(Debug, Clone)]
+enum Change {
+    /// A key, and its value where it is put and not deleted.
+    Plain(Bytes, Option<Bytes>),
+    Typed(TypedRecord),
+}
+
+impl Change {
+    const fn key(&self) -> &Bytes {
+        match self {
+            Self::Plain(key, _) | Self::Typed(TypedRecord { key, .. }) => key,
+        }
+    }
+}
+
+enum Attempt {
+    Done(u64),
+    /// What was certainly not done, and why not.
+    Refused(Vec<Change>, ClientError),
+}
 
 /// Between two tries of a batch; the client has paused within each of its own already.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -50,17 +70,17 @@ impl StoreSink {
     /// # Errors
     /// The last failure, when patience ran out or a person interrupted; at once where it is not known whether a batch was done.
     pub async fn delete(&self, keys: Vec<Bytes>) -> Result<(), ClientError> {
-        self.patiently(keys.into_iter().map(|key| (key, None)).collect()).await
+        self.patiently(keys.into_iter().map(|key| Change::Plain(key, None)).collect()).await.map(drop)
     }
 
     /// Sends again what a node certainly did not do. What it may have done is not: another client may have written the key
-    /// since, and the second sending would undo that.
-    async fn patiently(&self, mut changes: Vec<Change>) -> Result<(), ClientError> {
+    /// since, and the second sending would undo that. Returns the result of the last [`send`](Self::send).
+    async fn patiently(&self, mut changes: Vec<Change>) -> Result<u64, ClientError> {
         let give_up = Instant::now() + self.patience;
         loop {
-            let (left, error) = self.once(changes).await?;
-            let Some(error) = error else {
-                return Ok(());
+            let (left, error) = match self.once(changes).await? {
+                Attempt::Done(length) => return Ok(length),
+                Attempt::Refused(left, error) => (left, error),
             };
             if Instant::now() + PAUSE >= give_up || self.interrupt.asked() {
                 return Err(error);
@@ -71,20 +91,19 @@ impl StoreSink {
         }
     }
 
-    /// Puts what has a value and deletes what has none. What was certainly not done, and why not; fails where that is not
-    /// certain or trying again does not help.
-    async fn once(&self, changes: Vec<Change>) -> Result<(Vec<Change>, Option<ClientError>), ClientError> {
+    /// Fails where it is not certain what was done, or trying again does not help.
+    async fn once(&self, changes: Vec<Change>) -> Result<Attempt, ClientError> {
         let parts = match self.by_owner(&changes).await {
             Ok(parts) => parts,
-            Err(error) if passes(&error) => return Ok((changes, Some(error))),
+            Err(error) if passes(&error) => return Ok(Attempt::Refused(changes, error)),
             Err(error) => return Err(error),
         };
         // All are waited for: one that is dropped on the way may have been done.
-        let sent = join_all(parts.into_iter().map(async |part| (self.client.write(batch(&part)).await, part))).await;
-        let (mut left, mut passing, mut final_error) = (Vec::new(), None, None);
+        let sent = join_all(parts.into_iter().map(async |part| (self.send(&part).await, part))).await;
+        let (mut left, mut passing, mut final_error, mut length) = (Vec::new(), None, None, 0);
         for (outcome, part) in sent {
             match outcome {
-                Ok(_version) => {}
+                Ok(stored) => length = stored,
                 Err(error) if passes(&error) || (self.resends_unknown && error.kind() == ErrorKind::OutcomeUnknown) => {
                     left.extend(part);
                     passing = Some(error);
@@ -92,14 +111,32 @@ impl StoreSink {
                 Err(error) => final_error = Some(error),
             }
         }
-        final_error.map_or(Ok((left, passing)), Err)
+        final_error
+            .map_or_else(|| Ok(passing.map_or(Attempt::Done(length), |error| Attempt::Refused(left, error))), Err)
+    }
+
+    /// Writes the changes of one shard. Returns the length of the last one's collection, or 0.
+    async fn send(&self, changes: &[Change]) -> Result<u64, ClientError> {
+        let (mut plain, mut typed) = (Batch::with_capacity(changes.len()), Vec::new());
+        for change in changes {
+            match change {
+                Change::Plain(key, Some(value)) => plain.push_put(key.clone(), value.clone()),
+                Change::Plain(key, None) => plain.push_delete(key.clone()),
+                Change::Typed(record) => typed.push(record.clone()),
+            }
+        }
+        if typed.is_empty() {
+            self.client.write(plain).await.map(|_version| 0)
+        } else {
+            Box::pin(self.client.import_records(&typed)).await
+        }
     }
 
     /// The changes that may be one batch together: those of one shard.
     async fn by_owner(&self, changes: &[Change]) -> Result<Vec<Vec<Change>>, ClientError> {
         let mut parts: BTreeMap<Bytes, (KeyRange, Vec<Change>)> = BTreeMap::new();
         for change in changes {
-            let key = &change.0;
+            let key = change.key();
             if let Some((_, (range, part))) = parts.range_mut(..=key.clone()).next_back()
                 && range.contains(key)
             {
@@ -120,19 +157,12 @@ fn passes(error: &ClientError) -> bool {
         || matches!(error, ClientError::BatchSpansShards { .. })
 }
 
-fn batch(changes: &[Change]) -> Batch {
-    let mut batch = Batch::with_capacity(changes.len());
-    for (key, value) in changes {
-        match value {
-            Some(value) => batch.push_put(key.clone(), value.clone()),
-            None => batch.push_delete(key.clone()),
-        }
-    }
-    batch
-}
-
 impl BatchSink for StoreSink {
     async fn write(&self, batch: Vec<(Bytes, Bytes)>) -> Result<(), ClientError> {
-        self.patiently(batch.into_iter().map(|(key, value)| (key, Some(value))).collect()).await
+        self.patiently(batch.into_iter().map(|(key, value)| Change::Plain(key, Some(value))).collect()).await.map(drop)
+    }
+
+    async fn write_typed(&self, batch: Vec<TypedRecord>) -> Result<u64, ClientError> {
+        self.patiently(batch.into_iter().map(Change::Typed).collect()).await
     }
 }

@@ -20,6 +20,7 @@ use thermocline_proto::v1::reads_server::ReadsServer;
 use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::security_server::SecurityServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
+use thermocline_proto::v1::transfer_server::TransferServer;
 use thermocline_proto::{DESCRIPTOR_SET, MAX_BACKUP_MESSAGE_BYTES};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -31,7 +32,7 @@ use tonic_health::server::HealthReporter;
 use super::connections::{Acceptor, Connection, Timeouts, protocols};
 use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
-use super::{Node, NodeError};
+use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
 use crate::cluster::{FeaturesService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
@@ -41,7 +42,7 @@ use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
 use crate::service::kv::ShardCallsService;
-use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane};
+use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
 use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::service::records::RecordsService;
 use crate::store::Store;
@@ -91,6 +92,9 @@ impl Node {
         let redis = listeners.redis.zip(store.clone());
         let redis = redis.and_then(|(listener, store)| self.serve_redis(listener, store, &mut limits));
         let reads = shards.clone().map(|plane| ReadsServer::new(ReadsService(plane)));
+        let transfer = TransferService::new(plane.clone(), store.clone(), self.accepting.clone(), || seed("import"));
+        let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let transfer = Counted::new(transfer, facade.requests.clone(), ARRIVAL);
         let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics)))
             .max_decoding_message_size(MAX_MESSAGE_BYTES);
         let kv = Counted::new(kv, facade.requests.clone(), ARRIVAL);
@@ -117,6 +121,7 @@ impl Node {
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);
         let mut routes = Routes::new(kv).add_service(service).add_service(reflection()?);
+        routes = routes.add_service(Metered::new(transfer, Arc::clone(&facade.metrics)));
         if let Some(reads) = reads {
             let reads = Counted::new(reads, facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(reads, Arc::clone(&facade.metrics)));

@@ -122,6 +122,20 @@ impl Keyed for v1::DeleteRangeRequest {
     }
 }
 
+impl Keyed for v1::ExportRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        let Self { header, start, end, .. } = self.clone();
+        v1::ScanRequest { header, start, end, ..v1::ScanRequest::default() }.check(caller)
+    }
+}
+
+impl Keyed for v1::ImportRequest {
+    fn check(&self, caller: &Caller) -> Result<(), Status> {
+        self.header.check(caller)?;
+        self.records.iter().try_for_each(|record| caller.check(ReadWrite, &record.key))
+    }
+}
+
 impl Keyed for v1::WatchRequest {
     fn check(&self, caller: &Caller) -> Result<(), Status> {
         if caller.rights.allows_scan(&self.start, &self.end) && caller.may_read(&self.start) {

@@ -22,6 +22,7 @@ pub(super) fn role(path: &str) -> Role {
         | ("thermocline.v1.Reads", "GetMany")
         | ("thermocline.authority.v1.Authority", "Describe" | "Read")
         | ("thermocline.v1.Records", "Inspect" | "WriteExpiring" | "SetExpiry" | "DeleteRange")
+        | ("thermocline.v1.Transfer", "Export" | "Import")
         | ("thermocline.v1.Admin", "Status" | "Heat" | "Explain") => Role::Client,
         ("thermocline.v1.Admin", "Initialize") => Role::Member,
         (
@@ -49,6 +50,7 @@ pub(super) fn outlasts_revocation(path: &str) -> bool {
                 | "Records/Inspect"
                 | "Records/WriteExpiring"
                 | "Records/SetExpiry"
+                | "Transfer/Import"
         )
     )
 }

@@ -9,7 +9,7 @@ use super::{Collection, Window, bare};
 use crate::error::{Error, Result, ensure};
 use crate::transaction::Transaction;
 
-const TAG: u8 = b'l';
+pub(super) const TAG: u8 = b'l';
 /// The first page of a search, which often ends near its start.
 const SEARCH_PAGE: usize = 16;
 /// The approximate size of a change without its value.

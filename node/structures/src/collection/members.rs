@@ -15,7 +15,7 @@ use crate::mix::hash;
 use crate::parse_integer;
 use crate::transaction::Transaction;
 
-const TAG: u8 = b'm';
+pub(super) const TAG: u8 = b'm';
 /// Leaves 53 bits, so that clients that parse cursors as doubles lose nothing.
 const HASH_SHIFT: u32 = 11;
 /// Extra members read for a sample, which evens out the gaps between hashes.

@@ -164,6 +164,28 @@ impl Collection {
     }
 }
 
+/// The first byte of the subkeys that hold each item once, in the order of the type if it has one.
+pub(crate) const fn listing_tag(of: Type) -> u8 {
+    match of {
+        Type::Hash | Type::Set => members::TAG,
+        Type::SortedSet => sorted::TAG,
+        Type::List => list::TAG,
+    }
+}
+
+/// The items of a record under the [`listing_tag`]. `rest` is its subkey after the tag.
+pub(crate) fn listed_items(of: Type, mut rest: Bytes, value: Bytes) -> Result<Vec<Item>> {
+    match of {
+        Type::Hash | Type::Set => decode_items(value),
+        Type::List => Ok(vec![bare(value)]),
+        Type::SortedSet => {
+            let score = Score::decode(&rest)?.encode();
+            let prefix = rest.split_off(score.len());
+            Ok(sorted::indexed_members(prefix, value, false)?.map(|member| (member, score.clone())).collect())
+        }
+    }
+}
+
 /// The item of a set member or list element.
 pub(crate) fn bare(name: Bytes) -> Item {
     (name, Bytes::new())
@@ -182,7 +204,7 @@ fn encode_items(mut out: Vec<u8>, items: &[Item]) -> Bytes {
     out.into()
 }
 
-fn decode_items(mut input: Bytes) -> Result<Vec<Item>> {
+pub(crate) fn decode_items(mut input: Bytes) -> Result<Vec<Item>> {
     let mut items = Vec::new();
     while !input.is_empty() {
         items.push(take_bytes(&mut input).zip(take_bytes(&mut input)).ok_or(Error::CORRUPT)?);

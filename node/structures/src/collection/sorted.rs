@@ -12,7 +12,7 @@ use crate::layout::Type;
 use crate::transaction::Transaction;
 use crate::wire::leading_u64;
 
-const TAG: u8 = b's';
+pub(super) const TAG: u8 = b's';
 /// An index key has at most this much of a member. Longer members are stored whole in a bucket under that key.
 const PREFIX_BYTES: usize = 1024;
 /// The longest subkey of any collection, plus the byte that makes it an exclusive scan bound.
@@ -249,7 +249,7 @@ impl Collection {
 }
 
 /// The members of one index record, in scan order.
-fn indexed_members(prefix: Bytes, bucket: Bytes, reverse: bool) -> Result<impl Iterator<Item = Bytes>> {
+pub(super) fn indexed_members(prefix: Bytes, bucket: Bytes, reverse: bool) -> Result<impl Iterator<Item = Bytes>> {
     let short = bucket.is_empty().then_some(prefix);
     let long = Window { reverse, ..Window::ALL }.apply(decode_items(bucket)?);
     Ok(short.into_iter().chain(long.into_iter().map(|(member, _)| member)))

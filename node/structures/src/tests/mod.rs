@@ -2,6 +2,7 @@
 
 mod format;
 mod large;
+mod portable;
 mod programs;
 mod random;
 

@@ -231,6 +231,8 @@ fn kept(path: &Path, format: FileFormat) -> Result<Kept, CommandError> {
     let mut kept = Kept { end: Mark::BEGIN, keys: None, base64 };
     loop {
         match reader.next_record() {
+            // The rest of a collection would come from another snapshot.
+            Ok(Some(record)) if record.terminated && record.typed.as_ref().is_some_and(|part| part.more) => {}
             Ok(Some(record)) if record.terminated => {
                 kept.end = record.end;
                 let first = kept.keys.map_or_else(|| record.key.clone(), |(first, _)| first);

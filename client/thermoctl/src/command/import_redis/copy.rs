@@ -20,6 +20,8 @@ const MISSING: i64 = -2;
 
 pub(super) enum Outcome {
     Copied,
+    /// A list or sorted set was copied, but its ranks shifted between two pages.
+    Torn,
     /// The key expired or was deleted after the scan.
     Gone,
     Skipped(String),
@@ -110,9 +112,15 @@ impl Copier {
 
     async fn copy_collection(&self, collection: Collection, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
         let (command, width) = collection.writer();
-        let (mut cursor, mut started) = (0, false);
+        let (mut cursor, mut started, mut last, mut is_torn) = (0, false, Vec::new(), false);
         let abandoned = loop {
-            let Page { arguments, next, ttl_ms } = self.read_page(collection, key, cursor).await?;
+            let Page { mut arguments, next, ttl_ms } = self.read_page(collection, key, cursor).await?;
+            if matches!(collection, Collection::SortedSet | Collection::List) {
+                // Each page starts with the last element of the one before, which moves if anything is added or removed before it.
+                let repeated: Vec<_> = arguments.drain(..last.len().min(arguments.len())).collect();
+                is_torn |= repeated != last;
+                last = arguments[arguments.len().saturating_sub(width)..].to_vec();
+            }
             let largest = arguments.chunks(width).map(|element| element.iter().map(Vec::len).sum()).fold(1, usize::max);
             if matches!(ttl_ms, MISSING | 0) {
                 break Outcome::Gone;
@@ -132,7 +140,7 @@ impl Copier {
                 self.write(&write).await?;
             }
             if next == 0 {
-                return Ok(Outcome::Copied);
+                return Ok(if is_torn { Outcome::Torn } else { Outcome::Copied });
             }
             cursor = next;
         };
@@ -161,7 +169,7 @@ impl Copier {
         // ZADD takes the score first.
         arguments.chunks_mut(width).for_each(<[_]>::reverse);
         let is_full = (arguments.len() / width) as u64 == PAGE_ELEMENTS;
-        Ok(Page { arguments, next: if is_full { end } else { 0 }, ttl_ms })
+        Ok(Page { arguments, next: if is_full { end - 1 } else { 0 }, ttl_ms })
     }
 
     async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {

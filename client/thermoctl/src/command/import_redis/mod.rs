@@ -31,6 +31,8 @@ const PIPELINE_DEPTH: usize = 32;
 const MAX_SKIP_WARNINGS: u64 = 100;
 /// A larger `SCAN` would block the source for too long.
 const MAX_SCAN_COUNT: u32 = 10_000;
+/// The names under which `INFO` of Redis and of Valkey counts the hashes that have fields with a TTL.
+const FIELD_TTL_COUNTS: [&str; 2] = ["subexpiry", "keys_with_volatile_items"];
 const RERUN: &str = "run the same command again to copy every key";
 
 #[derive(Debug, Serialize)]
@@ -118,6 +120,11 @@ impl Import<'_> {
         }
         match copier.copy(key).await? {
             Outcome::Copied => self.bar.inc(1),
+            Outcome::Torn => {
+                self.bar.inc(1);
+                let problem = "changed while it was copied, so it may lack or repeat elements; stop its writers";
+                self.bar.suspend(|| self.context.printer.warn(&format!("warning: {} {problem}", DisplayKey(key))));
+            }
             Outcome::Gone => {}
             Outcome::Skipped(reason) => {
                 if self.skipped.fetch_add(1, Relaxed) < MAX_SKIP_WARNINGS {
@@ -157,8 +164,25 @@ fn omissions(info: &str, database: i64) -> impl Iterator<Item = String> {
         if line == "cluster_enabled:1" {
             return Some("the source is one node of a Redis Cluster; import from each primary".to_owned());
         }
-        let other: i64 = line.strip_prefix("db")?.split_once(":keys=")?.0.parse().ok()?;
-        (other != database)
-            .then(|| format!("database {other} also has keys; import it with a URL that ends in /{other}"))
+        let (other, counts) = line.strip_prefix("db")?.split_once(":keys=")?;
+        if other.parse::<i64>().ok()? != database {
+            return Some(format!("database {other} also has keys; import it with a URL that ends in /{other}"));
+        }
+        let mut counts = counts.split(',').filter_map(|count| count.split_once('='));
+        let (_, hashes) = counts.find(|(name, count)| FIELD_TTL_COUNTS.contains(name) && *count != "0")?;
+        Some(format!("hashes with TTLs on single fields: {hashes}; those fields are copied without their TTL"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ttls_of_hash_fields_cause_a_warning() {
+        for (counts, warnings) in [("subexpiry=0", 0), ("subexpiry=2", 1), ("keys_with_volatile_items=2", 1)] {
+            let info = format!("# Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=9,{counts}\r\n");
+            assert_eq!(omissions(&info, 0).filter(|warning| warning.contains("fields: 2;")).count(), warnings);
+        }
+    }
 }

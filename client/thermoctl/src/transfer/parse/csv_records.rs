@@ -91,6 +91,7 @@ impl CsvRecords {
             return Ok(Some(FileRecord {
                 key: key.into(),
                 value: value.into(),
+                typed: None,
                 line,
                 end: scanner.mark(),
                 terminated,

@@ -2,12 +2,16 @@
 
 use std::io::Read;
 
+use bytes::Bytes;
+use thermocline_proto::v1::{TypedRecord, ValueType};
+
 use super::{
     FileRecord, LineError, MAX_RECORD_BYTES, Scanner, Selection,
     json_object::{self, Object},
     line_error::excerpt,
     quoted_list,
     selection::{Column, Unresolved},
+    typed_fields::{self, ELEMENTS, Sequence},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,12 +26,13 @@ enum Position {
 pub struct JsonRecords {
     selection: Selection,
     position: Position,
+    sequence: Sequence,
     warned_of_ignored_fields: bool,
 }
 
 impl JsonRecords {
-    pub const fn new(selection: Selection) -> Self {
-        Self { selection, position: Position::TopLevel, warned_of_ignored_fields: false }
+    pub fn new(selection: Selection) -> Self {
+        Self { selection, position: Position::TopLevel, sequence: Sequence::default(), warned_of_ignored_fields: false }
     }
 
     pub fn next_record<R: Read>(
@@ -36,19 +41,25 @@ impl JsonRecords {
         warnings: &mut Vec<String>,
     ) -> Result<Option<FileRecord>, LineError> {
         if !self.seek_object(scanner)? {
-            return Ok(None);
+            return self.sequence.finish(scanner.line()).map(|()| None);
         }
         let line = scanner.line();
         let length = json_object::measure(scanner)?;
-        let (key, value) = self.key_and_value(&json_object::parse(scanner, length)?, line, warnings)?;
+        let object = json_object::parse(scanner, length)?;
+        // With --key or --value, the user has said what the fields mean.
+        let is_default = self.selection.key.is_none() && self.selection.value.is_none();
+        let typed = if is_default { typed_fields::read(&object, line)? } else { None };
+        let (key, value) = self.key_and_value(&object, typed.as_ref().map(TypedRecord::r#type), line, warnings)?;
+        let key = Bytes::from(key);
         let (length, terminated) = if self.position == Position::TopLevel {
             end_of_line(scanner, length)?
         } else {
             self.position = Position::AfterElement;
             (length, false)
         };
+        self.sequence.accept(&key, typed.as_ref(), line)?;
         scanner.consume(length);
-        Ok(Some(FileRecord { key: key.into(), value: value.into(), line, end: scanner.mark(), terminated }))
+        Ok(Some(FileRecord { key, value: value.into(), typed, line, end: scanner.mark(), terminated }))
     }
 
     /// Consumes whitespace and the punctuation of an array. Returns `false` at the end of the input.
@@ -82,11 +93,15 @@ impl JsonRecords {
     fn key_and_value(
         &mut self,
         object: &Object<'_>,
+        of: Option<ValueType>,
         line: u64,
         warnings: &mut Vec<String>,
     ) -> Result<(Vec<u8>, Vec<u8>), LineError> {
         let Object { text, names, values } = object;
-        let resolved = self.selection.resolve(names, |index| values[index].get() == "null");
+        let is_collection = of.is_some_and(|of| of != ValueType::String);
+        let elements = is_collection.then(|| Selection { key: None, value: Some(ELEMENTS.to_owned()) });
+        let resolved =
+            elements.as_ref().unwrap_or(&self.selection).resolve(names, |index| values[index].get() == "null");
         let columns = resolved.map_err(|unresolved| match unresolved {
             Unresolved::Ambiguous(detail) => LineError::bad(line, detail),
             Unresolved::Missing(missing) => LineError::bad(line, format!(
@@ -102,8 +117,8 @@ impl JsonRecords {
         }
         if !self.warned_of_ignored_fields && self.selection.value.is_none() {
             // `scan -o json` prints the version, and the cluster assigns a new one.
-            let ignored =
-                names.iter().enumerate().filter(|(index, name)| columns.ignores(*index) && *name != "version");
+            let is_known = |name: &str| name == "version" || of.is_some_and(|of| typed_fields::is_used(of, name));
+            let ignored = names.iter().enumerate().filter(|(index, name)| columns.ignores(*index) && !is_known(name));
             let ignored =
                 quoted_list(ignored.filter(|(index, _)| values[*index].get() != "null").map(|(_, name)| name));
             if !ignored.is_empty() {
@@ -114,6 +129,9 @@ impl JsonRecords {
             }
         }
         let key = decode(object, columns.key, line)?;
+        if is_collection {
+            return Ok((key, Vec::new()));
+        }
         let value = columns.value.map_or_else(|| Ok(text.as_bytes().to_vec()), |value| decode(object, value, line))?;
         Ok((key, value))
     }

@@ -8,6 +8,7 @@ mod json_records;
 mod line_error;
 mod scanner;
 mod selection;
+mod typed_fields;
 
 pub(super) use csv_records::CsvRecords;
 pub(super) use json_records::JsonRecords;
@@ -18,6 +19,7 @@ pub(super) use scanner::Scanner;
 pub use selection::Selection;
 
 use bytes::Bytes;
+use thermocline_proto::v1::TypedRecord;
 
 /// The longest record: a value of 8 MiB in which every byte is escaped, and its key.
 const MAX_RECORD_BYTES: usize = 64 * 1024 * 1024;
@@ -37,13 +39,15 @@ pub struct ReadOptions {
     pub skip_lines: u64,
 }
 
-/// A record of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A record of a file, or one line of a collection.
+#[derive(Debug, Clone, PartialEq)]
 pub struct FileRecord {
     /// The key.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
+    /// Of a typed line: all but the key and the value.
+    pub typed: Option<TypedRecord>,
     /// Its first line, from 1.
     pub line: u64,
     /// Where it ends.

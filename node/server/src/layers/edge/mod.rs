@@ -8,6 +8,7 @@ mod forward;
 mod kv;
 mod records;
 mod route;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use thermocline_proto::v1;
 use thermocline_proto::v1::edge_server::EdgeServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::records_server::RecordsServer;
+use thermocline_proto::v1::transfer_server::TransferServer;
 use thermocline_proto::watch::{self, WatchServer};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -87,7 +89,8 @@ impl Layer for EdgeService {
     fn client_routes(&self, routes: Routes) -> Routes {
         let kv = self.counted(KvServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES));
         let records = self.counted(RecordsServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES));
-        let router = routes.add_service(kv.clone()).add_service(records).into_axum_router();
+        let transfer = self.counted(TransferServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES));
+        let router = routes.add_service(kv.clone()).add_service(records).add_service(transfer).into_axum_router();
         router
             .route_service(watch::PATH, self.counted(WatchServer::new(self.clone())).map_request(into_tonic))
             .route_service(route::PATH, kv.map_request(|request| route::with_authority(into_tonic(request))))

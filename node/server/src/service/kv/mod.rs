@@ -12,6 +12,7 @@ mod read;
 mod scan;
 mod sharded;
 pub(super) mod throttle;
+mod transfer;
 pub(crate) mod visibility;
 mod write;
 
@@ -35,6 +36,7 @@ pub use counted::Counted;
 use sharded::Outcomes;
 pub use sharded::{ReadsService, ShardPlane, with_routes};
 pub(crate) use sharded::{ShardCallsService, request_id, status_of};
+pub(crate) use transfer::TransferService;
 
 /// The answer to a Get is counted from this size on; a smaller one is a part of what its call costs.
 const COUNTED_VALUE_BYTES: usize = 16 << 10;

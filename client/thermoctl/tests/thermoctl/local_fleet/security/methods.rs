@@ -100,6 +100,13 @@ async fn status_for_key(
         }
         "Records/SetExpiry" => status(channel, path, v1::SetExpiryRequest { header, key, expiry: None }).await,
         "Records/DeleteRange" => status(channel, path, v1::DeleteRangeRequest { start: key, end, all: false }).await,
+        "Transfer/Export" => {
+            status(channel, path, v1::ExportRequest { header, start: key, end, omit_elements: false }).await
+        }
+        "Transfer/Import" => {
+            let record = v1::TypedRecord { key, r#type: v1::ValueType::String.into(), ..Default::default() };
+            status(channel, path, v1::ImportRequest { header, records: vec![record] }).await
+        }
         "Admin/Explain" => status(channel, path, v1::ExplainRequest { key }).await,
         _ => return None,
     })

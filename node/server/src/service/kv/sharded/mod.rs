@@ -8,6 +8,7 @@ mod attempts;
 mod attributes;
 mod batch_get;
 mod calls;
+mod export;
 mod forward;
 mod get_many;
 mod misrouted;

@@ -12,6 +12,7 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
 use thermocline_shard::host::{Consistency, Reading, Resident};
 use tokio::time::Instant;
+use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::attempts::{Access, Attempts};
@@ -21,6 +22,7 @@ use super::streams::STREAM_WINDOW;
 use super::{Routed, ShardPlane};
 use crate::metrics::RequestTimer;
 use crate::service::kv::scan::{Position, ScanStream, Sink, local, respond};
+use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::service::{Rejection, consistency, deadline};
 
 /// What the parts of a scan share.
@@ -166,7 +168,8 @@ impl Call {
         if let Some(deadline) = sink.deadline() {
             request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         }
-        let (mut client, until) = (KvClient::clone(&lease), sink.snapshot_deadline());
+        let mut client = KvClient::new(Channel::clone(&lease)).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let until = sink.snapshot_deadline();
         let mut chunks = match plane.await_peer(attempts, node, until, client.scan(request)).await {
             Ok(response) => response.into_inner(),
             // An older node sends no trailer if its replica is replaced before the first chunk.

@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_shard::NodeId;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::cluster::Cluster;
-use crate::service::limits::MAX_MESSAGE_BYTES;
 
 /// The bytes that an idle stream buffers on this node.
 pub(super) const STREAM_WINDOW: u32 = 128 << 10;
@@ -25,7 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// A place for one stream on a connection, for as long as it is held.
-pub(super) type Lease = Arc<KvClient<Channel>>;
+pub(super) type Lease = Arc<Channel>;
 
 /// The connections to one address.
 #[derive(Default)]
@@ -64,7 +62,7 @@ impl ScanConnections {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
         let channel = cluster.lines.dialer().channel_from(cluster.lines.source(), endpoint);
-        let lease = Arc::new(KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES));
+        let lease = Arc::new(channel);
         pool.connections.push(Arc::clone(&lease));
         Some(lease)
     }

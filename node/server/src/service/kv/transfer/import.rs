@@ -1,0 +1,204 @@
+//! Writes typed records. Whole values and first parts are one update. A later part of a collection is a Redis program.
+//!
+//! Elements cannot be staged out of sight, because the sweeper deletes those without a head. An incomplete collection has a short TTL
+//! instead, so an import that dies leaves none behind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_shard::operation::{Change, Update, plain};
+use thermocline_shard::program::change_of;
+use thermocline_structures::portable::{self, Element, Head, Type};
+use thermocline_structures::{Program, Protocol};
+use tonic::Status;
+
+use super::COLLECTION_TYPES;
+use crate::owned_range::printable;
+use crate::service::kv::{ShardPlane, request_id, with_routes};
+use crate::service::{Rejection, limits, status};
+use crate::store::Store;
+use crate::telemetry::chain;
+
+/// The TTL of an incomplete collection: twice as long as a client retries one write.
+const INCOMPLETE_TTL_MS: u64 = 600_000;
+/// The stored records of one request, each with [`CHANGE_OVERHEAD_BYTES`].
+const MAX_CHANGE_BYTES: usize = 32 << 20;
+const CHANGE_OVERHEAD_BYTES: usize = 96;
+
+pub(super) struct Importer<'a> {
+    pub(super) plane: &'a Arc<ShardPlane>,
+    pub(super) store: &'a Store,
+    pub(super) random: fn() -> u64,
+}
+
+impl Importer<'_> {
+    /// Returns the length of the last record's collection.
+    pub(super) async fn import(&self, request: v1::ImportRequest) -> Result<u64, Status> {
+        let v1::ImportRequest { header, mut records } = request;
+        check(&records)?;
+        if let Some(part) = records.pop_if(|record| record.offset > 0) {
+            return self.extend(part).await;
+        }
+        let mut placed = Vec::with_capacity(records.len());
+        for record in records {
+            placed.push((self.shard_end(&record).await?, record));
+        }
+        let random = self.random;
+        let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, random)).await;
+        let (length, changes) = computed.map_err(|error| status::of_admission(&error))??;
+        self.plane.update(Update { changes, ..Update::default() }, request_id(header)?).await?;
+        Ok(length)
+    }
+
+    /// A collection's elements must stay in the shard of its head.
+    async fn shard_end(&self, record: &v1::TypedRecord) -> Result<Bytes, Status> {
+        if collection_type(record).is_none() {
+            return Ok(Bytes::new());
+        }
+        let route = self.plane.cluster.router.owner(&record.key).await;
+        route.map(|route| route.end).map_err(|error| with_routes(Status::unavailable(chain(&error)), Vec::new()))
+    }
+
+    /// Adds a later part. Programs are not deduplicated, so the collection's length shows whether an earlier attempt took effect.
+    async fn extend(&self, part: v1::TypedRecord) -> Result<u64, Status> {
+        let changed = || {
+            let key = printable(&part.key);
+            Status::failed_precondition(format!("the collection {key} was changed or has expired during its import"))
+        };
+        let stored = self.store.get(part.key.clone()).await?;
+        let stored = stored.filter(|stored| stored.r#type() == v1::RecordType::Collection).ok_or_else(changed)?;
+        let head = Head::parse(stored.value).filter(|head| Some(head.of()) == collection_type(&part));
+        let head = head.ok_or_else(changed)?;
+        let length = match progress(head.of(), head.element_count(), part.offset, part.elements.len() as u64) {
+            Progress::Conflict => return Err(changed()),
+            Progress::Added => head.element_count(),
+            Progress::Pending => self.add(&head, stored.version, &part).await?,
+        };
+        if !part.more {
+            let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: part.expires_at_ms });
+            let set = self.store.set_expiry(wire::SetExpiry { key: part.key.clone(), expiry }, None).await?;
+            if set.condition_failed.is_some() {
+                return Err(changed());
+            }
+        }
+        Ok(length)
+    }
+
+    async fn add(&self, head: &Head, version: u64, part: &v1::TypedRecord) -> Result<u64, Status> {
+        let mut program = Program::new(Protocol::Resp2, (self.random)());
+        program.watch(part.key.clone(), Some(version));
+        program.push(&portable::add_command(&part.key, head.of(), part.elements.iter().cloned().map(element)));
+        program.push(&["PEXPIRE".into(), part.key.clone(), INCOMPLETE_TTL_MS.to_string().into()]);
+        let replies = self.store.run(vec![part.key.clone()], program.encode()).await?;
+        let replies = replies.filter(|replies| !replies.is_empty());
+        let replies =
+            replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))?;
+        portable::length_after(head.of(), head.element_count(), &replies).map_err(|cause| invalid(&part.key, &cause))
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Progress {
+    Pending,
+    Added,
+    Conflict,
+}
+
+/// Judges a part of `elements` at `offset` by the stored length. Adding a member twice is harmless, except in a list.
+fn progress(of: Type, stored: u64, offset: u64, elements: u64) -> Progress {
+    match stored.checked_sub(offset) {
+        Some(0) => Progress::Pending,
+        Some(added) if of == Type::List && added == elements => Progress::Added,
+        Some(added) if of != Type::List && added <= elements => Progress::Pending,
+        _ => Progress::Conflict,
+    }
+}
+
+fn check(records: &[v1::TypedRecord]) -> Result<(), Status> {
+    if records.is_empty() {
+        return Err(Status::invalid_argument("records must not be empty"));
+    }
+    for record in records {
+        limits::key("records.key", &record.key)?;
+        limits::value("records.value", &record.value)?;
+        if record.key >= FIRST_OWN_KEY {
+            return Err(Rejection::OwnKey { field: "records.key".to_owned() }.into());
+        }
+        let is_part = record.more || record.offset > 0;
+        let cause = match record.r#type() {
+            _ if i64::try_from(record.expires_at_ms).is_err() => "expires_at_ms must be under 2^63",
+            v1::ValueType::Unspecified => "its type is missing or unknown",
+            v1::ValueType::String if is_part || !record.elements.is_empty() => "a string has no elements or parts",
+            v1::ValueType::String => continue,
+            _ if record.elements.is_empty() || !record.value.is_empty() => "a collection has elements, and no value",
+            _ if is_part && records.len() > 1 => "a part of a collection must be alone in its request",
+            _ => continue,
+        };
+        return Err(invalid(&record.key, cause));
+    }
+    Ok(())
+}
+
+/// The length of the last collection, and the changes that replace the keys. Each record comes with the end of its shard.
+fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Result<(u64, Vec<Change>), Status> {
+    let (mut changes, mut length, mut bytes) = (BTreeMap::new(), 0, 0);
+    for (shard_end, record) in records {
+        let expiry = Some(if record.more {
+            v1::Expiry { ttl_ms: INCOMPLETE_TTL_MS, at_ms: 0 }
+        } else {
+            v1::Expiry { ttl_ms: 0, at_ms: record.expires_at_ms }
+        });
+        let (of, key) = (collection_type(&record), record.key);
+        let stored: Vec<Change> = if let Some(of) = of {
+            let created = portable::create(&key, of, record.elements.into_iter().map(element), random(), &shard_end);
+            let (count, entries) = created.map_err(|cause| invalid(&key, &cause))?;
+            length = count;
+            entries.into_iter().map(|(key, entry)| change_of((key, Some(entry)))).collect()
+        } else {
+            length = 0;
+            vec![plain(key.clone(), Some(record.value))]
+        };
+        for mut change in stored {
+            bytes += change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + CHANGE_OVERHEAD_BYTES;
+            // Elements do not expire by themselves.
+            change.expiry = expiry.filter(|_| change.key == key);
+            changes.insert(change.key.clone(), change);
+        }
+        limits::at_most("records", "bytes as stored records", bytes, MAX_CHANGE_BYTES)?;
+    }
+    Ok((length, changes.into_values().collect()))
+}
+
+fn collection_type(record: &v1::TypedRecord) -> Option<Type> {
+    COLLECTION_TYPES.into_iter().find(|(_, value_type)| *value_type == record.r#type()).map(|(of, _)| of)
+}
+
+fn element(v1::CollectionElement { name, value, score }: v1::CollectionElement) -> Element {
+    Element { name, value, score }
+}
+
+fn invalid(key: &[u8], cause: &str) -> Status {
+    Status::invalid_argument(format!("cannot import the key {}: {cause}", printable(key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_part_is_added_to_a_list_only_once() {
+        use Progress::{Added, Conflict, Pending};
+        for (stored, list, set) in [
+            (9, Conflict, Conflict),
+            (10, Pending, Pending),
+            (12, Conflict, Pending),
+            (15, Added, Pending),
+            (16, Conflict, Conflict),
+        ] {
+            assert_eq!([Type::List, Type::Set].map(|of| progress(of, stored, 10, 5)), [list, set], "{stored}");
+        }
+    }
+}
