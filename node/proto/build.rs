@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/authority/v1/authority.proto",
         "thermocline/authority/v1/peers.proto",
         "thermocline/replica/v1/feed.proto",
+        "thermocline/replica/v1/fitness.proto",
         "thermocline/replica/v1/log.proto",
         "thermocline/replica/v1/operations.proto",
         "thermocline/replica/v1/redis.proto",

@@ -6,11 +6,13 @@
 //! knows of consensus, `host` knows it by the traits of `replica`, and nothing here knows of the network: messages go through traits.
 //!
 //! `operation`, `ledger`, `program` and `transaction` add expiry, Redis commands and batches across shards. `feed` records the changes.
+//! `fitness` says which replicas should not lead.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod command;
 pub mod feed;
+pub mod fitness;
 pub mod host;
 pub mod job;
 pub mod ledger;

@@ -22,6 +22,7 @@ use thermocline_engine::LogicalHash;
 use tokio::sync::watch;
 
 use crate::command::Command;
+use crate::fitness::Fitness;
 use crate::ledger::Ledger;
 use crate::machine::{Applied, Snapshot};
 use crate::raft::{
@@ -39,6 +40,11 @@ pub trait Consensus<S>: Send + Sync + 'static {
     /// # Errors
     /// When its log or its state cannot be read.
     fn start_replica(&self, place: ReplicaPlace<S>) -> impl Future<Output = Result<Self::Replica, StartError>> + Send;
+
+    /// The fitness that its replicas act on. By default they act on none.
+    fn fitness(&self) -> Fitness {
+        Fitness::default()
+    }
 }
 
 /// A member of a shard's group that runs on this node.
@@ -158,7 +164,14 @@ pub trait Replica: Send + Sync + 'static {
     /// When another replica leads, or this one has stopped.
     fn forget_learner(&self, replica: ReplicaId) -> impl Future<Output = Result<(), ProposeError>> + Send;
 
-    /// Asks another replica to lead; it does once it has everything. Returns before that.
+    /// The best of these replicas that can take over from this leader now.
+    fn successor(&self, among: &[ReplicaId]) -> Option<ReplicaId> {
+        let group = self.group();
+        among.iter().copied().find(|replica| group.can_be_asked_to_lead(*replica))
+    }
+
+    /// Asks another replica to lead, and returns before it does. The shard serves nothing until then, so the target should be a
+    /// [`successor`](Self::successor).
     ///
     /// # Errors
     /// When this one has stopped.

@@ -4,7 +4,7 @@
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `features` (feature negotiation), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
-//! `figures` (shard statistics).
+//! `figures` (shard statistics), `fitness` (which nodes are unfit to lead).
 
 mod append_codec;
 mod appending;
@@ -15,6 +15,7 @@ mod copies;
 mod directory;
 mod features;
 mod figures;
+mod fitness;
 mod greeting;
 mod hinting;
 mod lane;
@@ -44,6 +45,7 @@ use thermocline_node_config::MemoryBudget;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_security::Dialer;
 use thermocline_shard::feed::{Journal, JournaledLogs};
+use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{Host, HostError, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
 use thermocline_shard::{Epoch, ReplicaId, ShardDescriptor, ShardId};
@@ -55,6 +57,7 @@ pub use copies::{Copied, Copies};
 pub use directory::{Directory, DirectoryError};
 pub use features::{Feature, FeaturesService, NotEnabled};
 pub use figures::{Figures, Named, SplitKey};
+pub(crate) use fitness::FitnessService;
 pub use lines::Lines;
 pub(crate) use lines::RedisPeer;
 pub use routing::Router;
@@ -168,7 +171,8 @@ impl Cluster {
         let rates = Arc::new(SendRates::default());
         let limit = limit::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
         let copies = Arc::new(Copies::within(budget.snapshots));
-        let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies));
+        let fitness = Fitness::default();
+        let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies)).with_fitness(fitness);
         let logs = {
             let folder = root.join("raft-log");
             let options = LogOptions::within(budget.raft_log, log_room);
@@ -216,6 +220,8 @@ impl Cluster {
         let (host, figures, token) = (Arc::clone(&self.host), Arc::clone(&self.figures), stop.clone());
         let measure = move || figures::measure(Arc::clone(&host), Arc::clone(&figures), token.clone());
         tasks.spawn(upkeep.clone().go_on("figures", measure));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        tasks.spawn(upkeep.clone().go_on("fitness", move || fitness::announce(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("index", move || publishing::publish(Arc::clone(&cluster), token.clone())));
         let (host, directory, token) = (Arc::clone(&self.host), self.directory.clone(), stop.clone());
@@ -269,8 +275,9 @@ impl Cluster {
         loop {
             let led = self.host.all().into_iter().filter_map(|resident| {
                 let group = resident.replica().group();
-                let heirs = group.other_data_voters(group.replica);
-                (group.leads() && !heirs.is_empty()).then_some((resident, group, heirs))
+                let (mut heirs, less_fit) = (group.other_data_voters(group.replica), self.host.less_fit(&group));
+                heirs.retain(|heir| !less_fit.contains(heir));
+                (group.leads() && !heirs.is_empty()).then_some((resident, heirs))
             });
             let led: Vec<_> = led.collect();
             most = led.len().max(most);
@@ -286,8 +293,8 @@ impl Cluster {
                     "leadership transfer timed out; writes to these shards wait for an election"
                 );
             }
-            for (resident, group, heirs) in led {
-                let Some(to) = heirs.into_iter().find(|heir| group.can_be_asked_to_lead(*heir)) else { continue };
+            for (resident, heirs) in led {
+                let Some(to) = resident.replica().successor(&heirs) else { continue };
                 if let Err(error) = resident.replica().transfer_to(to).await {
                     tracing::debug!(%error, "a shard was not handed over");
                 }

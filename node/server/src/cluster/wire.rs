@@ -11,6 +11,7 @@ use openraft::raft::{
 use thermocline_engine::{KeyRange, LogicalHash};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::command::{Freeze, Thaw};
+use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{AskError, Asks, FrozenShard, SendRates};
 use thermocline_shard::machine::Snapshot;
 use thermocline_shard::raft::{Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
@@ -40,12 +41,18 @@ pub struct Wire {
     /// How far they are.
     copies: Arc<Copies>,
     appending: Arc<Appending>,
+    fitness: Fitness,
 }
 
 impl Wire {
     /// A wire that sends snapshots by these rates, together no faster than `limit`.
     pub fn new(lines: Lines, rates: Arc<SendRates>, limit: Limit, copies: Arc<Copies>) -> Self {
-        Self { lines, rates, limit: Arc::new(limit), copies, appending: Arc::default() }
+        Self { lines, rates, limit: Arc::new(limit), copies, appending: Arc::default(), fitness: Fitness::default() }
+    }
+
+    /// Lets the replicas act on this fitness.
+    pub(super) fn with_fitness(self, fitness: Fitness) -> Self {
+        Self { fitness, ..self }
     }
 
     async fn call<Q, A, T, Answer>(
@@ -178,6 +185,10 @@ impl Transport for Wire {
 
     fn may_have_arrived(&self, to: ReplicaId) -> bool {
         self.copies.of(to).is_whole()
+    }
+
+    fn fitness(&self) -> Fitness {
+        self.fitness.clone()
     }
 }
 

@@ -9,6 +9,7 @@ use thermocline_engine::Durability;
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
+use thermocline_proto::replica::v1::fitness_reports_server::FitnessReportsServer;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeersServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
@@ -34,7 +35,7 @@ use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
-use crate::cluster::{FeaturesService, ReplicasService, only_for};
+use crate::cluster::{FeaturesService, FitnessService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
 use crate::redis::PeersService;
@@ -166,11 +167,14 @@ impl Node {
             let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
             let redis = RedisPeersServer::new(PeersService(redis)).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let redis = InterceptedService::new(redis, only_ours.clone());
+            let fitness = FitnessReportsServer::new(FitnessService(Arc::clone(cluster)));
+            let fitness = InterceptedService::new(fitness, only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
             let routes =
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
+            let routes = routes.add_service(fitness);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 

@@ -93,7 +93,11 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
                 }
                 continue;
             };
-            let group = resident.replica().group();
+            let mut group = resident.replica().group();
+            // A less fit voter would hand leadership back, so the job treats it as one that does not respond.
+            for voter in host.less_fit(&group) {
+                group.answered_ago.remove(&voter);
+            }
             let known = progress.get(&replica).filter(|(id, _)| *id == job.id);
             let mut done = known.map(|(_, done)| done.clone()).unwrap_or_default();
             let begun = since.entry(replica).or_insert_with(|| (job.id, Instant::now()));
@@ -179,7 +183,12 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
             }
             Step::Forget(learner) => Ok(raft.forget_learner(*learner).await?),
             Step::HandOver(to) => {
-                raft.transfer_to(*to).await?;
+                let candidates = [vec![*to], raft.group().other_data_voters(raft.id())].concat();
+                let Some(successor) = raft.successor(&candidates) else {
+                    tokio::time::sleep(EVERY).await;
+                    return Ok(());
+                };
+                raft.transfer_to(successor).await?;
                 // Its election takes a moment; asked again at once, it would begin anew.
                 tokio::time::sleep(PAUSE).await;
                 Ok(())

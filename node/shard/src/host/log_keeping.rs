@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, rate_for};
 use super::{Host, Resident};
 use crate::command::{Command, Release};
+use crate::fitness::Cause;
 use crate::machine::ShardStore;
 use crate::raft::GroupView;
 use crate::{Consensus, Replica, ReplicaId, Role};
@@ -93,7 +94,14 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             let is_copied =
                 resident.view().jobs.running().is_some() || watch.copied.is_some_and(|at| at.elapsed() < CATCH_UP);
             let bounds = &host.place.log_bounds.within(room, is_copied);
-            let followers = watch.look(&resident, &group, log, bounds);
+            let mut followers = watch.look(&resident, &group, log, bounds);
+            for follower in &mut followers {
+                let node = group.members.get(&follower.replica).map(|member| member.node);
+                // Writes are not slowed for a follower whose disk has failed, even if it still takes some entries.
+                if node.and_then(|node| host.fitness.of_peer(node, follower.replica)) == Some(Cause::DiskFailed) {
+                    (follower.stalled, follower.silent) = (Duration::MAX, Duration::MAX);
+                }
+            }
             let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
             resident.slow_down(decision.rate);
             if decision.lets_go {

@@ -44,8 +44,9 @@ pub use steps::{Progress, Step, next_step};
 pub use sweeping::{Index, Indexed};
 
 use crate::command::Command;
+use crate::fitness::Fitness;
 use crate::machine::{RESIDENT, Residence, ShardStore, encode_residence, key};
-use crate::raft::{Logs, Member, NewsSender, Pace, ProposeError, ReplicaPlace, StartError, SteadyClock};
+use crate::raft::{GroupView, Logs, Member, NewsSender, Pace, ProposeError, ReplicaPlace, StartError, SteadyClock};
 use crate::{Consensus, NodeId, Replica, ReplicaId, Role, ShardDescriptor, ShardId, Upkeep};
 
 /// Tells milliseconds since 1970.
@@ -133,6 +134,7 @@ pub enum HostError {
 pub struct Host<S: ShardStore, C: Consensus<S>> {
     place: HostPlace<S>,
     consensus: C,
+    fitness: Fitness,
     news: NewsSender,
     residents: RwLock<Residents<S, C::Replica>>,
     /// One at a time creates, starts or removes.
@@ -171,7 +173,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let changing = tokio::sync::Mutex::new(());
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
         let log_room = AtomicU64::new(u64::MAX);
-        let host = Arc::new(Self { place, consensus, news, residents, changing, log_room, upkeep });
+        let fitness = consensus.fitness();
+        let host = Arc::new(Self { place, consensus, fitness, news, residents, changing, log_room, upkeep });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
         host.place.store.sync()?;
@@ -201,6 +204,18 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// The node.
     pub const fn node(&self) -> NodeId {
         self.place.node
+    }
+
+    /// Which replicas, here and on other nodes, are unfit to lead.
+    pub const fn fitness(&self) -> &Fitness {
+        &self.fitness
+    }
+
+    /// The voters of a group that are less fit to lead than its replica here.
+    pub fn less_fit(&self, group: &GroupView) -> Vec<ReplicaId> {
+        let own = self.fitness.of_local(group.replica);
+        let less_fit = group.members.iter().filter(|(id, member)| self.fitness.of_peer(member.node, **id) > own);
+        less_fit.map(|(id, _)| *id).filter(|id| group.votes(*id)).collect()
     }
 
     /// Has the logs of all replicas share so many bytes, by tightening [`HostPlace::log_bounds`] for the shards led here.

@@ -23,6 +23,7 @@ use super::notices::{Awaited, with_fewer_notices};
 use super::standby::{SmallWrites, Standby};
 use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
+use crate::fitness::Fitness;
 use crate::machine::{ShardStore, Snapshot};
 use crate::{ReplicaId, Role};
 
@@ -107,6 +108,11 @@ pub trait Transport: Clone + Send + Sync + 'static {
     /// Whether all of a snapshot that is sent to a replica may be there already.
     fn may_have_arrived(&self, _: ReplicaId) -> bool {
         true
+    }
+
+    /// The fitness of this node, and of its peers as they report it over this transport. By default all are fit.
+    fn fitness(&self) -> Fitness {
+        Fitness::default()
     }
 }
 

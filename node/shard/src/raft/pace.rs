@@ -40,6 +40,11 @@ impl Pace {
         self.lease() * 3
     }
 
+    /// How long an unfit replica leaves a leaderless shard to healthier ones. After that it may be the only one that can win.
+    pub(super) fn deference(self) -> Duration {
+        self.election * 5
+    }
+
     /// How long a heartbeat waits for the follower's log sync before it is answered without it.
     pub(super) fn sync_wait(self) -> Duration {
         self.heartbeat / 3

@@ -11,6 +11,8 @@ mod pulse;
 mod quorum_loss;
 mod reading;
 mod rest;
+mod standing;
+mod succession;
 mod watchdog;
 
 use std::collections::BTreeMap;
@@ -20,14 +22,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use openraft::Raft;
-use openraft::errors::{ClientWriteError, InitializeError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, InitializeError, RaftError};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use thermocline_engine::LogicalHash;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -46,6 +48,7 @@ use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 use super::types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::command::Command;
+use crate::fitness::Cause;
 use crate::ledger::Ledger;
 use crate::machine::{Applied, Hashes, ShardStore, Snapshot};
 use crate::{ReplicaId, Role};
@@ -54,10 +57,13 @@ use acknowledged::Acknowledged;
 pub use errors::{HashError, ProposeError, ReadIndexError, RefusalError, SnapshotError, StartError};
 use pulse::Pulse;
 use reading::Reader;
+use succession::Succession;
 use watchdog::watch_over;
 
 /// Between two looks at something that nobody tells of.
 const LOOK: Duration = Duration::from_millis(20);
+/// Append requests that may wait for openraft while a disk has failed. The leader keeps sending, and each holds its entries.
+const WAITING_APPENDS: usize = 4;
 
 type OpenraftSnapshot<S> = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData<S>>;
 type Handle<S> = Raft<TypeConfig, ReplicaStateMachine<S>>;
@@ -118,6 +124,8 @@ pub struct RaftReplica<S: ShardStore> {
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
+    succession: Arc<Succession>,
+    waiting_appends: Semaphore,
     /// Whether such a snapshot may have arrived.
     arrived: Box<dyn Fn(ReplicaId) -> bool + Send + Sync>,
 }
@@ -158,6 +166,8 @@ impl<S: ShardStore> RaftReplica<S> {
         let heard = Arc::new(Mutex::new(Instant::now()));
         let followed = Arc::<Mutex<Option<Instant>>>::default();
         let needed = Arc::<Notify>::default();
+        let succession = Succession::new(replica, role, transport.fitness(), Arc::clone(&copying), Arc::clone(&sizes));
+        let succession = Arc::new(succession);
         let mut tasks = JoinSet::new();
         let pulse = Pulse {
             raft: raft.clone(),
@@ -167,10 +177,11 @@ impl<S: ShardStore> RaftReplica<S> {
             unheard,
             silent,
             followed: Arc::clone(&followed),
+            succession: Arc::clone(&succession),
         };
         tasks.spawn(pulse.beat(Arc::clone(&steady)));
         if role == Role::Witness {
-            tasks.spawn(watch_over(raft.clone(), Arc::clone(&heard), Arc::clone(&needed), pace));
+            tasks.spawn(watch_over(raft.clone(), Arc::clone(&heard), Arc::clone(&needed), transport.fitness(), pace));
         }
         let tasks = Mutex::new(tasks);
         let line = transport.clone();
@@ -200,6 +211,8 @@ impl<S: ShardStore> RaftReplica<S> {
             replaced,
             copying,
             leisure,
+            succession,
+            waiting_appends: Semaphore::new(WAITING_APPENDS),
             arrived,
         })
     }
@@ -231,8 +244,7 @@ impl<S: ShardStore> RaftReplica<S> {
         if self.role == Role::Witness {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: None });
         }
-        let written = self.raft.client_write(EncodedCommand(command)).await;
-        written.map(|response| response.data).map_err(|error| self.refused(error))
+        self.write(EncodedCommand(command)).await.map(|response| response.data)
     }
 
     /// As [`propose`](Self::propose); the index of the entry.
@@ -240,8 +252,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// # Errors
     /// As there.
     pub async fn propose_at(&self, command: &Command) -> Result<u64, ProposeError> {
-        let written = self.raft.client_write(EncodedCommand::from(command)).await;
-        written.map(|response| response.log_id.index).map_err(|error| self.refused(error))
+        self.write(EncodedCommand::from(command)).await.map(|response| response.log_id.index)
     }
 
     /// Takes a replica that does not vote out of the group.
@@ -253,7 +264,8 @@ impl<S: ShardStore> RaftReplica<S> {
         self.raft.change_membership(change, false).await.map(drop).map_err(|error| self.refused(error))
     }
 
-    /// Asks another replica to lead; it does once it has everything.
+    /// Asks another replica to lead. The shard serves nothing until it does, so the target should be a
+    /// [`successor`](Self::successor).
     ///
     /// # Errors
     /// When this one has stopped.
@@ -326,7 +338,8 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Whether it believes to lead; cheaper than [`group`](Self::group).
     pub fn leads(&self) -> bool {
         use openraft::async_runtime::WatchReceiver;
-        self.raft.metrics().borrow_watched().current_leader == Some(self.replica)
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        leader == Some(self.replica) && !self.is_withdrawn()
     }
 
     /// Whether the members are changing, as far as it knows; cheaper than [`group`](Self::group).
@@ -358,7 +371,11 @@ impl<S: ShardStore> RaftReplica<S> {
     /// The group as this replica sees it now.
     pub fn group(&self) -> GroupView {
         use openraft::async_runtime::WatchReceiver;
-        GroupView::of(&self.raft.metrics().borrow_watched())
+        let mut group = GroupView::of(&self.raft.metrics().borrow_watched());
+        if group.leads() && self.is_withdrawn() {
+            group.leader = None;
+        }
+        group
     }
 
     /// Who leads, as far as this one knows.
@@ -415,6 +432,9 @@ impl<S: ShardStore> RaftReplica<S> {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RefusalError> {
+        let has_failed = self.succession.fitness.has(Cause::DiskFailed);
+        let waiting = has_failed.then(|| self.waiting_appends.try_acquire()).transpose();
+        let _waiting = waiting.map_err(|_| RefusalError::Stopped(RaftError::Fatal(Fatal::Stopped)))?;
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start) {
             return self.without_entries(request).await;

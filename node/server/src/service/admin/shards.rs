@@ -8,6 +8,7 @@ use thermocline_engine::Engine;
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 use thermocline_shard::command::{Command, Split};
+use thermocline_shard::fitness::Cause;
 use thermocline_shard::host::{MergeRefusal, MergeSide, Resident, may_merge};
 use thermocline_shard::job::{Job, JobChange, JobControl, JobEnd, JobKind, JobOutcome};
 use thermocline_shard::machine::Applied;
@@ -21,6 +22,8 @@ use crate::telemetry::chain;
 
 /// How long a new leader may take to lead.
 const HAND_OVER: Duration = Duration::from_secs(10);
+/// How long a leadership transfer waits for its target to catch up.
+const CATCH_UP: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The cluster, or why there is none.
@@ -248,8 +251,15 @@ impl<'a> Changing<'a> {
                 "{replica} on {node} is a witness or a non-voter and cannot become the leader"
             )));
         }
+        if self.cluster.host.less_fit(&self.group).contains(&replica) {
+            let cause = self.cluster.host.fitness().of_peer(node, replica).map(Cause::label).unwrap_or_default();
+            return Err(Status::failed_precondition(format!(
+                "{replica} on {node} is unfit to lead ({cause}); see that node's status"
+            )));
+        }
         let raft = self.resident.replica();
-        let until = tokio::time::Instant::now() + HAND_OVER;
+        let (began, mut has_asked) = (tokio::time::Instant::now(), false);
+        let until = began + HAND_OVER;
         while raft.group().leader != Some(replica) {
             if tokio::time::Instant::now() >= until {
                 return Err(Status::unavailable(format!(
@@ -263,7 +273,14 @@ impl<'a> Changing<'a> {
                         "{node} is not responding and cannot become the leader now"
                     )));
                 }
-                raft.transfer_to(replica).await.map_err(|error| Status::unavailable(chain(&error)))?;
+                if raft.successor(&[replica]).is_some() {
+                    raft.transfer_to(replica).await.map_err(|error| Status::unavailable(chain(&error)))?;
+                    has_asked = true;
+                } else if !has_asked && began.elapsed() >= CATCH_UP {
+                    return Err(Status::unavailable(format!(
+                        "{replica} on {node} lags or is receiving a snapshot, and cannot become the leader now"
+                    )));
+                }
             }
             tokio::time::sleep(LOOK).await;
         }

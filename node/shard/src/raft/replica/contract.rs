@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::{HashError, ProposeError, RaftReplica, ReadIndexError, ReplicaPlace, StartError};
 use crate::command::Command;
+use crate::fitness::Fitness;
 use crate::ledger::Ledger;
 use crate::machine::{Applied, ShardStore, Snapshot};
 use crate::raft::group_view::GroupView;
@@ -24,6 +25,10 @@ impl<S: ShardStore, T: Transport> Consensus<S> for T {
 
     async fn start_replica(&self, place: ReplicaPlace<S>) -> Result<RaftReplica<S>, StartError> {
         RaftReplica::start(place, self.clone()).await
+    }
+
+    fn fitness(&self) -> Fitness {
+        Transport::fitness(self)
     }
 }
 
@@ -77,8 +82,7 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
     }
 
     async fn propose_operations(&self, command: bytes::Bytes) -> Result<u64, ProposeError> {
-        let written = self.raft.client_write(EncodedCommand(command)).await;
-        written.map(|response| response.log_id.index).map_err(|error| self.refused(error))
+        self.write(EncodedCommand(command)).await.map(|response| response.log_id.index)
     }
 
     fn ledger(&self) -> Arc<Ledger> {
@@ -115,6 +119,10 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
 
     async fn forget_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
         self.forget_learner(replica).await
+    }
+
+    fn successor(&self, among: &[ReplicaId]) -> Option<ReplicaId> {
+        self.successor(among)
     }
 
     async fn transfer_to(&self, to: ReplicaId) -> Result<(), ProposeError> {

@@ -12,6 +12,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use super::Handle;
 use super::quorum_loss::QuorumLoss;
 use super::rest::{Rest, Sign};
+use super::succession::{Retreating, Succession};
+use crate::ReplicaId;
 use crate::machine::ShardStore;
 use crate::raft::freshness::SteadyClock;
 use crate::raft::group_view::GroupView;
@@ -24,7 +26,8 @@ use crate::raft::types::TypeConfig;
 ///
 /// openraft's own interval is also how long it waits for an answer, so it is longer than that between two signs of life
 /// (`Pace::answer`). A leader that has lost its quorum sends neither heartbeats nor entries for a time (`quorum_loss`). While
-/// openraft is busy appending a large entry, this task sends unacknowledged heartbeats in its place.
+/// openraft is busy appending a large entry, this task sends unacknowledged heartbeats in its place. An unfit replica steps aside
+/// from here (`succession`).
 ///
 /// All leaders of a node speak at the same moments, so that what they say to another node goes in one message.
 ///
@@ -42,6 +45,7 @@ pub(super) struct Pulse<S: ShardStore, T> {
     pub(super) silent: Arc<AtomicBool>,
     /// When a leader was heard that the replica follows.
     pub(super) followed: Arc<Mutex<Option<Instant>>>,
+    pub(super) succession: Arc<Succession>,
 }
 
 impl<S: ShardStore, T: Transport> Pulse<S, T> {
@@ -50,9 +54,10 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
         let mut ticks = interval_at(Instant::now() + until_next(pace.heartbeat, steady()), pace.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut rest, mut loss) = (Rest::default(), QuorumLoss::default());
+        let mut retreating = Retreating::new();
         loop {
             ticks.tick().await;
-            let asks = {
+            let (asks, successor) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 if metrics.running_state.is_err() {
@@ -66,21 +71,35 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
                     None => loss = QuorumLoss::default(),
                 }
                 let is_unheard = group.as_ref().is_some_and(|group| no_quorum_answers(group, pace));
-                self.unheard.store(is_unheard && loss.is_lost(pace), Ordering::Relaxed);
-                self.silent.store(loss.is_silent(pace), Ordering::Relaxed);
                 let followed_ago = self.followed.lock().map(|at| at.elapsed());
+                let retreat = retreating.tick(&self.succession, &metrics, followed_ago, pace);
+                let is_silent = loss.is_silent(pace) || retreat.is_silent;
+                self.unheard.store((is_unheard && loss.is_lost(pace)) || retreat.is_silent, Ordering::Relaxed);
+                self.silent.store(is_silent, Ordering::Relaxed);
                 // One that was started anew still names itself where it led last, and leads nobody.
-                self.raft.runtime_config().tick(may_stand(metrics.state.is_leader(), followed_ago, pace));
-                group.filter(|_| !loss.is_silent(pace)).is_some_and(|group| {
+                let campaigns = may_stand(metrics.state.is_leader(), followed_ago, pace) && !retreat.defers;
+                self.raft.runtime_config().tick(campaigns);
+                let asks = group.filter(|_| !is_silent).is_some_and(|group| {
                     let is_due = rest.next(&group, pace) == Sign::Heartbeat;
                     let is_sent = (is_appending || !is_due) && self.say(&metrics, &group);
                     is_due || !is_sent
-                })
+                });
+                (asks, retreat.transfer_to)
             };
+            if let Some(successor) = successor {
+                self.step_aside(successor).await;
+            }
             if asks && self.raft.trigger().heartbeat().await.is_err() {
                 return;
             }
         }
+    }
+
+    /// A core that waits for its disk may not take the request. A later heartbeat interval repeats it.
+    async fn step_aside(&self, successor: ReplicaId) {
+        let replica = self.raft.metrics().borrow_watched().id;
+        tracing::info!(replica = replica.0, to = successor.0, "transferring leadership to a healthier replica");
+        drop(tokio::time::timeout(self.pace.heartbeat, self.raft.trigger().transfer_leader(successor)).await);
     }
 
     /// Says to all others that this one lives; whether it could.
@@ -104,7 +123,6 @@ fn no_quorum_answers(group: &GroupView, pace: Pace) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ReplicaId;
 
     const ONE: ReplicaId = ReplicaId(1);
     const TWO: ReplicaId = ReplicaId(2);

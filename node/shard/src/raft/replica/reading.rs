@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ReadPolicy;
-use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -140,7 +140,9 @@ impl<S: ShardStore> RaftReplica<S> {
     pub fn leader_node(&self) -> Option<crate::NodeId> {
         let metrics = self.raft.metrics();
         let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&metrics);
-        metrics.membership_config.membership().get_node(&metrics.current_leader?).map(|member| member.node)
+        let is_current = |leader: &ReplicaId| *leader != self.replica || !self.succession.is_withdrawn(&metrics);
+        let leader = metrics.current_leader.filter(is_current)?;
+        metrics.membership_config.membership().get_node(&leader).map(|member| member.node)
     }
 
     /// Waits until a read here sees everything that was acknowledged before this call.
@@ -150,8 +152,17 @@ impl<S: ShardStore> RaftReplica<S> {
     /// # Errors
     /// When another replica leads, or this one has stopped.
     pub async fn read_barrier(&self) -> Result<(), ProposeError> {
-        let round =
-            || async { self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map(|_| self.confirmed.increment()) };
+        let withdrawn = || Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(ForwardToLeader::empty())));
+        let round = || async {
+            if self.is_withdrawn() {
+                return withdrawn();
+            }
+            tokio::select! {
+                biased;
+                read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex) => read.map(|_| self.confirmed.increment()),
+                () = self.withdrawal() => withdrawn(),
+            }
+        };
         self.confirmations.join(round).await.map_err(|error| refused(self.replica, error))
     }
 
@@ -214,6 +225,6 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Of a replica that has data: one whose snapshot was installed by half counts entries as applied that it drops.
     fn reader(&self) -> Result<&Reader, ReadIndexError> {
         let found = self.reader.as_ref().filter(|_| self.role == Role::Data && !self.awaits_snapshot());
-        found.ok_or(ReadIndexError::NoData { replica: self.replica })
+        found.filter(|_| !self.is_withdrawn()).ok_or(ReadIndexError::NoData { replica: self.replica })
     }
 }

@@ -7,17 +7,20 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Handle;
+use crate::fitness::Fitness;
 use crate::machine::ShardStore;
 use crate::raft::pace::Pace;
 use crate::raft::types::TypeConfig;
 use crate::{ReplicaId, Role};
 
 /// A witness asks for votes where no data replica can lead, since the last entries are on it alone: at once where one asked in vain
-/// (`needed`), and where nobody has led for long. It hands the group over as soon as a data replica has them.
+/// (`needed`), and where nobody has led for long. It hands the group over as soon as a data replica has them. For a while it waits
+/// for the healthiest one.
 pub(super) async fn watch_over<S: ShardStore>(
     raft: Handle<S>,
     heard: Arc<Mutex<Instant>>,
     needed: Arc<Notify>,
+    fitness: Fitness,
     pace: Pace,
 ) {
     use openraft::async_runtime::WatchReceiver;
@@ -27,6 +30,7 @@ pub(super) async fn watch_over<S: ShardStore>(
     let mut asked: Option<Instant> = None;
     let (seldom, often) = (pace.heartbeat, pace.heartbeat / 10);
     let mut look = seldom;
+    let mut leads_since: Option<Instant> = None;
     let mut states = raft.server_metrics();
     loop {
         let is_needed = tokio::select! {
@@ -43,9 +47,11 @@ pub(super) async fn watch_over<S: ShardStore>(
         if metrics.running_state.is_err() {
             return;
         }
-        if metrics.current_leader == Some(metrics.id) {
+        let leads = metrics.current_leader == Some(metrics.id);
+        leads_since = leads.then(|| leads_since.unwrap_or_else(Instant::now));
+        if let Some(since) = leads_since {
             *heard.lock() = Instant::now();
-            match caught_up(&metrics) {
+            match caught_up(&metrics, &fitness, since.elapsed() < patience) {
                 Some(to) => drop(raft.trigger().transfer_leader(to).await),
                 // Nobody is answered meanwhile.
                 None => look = often,
@@ -63,13 +69,18 @@ pub(super) async fn watch_over<S: ShardStore>(
     }
 }
 
-/// A data replica that votes and has all of the log.
-fn caught_up(metrics: &openraft::RaftMetrics<TypeConfig>) -> Option<ReplicaId> {
+/// The healthiest data voter that has all of the log. With `only_healthiest`, none while a healthier one still lacks entries.
+fn caught_up(
+    metrics: &openraft::RaftMetrics<TypeConfig>,
+    fitness: &Fitness,
+    only_healthiest: bool,
+) -> Option<ReplicaId> {
     let membership = metrics.membership_config.membership();
     let voters: std::collections::BTreeSet<ReplicaId> = membership.voter_ids().collect();
-    metrics.replication.as_ref()?.iter().find_map(|(id, matched)| {
-        let stores = membership.get_node(id).is_some_and(|member| member.role == Role::Data);
-        let whole = matched.as_ref().map(|matched| matched.index) >= metrics.last_log_index;
-        (stores && whole && voters.contains(id)).then_some(*id)
-    })
+    let candidates = metrics.replication.as_ref()?.iter().filter_map(|(id, matched)| {
+        let member = membership.get_node(id).filter(|member| member.role == Role::Data && voters.contains(id))?;
+        let lags = matched.as_ref().map(|matched| matched.index) < metrics.last_log_index;
+        (only_healthiest || !lags).then(|| (fitness.of_peer(member.node, *id), lags, *id))
+    });
+    candidates.min().and_then(|(_, lags, id)| (!lags).then_some(id))
 }

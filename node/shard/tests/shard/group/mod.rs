@@ -4,6 +4,7 @@ mod leisure;
 mod reading;
 mod rest;
 mod slow_disk;
+mod succession;
 mod support;
 
 use std::time::Duration;

@@ -14,6 +14,7 @@ use openraft::raft::{
 use thermocline_engine::log::{BatchFacts, Fault, LogOptions, LogStore};
 use thermocline_engine::{Engine, EngineOptions, Environment, KeyRange, LogicalHash, Medium, Mutation, TierSpec};
 use thermocline_shard::command::{Command, Write, Writes};
+use thermocline_shard::fitness::Fitness;
 use thermocline_shard::machine::{Answer, Applied, ShardStore, Snapshot};
 use thermocline_shard::raft::{
     Member, Pace, RaftReplica, ReplicaPlace, SnapshotMeta, SteadyClock, Transport, TransportError, TypeConfig, Vote,
@@ -46,6 +47,8 @@ pub struct Switchboard {
     ahead: Arc<AtomicU64>,
     /// So many seconds such an answer is on its way.
     late: Arc<AtomicU64>,
+    /// Of each replica's node.
+    fitness: Arc<Mutex<BTreeMap<ReplicaId, Fitness>>>,
 }
 
 /// The way from one replica to the others.
@@ -95,6 +98,10 @@ impl Line {
 }
 
 impl Transport for Line {
+    fn fitness(&self) -> Fitness {
+        self.board.fitness.lock().unwrap().entry(self.from).or_default().clone()
+    }
+
     async fn append_entries(
         &self,
         to: ReplicaId,
@@ -346,6 +353,20 @@ impl Group {
 
     pub fn replica(&self, replica: ReplicaId) -> Arc<RaftReplica<Engine>> {
         self.board.replicas.lock().unwrap()[&replica].clone()
+    }
+
+    pub fn fitness(&self, replica: ReplicaId) -> Fitness {
+        self.board.fitness.lock().unwrap()[&replica].clone()
+    }
+
+    /// Gives every node the fitness reports of those that run.
+    pub fn exchange_fitness(&self) {
+        let running: Vec<ReplicaId> = self.board.replicas.lock().unwrap().keys().copied().collect();
+        for from in &running {
+            for to in running.iter().filter(|to| *to != from) {
+                self.fitness(*to).hear(NodeId(from.0), self.fitness(*from).own_report());
+            }
+        }
     }
 
     pub fn store(&self, replica: ReplicaId) -> &Engine {
