@@ -50,6 +50,11 @@ impl Reserve {
         Ok(())
     }
 
+    /// Whether more than the reserve is free.
+    pub(super) fn has_room(&self) -> bool {
+        self.available().is_ok_and(|available| available > self.bytes.load(Ordering::SeqCst))
+    }
+
     fn available(&self) -> io::Result<u64> {
         let facts = rustix::fs::statvfs(&self.folder)?;
         let measured = facts.f_bavail.saturating_mul(facts.f_frsize);

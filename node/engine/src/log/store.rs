@@ -189,6 +189,11 @@ impl LogStore {
         self.reserve.set(bytes);
     }
 
+    /// Whether the device is above its reserve.
+    pub fn has_room(&self) -> bool {
+        self.reserve.has_room()
+    }
+
     /// Removes the entry at `index` and everything after it; nothing where there is none. Refused at or below the purged index.
     pub fn truncate_from(&self, group: u64, index: u64, done: Completion) {
         let tails = &self.shared.tails;

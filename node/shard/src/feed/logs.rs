@@ -37,6 +37,10 @@ impl Logs for JournaledLogs {
         self.logs.waits()
     }
 
+    fn has_room(&self) -> bool {
+        self.logs.has_room()
+    }
+
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
         self.logs.append(replica, entries, done);
     }

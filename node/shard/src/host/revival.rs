@@ -1,5 +1,6 @@
 //! Replicas that stopped by themselves are opened anew: a failure of storage ends one group, not the node, and what passes (a full
-//! device, an export that could not be written) passes without a person. Each attempt waits longer than the one before.
+//! device, an export that could not be written) passes without a person. Each attempt waits longer than the one before,
+//! until a full log device has room again.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -29,11 +30,18 @@ struct Attempts {
 /// Looks after the replicas until the host is gone.
 pub(super) async fn revive<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>) {
     let mut attempts: BTreeMap<ReplicaId, Attempts> = BTreeMap::new();
+    let mut was_full = false;
     loop {
         tokio::time::sleep(EVERY).await;
         let Some(host) = host.upgrade() else { return };
         attempts.retain(|_, known| known.last.elapsed() < SETTLED + known.pause);
-        for (replica, residence) in host.stopped() {
+        let stopped = host.stopped();
+        let is_full = !stopped.is_empty() && !host.place.logs.has_room();
+        if was_full && !is_full {
+            attempts.values_mut().for_each(|known| known.pause = FIRST_PAUSE);
+        }
+        was_full = is_full;
+        for (replica, residence) in stopped {
             let now = Instant::now();
             let known = attempts.entry(replica).or_insert(Attempts { last: now, pause: FIRST_PAUSE });
             if known.last.elapsed() < known.pause {

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
@@ -35,6 +35,8 @@ pub struct ReplicaLog {
     sizes: Arc<Mutex<LogSizes>>,
     /// The start and the size of a large append that openraft is waiting for.
     large_append: Arc<Mutex<Option<(Instant, usize)>>>,
+    /// Why an append was refused or has failed. The log lacks its entries, so no later append may succeed.
+    append_failure: Arc<OnceLock<String>>,
     pub(super) committed: CommitIndex,
 }
 
@@ -42,7 +44,14 @@ impl ReplicaLog {
     /// The log of a replica; empty where there is none.
     #[must_use]
     pub fn new(logs: Arc<dyn Logs>, replica: ReplicaId) -> Self {
-        Self { logs, replica, sizes: Arc::default(), large_append: Arc::default(), committed: CommitIndex::default() }
+        Self {
+            logs,
+            replica,
+            sizes: Arc::default(),
+            large_append: Arc::default(),
+            append_failure: Arc::default(),
+            committed: CommitIndex::default(),
+        }
     }
 
     /// The vote that was saved last, whether or not it is durable yet.
@@ -56,7 +65,9 @@ impl ReplicaLog {
     }
 
     /// Encodes entries and queues them for the log writer. Blocks while the writer's queue is full.
-    fn submit(&self, entries: Vec<Entry>, callback: IOFlushed<TypeConfig>) {
+    ///
+    /// A refusal must be returned, and not only passed to the callback: after `Ok`, openraft commits and reads the entries.
+    fn submit(&self, entries: Vec<Entry>, callback: IOFlushed<TypeConfig>) -> io::Result<()> {
         let entries: Vec<(u64, Bytes)> =
             entries.into_iter().map(|entry| (entry.log_id.index, encode_entry(&entry))).collect();
         {
@@ -64,8 +75,15 @@ impl ReplicaLog {
             entries.iter().for_each(|(index, bytes)| sizes.append(*index, bytes.len()));
         }
         // Answered by the log's writer, after the sync and in the order of the requests.
-        let done = Box::new(move |outcome| callback.io_completed(outcome));
+        let failure = Arc::clone(&self.append_failure);
+        let done = Box::new(move |outcome: io::Result<()>| {
+            if let Err(error) = &outcome {
+                failure.get_or_init(|| thermocline_engine::chain(error));
+            }
+            callback.io_completed(outcome);
+        });
         Arc::clone(&self.logs).append_with_others(self.replica, entries, done);
+        self.append_failure.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
     }
 
     /// The bytes of the log, kept up to date. Those of a log that was there before are estimated from some of its entries.
@@ -229,7 +247,11 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        self.state(StateKey::Committed).filter(|bytes| !bytes.is_empty()).map(decode_log_id).transpose()
+        let saved = self.state(StateKey::Committed).filter(|bytes| !bytes.is_empty()).map(decode_log_id).transpose()?;
+        // Earlier releases saved the commit index of entries that a full device had refused. openraft would not start without
+        // those entries, and it learns the commit index from the leader again.
+        let end = self.logs.last_index(self.replica).or_else(|| Some(self.logs.purged(self.replica)?.index));
+        Ok(saved.filter(|committed| Some(committed.index) <= end))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -240,13 +262,12 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let bytes = payload_bytes(&entries);
         if bytes < offload::LARGE_BYTES {
-            self.submit(entries, callback);
-            return Ok(());
+            return self.submit(entries, callback);
         }
         *self.large_append.lock() = Some((Instant::now(), bytes));
-        offload::blocking(|| self.submit(entries, callback));
+        let submitted = offload::blocking(|| self.submit(entries, callback));
         *self.large_append.lock() = None;
-        Ok(())
+        submitted
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {

@@ -20,7 +20,12 @@ pub trait Logs: Send + Sync + 'static {
     /// Whether reads may wait for a device; they are made on threads that may then.
     fn waits(&self) -> bool;
 
-    /// Appends entries, which follow each other and the last one.
+    /// Whether the device has room for further entries.
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    /// Appends entries, which follow each other and the last one. If they are refused, `done` is called before this returns.
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable);
 
     /// As [`append`](Self::append), but other tasks that are ready to run may add their entries to the same sync first.
@@ -81,6 +86,10 @@ fn completion(done: Durable) -> Completion {
 impl Logs for LogStore {
     fn waits(&self) -> bool {
         true
+    }
+
+    fn has_room(&self) -> bool {
+        Self::has_room(self)
     }
 
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {

@@ -138,7 +138,9 @@ fn a_device_down_to_its_reserve_refuses_appends_but_not_votes_and_purges_and_rec
     ask(|done| store.save_state(1, StateKey::Vote, Bytes::from_static(b"v"), done)).unwrap();
     ask(|done| store.purge_to(1, 3, Bytes::new(), done)).unwrap();
     assert_eq!(store.last_index(1), None);
+    assert!(!store.has_room());
     device.set(|device| device.full = false);
+    assert!(store.has_room());
     append(&store, 1, 4..6).unwrap();
     assert_eq!(store.read(1, 0..10, usize::MAX).unwrap(), entries(1, 4..6));
     assert!(store.failure().is_none(), "a full device is not a failure");

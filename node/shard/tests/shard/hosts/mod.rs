@@ -2,6 +2,7 @@
 
 mod crashes;
 mod fleet;
+mod full_log;
 mod half_installed;
 mod logs;
 mod merging;

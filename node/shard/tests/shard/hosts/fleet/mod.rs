@@ -6,7 +6,7 @@ mod writing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +35,7 @@ struct Node {
     _temporary: Option<tempfile::TempDir>,
     /// What its log still takes.
     left: Left,
+    logs: Mutex<Weak<LogStore>>,
 }
 
 /// The nodes.
@@ -67,7 +68,9 @@ impl Fleet {
         for node in nodes {
             let temporary = tempfile::tempdir().unwrap();
             let folder = temporary.path().to_owned();
-            fleet.nodes.insert(*node, Node { folder, _temporary: Some(temporary), left: Left::all() });
+            fleet
+                .nodes
+                .insert(*node, Node { folder, _temporary: Some(temporary), left: Left::all(), logs: Mutex::default() });
             fleet.run(*node).await;
         }
         fleet
@@ -80,7 +83,7 @@ impl Fleet {
         for node in nodes {
             let folder = folder.join(node.0.to_string());
             std::fs::create_dir_all(&folder).unwrap();
-            fleet.nodes.insert(*node, Node { folder, _temporary: None, left: Left::all() });
+            fleet.nodes.insert(*node, Node { folder, _temporary: None, left: Left::all(), logs: Mutex::default() });
             fleet.run(*node).await;
         }
         fleet
@@ -91,11 +94,13 @@ impl Fleet {
         let Node { folder, left, .. } = &self.nodes[&node];
         left.set(i64::MAX);
         let log_options = LogOptions { fault: Some(Arc::new(left.clone())), ..LogOptions::default() };
+        let logs = Arc::new(LogStore::open(folder.join("log"), log_options).unwrap());
+        *self.nodes[&node].logs.lock().unwrap() = Arc::downgrade(&logs);
         let began = Instant::now();
         let place = HostPlace {
             node,
             store: Arc::new(engine(folder)),
-            logs: Arc::new(LogStore::open(folder.join("log"), log_options).unwrap()),
+            logs,
             staging: folder.join("staging"),
             pace: Pace::default(),
             log_bounds: self.log_bounds,
@@ -148,6 +153,11 @@ impl Fleet {
         let mark: Bytes = [&[5][..], &replica.0.to_be_bytes()].concat().into();
         ShardStore::apply(&engine, &[], &mut |_| vec![(mark.clone(), Some(Bytes::new()))]).unwrap();
         ShardStore::install(&engine, &KeyRange::all(), &ExportedData::Nothing, &[]).unwrap();
+    }
+
+    /// The log store of a running node.
+    pub fn logs(&self, node: NodeId) -> Arc<LogStore> {
+        self.nodes[&node].logs.lock().unwrap().upgrade().unwrap()
     }
 
     pub fn host(&self, node: NodeId) -> Arc<TestHost> {
