@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use thermocline_authority_client::{Change, ChangeKind, Shipment};
+use thermocline_proto::MAX_KEY_BYTES;
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind};
 use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
 
@@ -21,7 +22,7 @@ fn within(change: &FeedChange, span: &Span) -> Option<Change> {
     let FeedChange { key, value, version, expires_at_ms, record_type, .. } = change.clone();
     let (kind, key, value, end) = match change.kind() {
         FeedChangeKind::DeleteRange => {
-            let Span { start, end } = Span { start: key, end: value }.intersection(span)?;
+            let Span { start, end } = Span { start: shortened(key), end: shortened(value) }.intersection(span)?;
             (ChangeKind::DeleteRange, start, Bytes::new(), end)
         }
         _ if !span.contains(&key) => return None,
@@ -31,9 +32,40 @@ fn within(change: &FeedChange, span: &Span) -> Option<Change> {
     Some(Change { kind: kind.into(), key, version, value, expires_at_ms, r#type: record_type, end })
 }
 
+/// A bound that the archive accepts, with the same keys on each side. The bounds around a collection's elements can be longer.
+fn shortened(bound: Bytes) -> Bytes {
+    if bound.len() > MAX_KEY_BYTES { [&bound[..MAX_KEY_BYTES], &[0]].concat().into() } else { bound }
+}
+
 #[cfg(test)]
 mod tests {
+    use thermocline_authority_client::validation::check_shipment;
+    use thermocline_structures::{elements_end, elements_start};
+
     use super::*;
+
+    #[test]
+    fn range_deletes_around_the_elements_of_a_long_key_are_valid_shipments() {
+        let head = vec![b'k'; 4082];
+        let delete = |key: Bytes, value: Bytes| FeedChange {
+            kind: FeedChangeKind::DeleteRange.into(),
+            key,
+            value,
+            ..FeedChange::default()
+        };
+        let (first, longest) = (Bytes::from([&head[..], &[0]].concat()), elements_start(&head).slice(..MAX_KEY_BYTES));
+        let changes = [
+            delete(first.clone(), elements_start(&head)),
+            delete(elements_start(&head), elements_end(&head)),
+            delete(elements_end(&head), "z".into()),
+        ];
+
+        let shipped = shipments(&Cursor::new(Span::ALL, 1), &Cursor::new(Span::ALL, 2), &changes, false);
+        assert_eq!(check_shipment(&shipped[0]), Ok(()));
+        let after_longest = Bytes::from([&longest[..], &[0]].concat());
+        let ranges: Vec<_> = shipped[0].changes.iter().map(|one| one.key.clone()..one.end.clone()).collect();
+        assert_eq!(ranges, [first..after_longest.clone(), after_longest.."z".into()]);
+    }
 
     #[test]
     fn a_page_after_a_merge_is_shipped_from_each_former_position() {
