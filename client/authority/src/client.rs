@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::cell::{Cell, Stub, nonce, same_payload};
 use crate::signing::{Purpose, Signer, random, sha256};
 use crate::validation::{check_membership, check_query, check_shipment, check_write_size};
-use crate::{Change, ChangeKind, Error, KeyVersion, Position, Shipment};
+use crate::{Change, ChangeKind, Error, Gap, KeyVersion, Position, Shipment};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a view with a faulty leader. It doubles with each attempt, as the pause does.
@@ -31,6 +31,16 @@ pub enum Shipped {
     Applied,
     /// The range was not at `after`, possibly because an earlier attempt applied. Read the positions again.
     Conflict,
+}
+
+/// The result of [`Client::history_with_gaps`].
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct History {
+    /// Puts and deletes, newest first.
+    pub changes: Vec<Change>,
+    /// Where resyncs may have skipped versions of the key, newest first.
+    pub gaps: Vec<Gap>,
 }
 
 /// A client of one cell. Clones share their connections.
@@ -122,10 +132,14 @@ impl Client {
     /// The record that a key had at a version, or has now. It may have expired. Linearizable.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// [`Error::Gap`] if the cell may have missed that record. See also [`Error`].
     pub async fn get(&self, key: Bytes, version: Option<u64>) -> Result<Option<Change>, Error> {
-        let mut history = self.history(key, version.unwrap_or(u64::MAX), 1).await?;
-        Ok(history.pop().filter(|change| change.kind() == ChangeKind::Put))
+        let version = version.unwrap_or(u64::MAX);
+        let History { mut changes, gaps } = self.history_with_gaps(key, version, 1).await?;
+        if let Some(&Gap { after, before }) = gaps.iter().find(|gap| gap.after < version && version < gap.before) {
+            return Err(Error::Gap { after, before });
+        }
+        Ok(changes.pop().filter(|change| change.kind() == ChangeKind::Put))
     }
 
     /// A key's puts and deletes up to `max_version`, newest first. The result ends early after 4 MiB. Linearizable.
@@ -133,7 +147,16 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn history(&self, key: Bytes, max_version: u64, limit: u32) -> Result<Vec<Change>, Error> {
-        Ok(self.read_ordered(Kind::History(wire::HistoryQuery { key, max_version, limit })).await?.history)
+        Ok(self.history_with_gaps(key, max_version, limit).await?.changes)
+    }
+
+    /// As [`history`](Self::history), with the gaps from `max_version` down to the last change.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn history_with_gaps(&self, key: Bytes, max_version: u64, limit: u32) -> Result<History, Error> {
+        let answer = self.read_ordered(Kind::History(wire::HistoryQuery { key, max_version, limit })).await?;
+        Ok(History { changes: answer.history, gaps: answer.gaps })
     }
 
     async fn read_ordered(&self, query: Kind) -> Result<Answer, Error> {

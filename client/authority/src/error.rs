@@ -23,6 +23,14 @@ pub enum Error {
         /// The outcome at each validator.
         details: String,
     },
+    /// The record at the requested version is unknown, because a resync skipped the versions around it.
+    #[error("the history has a gap between the versions {after} and {before}, which the archive never received")]
+    Gap {
+        /// The last version at which the key's record is known.
+        after: u64,
+        /// The next version at which it is known.
+        before: u64,
+    },
     /// The operating system's random number generator failed.
     #[error("cannot generate a key or a nonce: the system's random number generator failed")]
     Random,

@@ -4,6 +4,7 @@
 //! Only the follower writes. Calls that touch the engine block.
 
 mod execution;
+mod gaps;
 mod head;
 mod layout;
 mod positions;
@@ -104,7 +105,12 @@ impl State {
         match query {
             Kind::Positions(range) => answer.positions = head.data.positions.cover(&range.start, &range.end),
             Kind::Fetch(query) => answer.values = self.view(head.height).fetch(&query.versions)?,
-            Kind::History(query) => answer.history = self.view(head.height).history(query)?,
+            Kind::History(query) => {
+                let view = self.view(head.height);
+                answer.history = view.history(query)?;
+                let oldest = answer.history.last().map_or(0, |change| change.version);
+                answer.gaps = view.gaps(&query.key, oldest, query.max_version)?;
+            }
         }
         Ok(answer)
     }

@@ -45,7 +45,12 @@ impl View<'_> {
     }
 
     pub(super) fn contains(self, row: &[u8]) -> Result<bool> {
-        Ok(self.engine.peek(row)?.is_some_and(|record| record.version <= self.height))
+        Ok(self.height_of(row)?.is_some())
+    }
+
+    /// The height that wrote a row.
+    pub(super) fn height_of(self, row: &[u8]) -> Result<Option<u64>> {
+        Ok(self.engine.peek(row)?.map(|record| record.version).filter(|height| *height <= self.height))
     }
 
     pub(super) fn fetch(self, versions: &[KeyVersion]) -> Result<Vec<Fetched>> {
@@ -92,7 +97,7 @@ impl View<'_> {
         Ok(deletions)
     }
 
-    fn changes(self, snapshot: &Snapshot<'_>, rows: KeyRange) -> impl Iterator<Item = Result<Change>> {
+    pub(super) fn changes(self, snapshot: &Snapshot<'_>, rows: KeyRange) -> impl Iterator<Item = Result<Change>> {
         let scan = snapshot.peek_scan(&rows, ScanOptions::default());
         let visible = scan.filter(move |entry| !entry.as_ref().is_ok_and(|(_, record)| record.version > self.height));
         visible.map(|entry| Ok(Change::decode(Bytes::from(entry?.1.value))?))

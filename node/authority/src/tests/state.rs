@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_authority_client::{Change, ChangeKind, KeyVersion, Shipment};
 use thermocline_proto::authority::v1::query::Kind;
-use thermocline_proto::authority::v1::{FetchQuery, HistoryQuery};
+use thermocline_proto::authority::v1::{FetchQuery, Gap, HistoryQuery};
 use thermocline_proto::v1::RecordType;
 
 use super::fixtures::{block, engine, membership, put, shipment, write};
@@ -86,6 +86,46 @@ fn histories_match_a_model_at_every_version_and_height() {
             assert_eq!(history(&state, &state.head_at(version).unwrap(), key, u64::MAX, limit), expected);
         }
     }
+}
+
+/// Ships up to position 10, and resyncs at 30.
+fn resynced(directory: &tempfile::TempDir, records_the_gap: bool) -> State {
+    let state = new_state(directory);
+    let first = vec![put("changed", 2, "first"), put("same", 3, "old"), put("same", 5, "new"), put("deleted", 4, "")];
+    assert_eq!(apply(&state, vec![Shipment { after: 0, ..shipment(10, first) }]), [true]);
+    let mut snapshot = vec![put("changed", 20, "third"), put("same", 5, "new")];
+    let gap = Change { kind: ChangeKind::DeleteRange.into(), end: "z".into(), expires_at_ms: 10, ..put("", 30, "") };
+    snapshot.extend(records_the_gap.then_some(gap));
+    assert_eq!(apply(&state, vec![Shipment { after: 10, replace: true, ..shipment(30, snapshot) }]), [true]);
+    state
+}
+
+fn gaps(state: &State, key: &'static str, max_version: u64, limit: u32) -> Vec<(u64, u64)> {
+    let query = Kind::History(HistoryQuery { key: key.into(), max_version, limit });
+    let gaps = state.answer(&state.head().unwrap(), &query).unwrap().gaps;
+    gaps.into_iter().map(|Gap { after, before }| (after, before)).collect()
+}
+
+#[test]
+fn a_resync_leaves_a_gap_until_the_version_that_it_delivers() {
+    let directory = tempfile::tempdir().unwrap();
+    let state = resynced(&directory, true);
+    assert_eq!(gaps(&state, "changed", 15, 1), [(10, 20)]);
+    assert_eq!(gaps(&state, "changed", u64::MAX, 9), [(10, 20)]);
+    assert_eq!(gaps(&state, "deleted", 29, 1), [(10, 30)]);
+    assert_eq!(gaps(&state, "never seen", 15, 1), [(10, 30)]);
+    for (key, version) in [("changed", 10), ("changed", 20), ("same", 15), ("deleted", 30)] {
+        assert_eq!(gaps(&state, key, version, 1), [], "{key} at {version}");
+    }
+    assert_eq!(history(&state, &state.head().unwrap(), &"changed".into(), 99, 1), [put("changed", 20, "third")]);
+}
+
+#[test]
+fn a_resync_that_recorded_no_gap_leaves_one_before_each_new_version() {
+    let directory = tempfile::tempdir().unwrap();
+    let state = resynced(&directory, false);
+    assert_eq!(gaps(&state, "changed", 15, 1), [(2, 20)]);
+    assert_eq!(gaps(&state, "same", u64::MAX, 9), []);
 }
 
 #[test]

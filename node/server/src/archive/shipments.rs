@@ -11,11 +11,19 @@ pub(super) fn shipments(confirmed: &Cursor, reached: &Cursor, changes: &[FeedCha
     let mut shipments = Vec::new();
     for (span, through) in reached.parts().filter(|(_, position)| *position != UNSYNCED) {
         for (span, after) in confirmed.slice(&span).parts().filter(|(_, after)| *after != through) {
-            let changes = changes.iter().filter_map(|change| within(change, &span)).collect();
+            let gap = (replace && after != UNSYNCED).then(|| gap_record(&span, after, through));
+            let changes = changes.iter().filter_map(|change| within(change, &span)).chain(gap).collect();
             shipments.push(Shipment { start: span.start, end: span.end, after, through, replace, changes });
         }
     }
     shipments
+}
+
+/// Records that a resync skips the changes after a position. It repeats the range delete that a replacing shipment implies, so
+/// validators of every release store the same rows for it, and their state hashes agree during an upgrade.
+fn gap_record(span: &Span, after: u64, through: u64) -> Change {
+    let (kind, Span { start, end }) = (ChangeKind::DeleteRange.into(), span.clone());
+    Change { kind, key: start, end, version: through, expires_at_ms: after, ..Change::default() }
 }
 
 fn within(change: &FeedChange, span: &Span) -> Option<Change> {

@@ -32,6 +32,15 @@ struct Version {
 #[derive(Debug, Serialize)]
 struct History {
     versions: Vec<Version>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gaps: Vec<Gap>,
+}
+
+/// Both bounds are exclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+struct Gap {
+    after: u64,
+    before: u64,
 }
 
 pub(super) async fn get(context: &Context, client: &Client, arguments: &VersionedKey) -> Ended {
@@ -50,19 +59,24 @@ pub(super) async fn get(context: &Context, client: &Client, arguments: &Versione
 
 pub(super) async fn history(context: &Context, client: &Client, arguments: &VersionedKey, limit: u32) -> Ended {
     let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
-    let (mut versions, mut next) = (Vec::new(), Some(arguments.at.unwrap_or(u64::MAX)));
+    let (mut versions, mut gaps, mut next) = (Vec::new(), Vec::new(), Some(arguments.at.unwrap_or(u64::MAX)));
     while let Some(max_version) = next
         && versions.len() < limit as usize
     {
         let count = (limit as usize - versions.len()).min(MAX_VERSIONS);
-        let page = client.history(key.clone(), max_version, count as u32).await.map_err(failed)?;
-        next = page.last().and_then(|oldest| oldest.version.checked_sub(1));
-        versions.extend(page.iter().map(Version::new));
+        let page = client.history_with_gaps(key.clone(), max_version, count as u32).await.map_err(failed)?;
+        next = page.changes.last().and_then(|oldest| oldest.version.checked_sub(1));
+        versions.extend(page.changes.iter().map(Version::new));
+        gaps.extend(page.gaps.iter().map(|gap| Gap { after: gap.after, before: gap.before }));
+    }
+    gaps.dedup();
+    for Gap { after, before } in &gaps {
+        context.printer.warn(&format!("the history has a gap: versions between {after} and {before} may be missing"));
     }
     if versions.is_empty() {
         return Err(missing(&key, arguments.at));
     }
-    context.printer.print(&History { versions }, |history| {
+    context.printer.print(&History { versions, gaps }, |history| {
         context
             .printer
             .table(&["VERSION", "CHANGE", "EXPIRES", "VALUE"], history.versions.iter().map(Version::row).collect())

@@ -68,6 +68,7 @@ async fn an_overflow_ends_in_a_resync(cluster: &Cluster, client: &Client, archiv
     for key in ["x/deleted", "x/in-range", "x/stub"] {
         client.put(key, "old").await?;
     }
+    let first = client.put("x/rewritten", "first").await?;
     client.delete_range(&KeyRange::new("x/i", "x/j")?).await?;
     all_is_shipped(cluster).await?;
     assert_eq!(archive.get("x/in-range".into(), None).await?, None);
@@ -82,11 +83,13 @@ async fn an_overflow_ends_in_a_resync(cluster: &Cluster, client: &Client, archiv
     assert_eq!(stubs, 1);
 
     TWO_VALIDATORS.iter().try_for_each(|node| cluster.pause(node))?;
-    let mut versions = [0; 20];
+    let (mut versions, mut skipped) = ([0; 20], 0);
     for write in 0..100 {
         versions[write % 20] = client.put(format!("x/large/{}", write % 20), vec![1; 256 << 10]).await?;
         if write == 20 {
             client.delete("x/deleted").await?;
+            skipped = client.put("x/rewritten", "second").await?;
+            client.put("x/rewritten", "third").await?;
         }
     }
     for node in NODES {
@@ -102,5 +105,12 @@ async fn an_overflow_ends_in_a_resync(cluster: &Cluster, client: &Client, archiv
     assert_eq!(archive.get("x/deleted".into(), None).await?, None);
     assert_eq!(archive.get("x/stub".into(), None).await?.unwrap().value, "old");
     assert_eq!(client.get("x/stub").await?.unwrap().value, "old");
+
+    let at = |version: u64| cluster.run(&["authority", "get", "x/rewritten", "--at", &version.to_string()]);
+    assert_eq!(at(first)?["value"], "first");
+    assert!(format!("{:#}", at(skipped).unwrap_err()).contains("the history has a gap"));
+    assert_eq!(at(u64::MAX)?["value"], "third");
+    let gaps = &cluster.run(&["authority", "history", "x/rewritten"])?["gaps"];
+    assert!(gaps[0]["after"].as_u64() < Some(skipped) && Some(skipped) < gaps[0]["before"].as_u64(), "{gaps}");
     Ok(())
 }
