@@ -8,6 +8,7 @@ use serde::Serialize;
 use thermocline_authority_client::validation::MAX_VERSIONS;
 use thermocline_authority_client::{Change, ChangeKind, Client};
 use thermocline_client::DisplayKey;
+use thermocline_proto::v1::RecordType;
 
 use super::failed;
 use crate::cli::VersionedKey;
@@ -15,6 +16,9 @@ use crate::command::Ended;
 use crate::context::{Context, typed_bytes};
 use crate::output::{TextOrBase64, printable, printable_lines};
 use crate::{CommandError, ExitCode};
+
+const COLLECTION: &str =
+    "the key is a Redis collection, and this is its internal encoding, which may lack its elements";
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -27,6 +31,9 @@ struct Version {
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
+    /// Whether the value is the internal encoding of a Redis collection.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    collection: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,6 +54,9 @@ pub(super) async fn get(context: &Context, client: &Client, arguments: &Versione
     let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
     let found = client.get(key.clone(), arguments.at).await.map_err(failed)?;
     let version = Version::new(&found.ok_or_else(|| missing(&key, arguments.at))?);
+    if version.collection {
+        context.printer.warn(COLLECTION);
+    }
     let is_terminal = std::io::stdout().is_terminal();
     context
         .printer
@@ -76,6 +86,9 @@ pub(super) async fn history(context: &Context, client: &Client, arguments: &Vers
     if versions.is_empty() {
         return Err(missing(&key, arguments.at));
     }
+    if versions.iter().any(|version| version.collection) {
+        context.printer.warn(COLLECTION);
+    }
     context.printer.print(&History { versions, gaps }, |history| {
         context
             .printer
@@ -95,7 +108,8 @@ impl Version {
         let (value, value_base64) = if is_put { TextOrBase64::of(&change.value).fields() } else { (None, None) };
         let expiry = i64::try_from(change.expires_at_ms).ok().filter(|millis| *millis > 0);
         let expires_at = expiry.and_then(|millis| Timestamp::from_millisecond(millis).ok());
-        Self { version: change.version, change: if is_put { "put" } else { "delete" }, value, value_base64, expires_at }
+        let (version, collection) = (change.version, is_put && change.r#type() == RecordType::Collection);
+        Self { version, change: if is_put { "put" } else { "delete" }, value, value_base64, expires_at, collection }
     }
 
     fn text(&self) -> String {

@@ -2,6 +2,7 @@
 
 mod cold;
 mod linearizable;
+mod records;
 mod shipping;
 
 use anyhow::{Result, ensure};
