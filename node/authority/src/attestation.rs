@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thermocline_authority_client::VALIDATORS;
+use thermocline_authority_client::{AGREEING, VALIDATORS};
 use thermocline_proto::authority::v1::{Attestation, Checkpoint, Membership};
 
 use crate::Validator;
@@ -25,6 +25,8 @@ pub(crate) struct Evidence {
     pub(crate) contradicted: [Option<Checkpoint>; VALIDATORS],
     /// The height that each seat reported last.
     pub(crate) heights: [u64; VALIDATORS],
+    /// Whether two data validators report that they have no room.
+    pub(crate) cell_is_full: bool,
     /// Unverified.
     pub(crate) closing_certificates: Vec<Bytes>,
 }
@@ -53,6 +55,8 @@ impl Evidence {
                 self.attested = Some(attested.clone());
             }
         }
+        let full = attestations.iter().zip(&membership.members).filter(|(one, member)| one.full && !member.witness);
+        self.cell_is_full = full.count() >= AGREEING;
         self.closing_certificates = attestations.iter().map(|one| one.closing_certificate.clone()).collect();
     }
 }
@@ -69,9 +73,10 @@ fn repeated<T: PartialEq>(mut items: impl Iterator<Item = T> + Clone) -> Option<
 /// This validator's latest checkpoints, and the one at `height`. Newest first.
 pub(crate) fn own(validator: &Validator, height: u64) -> Attestation {
     let closing_certificate = validator.closing_certificate.lock().clone();
+    let full = !validator.state.has_room();
     let chain = validator.state.chain.borrow();
     let heads = chain.heads().enumerate().filter(|(age, head)| *age < LATEST_CHECKPOINTS || head.height == height);
-    Attestation { checkpoints: heads.map(|(_, head)| head.checkpoint()).collect(), closing_certificate }
+    Attestation { checkpoints: heads.map(|(_, head)| head.checkpoint()).collect(), closing_certificate, full }
 }
 
 /// Keeps the validator's [`Evidence`] current.
@@ -106,6 +111,17 @@ mod tests {
     fn two_data_validators_outvote_the_third() {
         let found = evidence([&[(5, "x")], &[(5, "y")], &[(5, "x")], &[]]);
         assert_eq!(found.contradicted.map(|one| one.is_some()), [false, true, false, false]);
+    }
+
+    #[test]
+    fn one_validator_and_the_witness_cannot_declare_the_cell_full() {
+        let is_full = |claims: [bool; 4]| {
+            let mut evidence = Evidence::default();
+            evidence.update(&membership(), &claims.map(|full| Attestation { full, ..Default::default() }));
+            evidence.cell_is_full
+        };
+        assert!(is_full([true, false, true, false]));
+        assert!(!is_full([true, false, false, true]));
     }
 
     #[test]

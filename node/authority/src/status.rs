@@ -84,6 +84,13 @@ impl Validator {
         }
     }
 
+    /// Whether its own tiers have room for shipments.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.state.has_room()
+    }
+
     /// The numbers behind its metrics.
     #[must_use]
     pub fn statistics(&self) -> Statistics {

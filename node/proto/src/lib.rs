@@ -73,6 +73,9 @@ pub const IO_MEASURE_METADATA: &str = "thermocline-io-measure";
 pub const IO_SATURATION: &str = "saturation";
 /// In [`v1::NodeStatus`]'s `health_reason`: writes are refused for want of space on a device, not for anything else.
 pub const UNDER_RESERVE: &str = "is under its reserve";
+/// In [`v1::NodeStatus`]'s `health_reason`: a validator refuses shipments because its tiers have reached their sizes.
+#[doc(hidden)]
+pub const TIERS_ARE_FULL: &str = "its tiers are full";
 /// The metadata key of the cluster's id in calls between nodes.
 pub const CLUSTER_METADATA: &str = "thermocline-cluster";
 /// The metadata key of the number of the node that a call between nodes is for: another one may have its address by now.

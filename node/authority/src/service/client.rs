@@ -34,6 +34,7 @@ impl Authority for Service {
     }
 
     async fn submit(&self, request: Request<Write>) -> Reply<Signed> {
+        self.require_room()?;
         let write = request.into_inner();
         let _memory = reserve(&self.write_bytes, write.encoded_len())?;
         let check = |service: &Self| {
@@ -73,6 +74,15 @@ impl Authority for Service {
 }
 
 impl Service {
+    /// A finalized block has to be applied, so room is checked before a write is proposed. Any validator can propose one, so those
+    /// with room, and the witness, refuse too once two others are full.
+    fn require_room(&self) -> Result<(), Status> {
+        if self.validator.state.has_room() && !self.validator.evidence.borrow().cell_is_full {
+            return Ok(());
+        }
+        Err(Status::resource_exhausted("the Authority pool is full; raise the sizes of its tiers"))
+    }
+
     async fn order(&self, id: RequestId, write: Option<Write>, epoch: u64) -> Result<Outcome, Status> {
         let outcome = self.validator.mempool.lock().add(id, write, epoch);
         let outcome = outcome.ok_or_else(|| Status::resource_exhausted("its mempool is full"))?;

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use thermocline_authority_client::validation::{Invalid, require};
-use thermocline_engine::{Attributes, CallerRecord, Engine, KeyRange, RecordChange};
+use thermocline_engine::{Attributes, CallerRecord, Engine, Health, KeyRange, RecordChange};
 use thermocline_proto::authority::v1::query::Kind;
 use thermocline_proto::authority::v1::{Answer, Row};
 use tokio::sync::watch;
@@ -94,6 +94,11 @@ impl State {
     /// A quarantine does not affect it.
     pub(crate) fn epoch(&self) -> Option<Arc<Epoch>> {
         self.chain.borrow().newest_first.front().map(|head| Arc::clone(&head.epoch))
+    }
+
+    /// Whether the tiers are within their sizes, and their devices above their reserves. The witness stores no rows.
+    pub(crate) fn has_room(&self) -> bool {
+        self.witness || (self.engine.admit(0).is_ok() && !matches!(self.engine.health(), Health::ReadOnly { .. }))
     }
 
     pub(crate) const fn view(&self, height: u64) -> View<'_> {

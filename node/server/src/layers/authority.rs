@@ -8,7 +8,7 @@ use thermocline_authority::{Options, Service, Validator};
 use thermocline_engine::Engine;
 use thermocline_node_config::AuthorityConfig;
 use thermocline_proto::authority::v1::ValidatorPhase;
-use thermocline_proto::v1;
+use thermocline_proto::{TIERS_ARE_FULL, v1};
 use thermocline_security::Dialer;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -69,6 +69,17 @@ pub(super) async fn open(context: &Context, config: &AuthorityConfig) -> Result<
     }))
 }
 
+impl ValidatorLayer {
+    fn storage_health(&self) -> NodeHealth {
+        match self.engine.health().into() {
+            NodeHealth::Serving if !self.validator.has_room() => NodeHealth::ReadOnly {
+                reason: format!("{TIERS_ARE_FULL}, so it refuses shipments; raise the sizes of the pool's tiers"),
+            },
+            health => health,
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl Layer for ValidatorLayer {
     fn client_routes(&self, routes: Routes) -> Routes {
@@ -81,7 +92,7 @@ impl Layer for ValidatorLayer {
 
     fn health(&self) -> NodeHealth {
         let reason = match self.validator.phase() {
-            ValidatorPhase::Active => return self.engine.health().into(),
+            ValidatorPhase::Active => return self.storage_health(),
             ValidatorPhase::Unjoined => "waiting for the operator to add this validator's key to its cell",
             ValidatorPhase::CatchingUp => "catching up with the other validators",
             ValidatorPhase::Quarantined => "the state diverged from the attested one, and is being rebuilt",

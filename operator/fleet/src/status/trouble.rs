@@ -1,7 +1,7 @@
 //! What needs attention about a node, and what to do about it.
 
 use thermocline_crds::reasons::Reason;
-use thermocline_proto::{UNDER_RESERVE, v1};
+use thermocline_proto::{TIERS_ARE_FULL, UNDER_RESERVE, v1};
 
 use super::View;
 use crate::home::{Ended, Presence};
@@ -38,6 +38,9 @@ impl View<'_> {
     /// Why a node that reads refuses writes, and for want of space where to free some; `None` for one that does not.
     pub(super) fn refusing_writes(&self, name: &str) -> Option<(Reason, String)> {
         let told = self.statuses.get(name).filter(|told| told.health() == v1::Health::ReadOnly)?;
+        if told.health_reason.contains(TIERS_ARE_FULL) {
+            return Some((Reason::OutOfSpace, told.health_reason.clone()));
+        }
         let config = self.desired.nodes.get(name).map(|node| &node.run.config);
         let fastest = config.and_then(|config| config.tiers.first());
         // A slower tier under its reserve stops moves, not writes.

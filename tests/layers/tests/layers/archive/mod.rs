@@ -1,6 +1,7 @@
 //! The archive, against real validators. The node must be built with the feature `authority`.
 
 mod cold;
+mod full;
 mod linearizable;
 mod records;
 mod shipping;
