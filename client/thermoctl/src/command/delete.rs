@@ -7,7 +7,7 @@ use std::{
 
 use thermocline_crds::v1alpha1::Layer;
 use thermocline_crds::{Extensible, Kind, Object};
-use thermocline_fleet::local::data_folders;
+use thermocline_fleet::local::{data_folders, is_linked_archive};
 
 use super::{Ended, fleet};
 use crate::{CommandError, ExitCode, context::Context, output::estimate};
@@ -21,8 +21,10 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     let is_drained =
         layer == Some(Layer::Active) && objects.iter().filter_map(layer_of).filter(Layer::is_active).count() > 1;
     let folders = if layer.is_some() && !is_drained { data_folders(&layout, name) } else { Vec::new() };
+    let is_archive = layer == Some(Layer::Authority)
+        && is_linked_archive(&layout, name).map_err(|source| CommandError::Read { path: layout.memory(), source })?;
     if !folders.is_empty() && !yes {
-        let about = about(name, keys(&objects, name), &folders);
+        let about = if is_archive { about_archive(name) } else { about(name, keys(&objects, name), &folders) };
         if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
             return Err(CommandError::Usage(format!("{about}; pass --yes to confirm")));
         }
@@ -36,7 +38,9 @@ pub(super) fn run(context: &Context, kind: Kind, name: &str, yes: bool) -> Ended
     let answer =
         serde_json::json!({ "kind": kind.as_str(), "name": name, "change": "deleted", "dataFolders": folders });
     context.printer.print(&answer, |_| format!("{kind}/{name} deleted\n"))?;
-    if !folders.is_empty() {
+    if is_archive {
+        context.printer.warn(&about_archive(name));
+    } else if !folders.is_empty() {
         context.printer.remark(&format!(
             "the pool's data remains in {}; to restore it, apply the pool again with the same name and tiers; to discard it, delete these directories once the nodes have stopped",
             listed(&folders)
@@ -73,6 +77,12 @@ fn about(pool: &str, keys: u64, folders: &[PathBuf]) -> String {
         estimate(keys),
         folders.len(),
         listed(folders)
+    )
+}
+
+fn about_archive(pool: &str) -> String {
+    format!(
+        "StoragePool/{pool} is still the cluster's archive, and may hold the only copy of some values: its validators keep running without the object, and their directories must stay; to unlink it, have the pool applied, set spec.archive with recall: true on the Active pool, and wait for the ArchiveRecalled event"
     )
 }
 

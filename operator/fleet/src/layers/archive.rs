@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thermocline_crds::v1alpha1::Archive;
-use thermocline_crds::{Extensible, Object};
+use thermocline_crds::{Extensible, Kind, Object};
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::v1::{self, ArchiveMode};
 
@@ -27,12 +27,15 @@ pub(crate) struct Linked {
     link: Link,
     /// `None` if `spec.archive` no longer names the pool.
     spec: Option<Archive>,
+    /// Whether the pool's object is gone, so that `spec.archive` cannot name it.
+    is_deleted: bool,
 }
 
 impl Linked {
     pub(crate) fn find(rosters: &Rosters, objects: &[Object]) -> Option<Self> {
         let (pool, link) = rosters.iter().find_map(|(pool, roster)| Some((pool.clone(), roster.link?)))?;
-        Some(Self { spec: declared(objects).filter(|spec| spec.pool == pool), pool, link })
+        let is_deleted = !objects.iter().any(|object| object.kind() == Kind::StoragePool && object.name() == pool);
+        Some(Self { spec: declared(objects).filter(|spec| spec.pool == pool), pool, link, is_deleted })
     }
 
     /// The policy for the Active nodes. `may_archive` says whether ColdDataArchive is enabled.
@@ -54,6 +57,9 @@ impl Linked {
     pub(crate) fn concern(&self) -> Option<String> {
         let until = match self.link {
             Link::Recalling => "until the recall is complete",
+            Link::Archiving if self.is_deleted => {
+                "because it may hold the only copy of some values: to unlink it, apply its StoragePool again, and then spec.archive with recall: true"
+            }
             Link::Archiving => {
                 "because it may hold the only copy of some values: to unlink it, first apply spec.archive with recall: true"
             }

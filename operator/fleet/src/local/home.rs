@@ -431,12 +431,7 @@ impl Home for LocalHome {
     }
 
     async fn memory(&self) -> Result<Memory, LocalHomeError> {
-        let path = self.layout.memory();
-        match std::fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| failed("parse", &path)(error.into())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Memory::default()),
-            Err(error) => Err(failed("read", &path)(error)),
-        }
+        super::kept_data::read_memory(&self.layout).map_err(failed("read", &self.layout.memory()))
     }
 
     async fn remember(&self, memory: &Memory) -> Result<(), LocalHomeError> {

@@ -14,6 +14,7 @@ use thermocline_node_config::NodeConfig;
 
 use super::kept_config;
 use super::layout::Layout;
+use crate::revision::Memory;
 use crate::roster::pool_of;
 
 /// Why a new pool may not take up the folders that are there. A folder without a store holds no record and is no hindrance.
@@ -57,6 +58,23 @@ pub fn data_folders(layout: &Layout, pool: &str) -> Vec<PathBuf> {
         (is_node && !empty).then_some(folder)
     });
     held.collect()
+}
+
+/// Whether a pool is the cluster's archive, and so keeps running when it is deleted.
+///
+/// # Errors
+/// The controller's state cannot be read.
+#[doc(hidden)]
+pub fn is_linked_archive(layout: &Layout, pool: &str) -> io::Result<bool> {
+    Ok(read_memory(layout)?.rosters.get(pool).is_some_and(|roster| roster.link.is_some()))
+}
+
+pub(super) fn read_memory(layout: &Layout) -> io::Result<Memory> {
+    match fs::read(layout.memory()) {
+        Ok(text) => Ok(serde_json::from_slice(&text)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Memory::default()),
+        Err(error) => Err(error),
+    }
 }
 
 fn node_folders(layout: &Layout) -> Vec<PathBuf> {

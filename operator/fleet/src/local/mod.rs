@@ -42,7 +42,7 @@ pub use auxiliary_store::AuxiliaryStore;
 pub use endpoints::EndpointsError;
 pub use events::{EventLog, EventLogError};
 pub use home::{LocalHome, LocalHomeError};
-pub use kept_data::data_folders;
+pub use kept_data::{data_folders, is_linked_archive};
 pub use layout::{HomeSettings, Layout, LayoutError, Purpose};
 pub use lock::{LockError, SupervisorLock, SupervisorRecord};
 pub use logs::last_words;

@@ -117,8 +117,11 @@ fn authority_pools_are_unlinked_only_after_a_recall() -> Result<()> {
     let delete = || cluster.run(&["delete", "tcp", "ledger", "--yes"]);
     assert!(format!("{:#}", delete().unwrap_err()).contains("spec.archive.pool refers to it"));
     cluster.apply("StoragePool", "main", json!({"archive": null}))?;
-    delete()?;
+    let deleted = cluster.thermoctl(&["delete", "tcp", "ledger", "--yes"]).output()?;
+    let warning = String::from_utf8(deleted.stderr)?;
+    assert!(deleted.status.success() && warning.contains("only copy") && !warning.contains("discard"), "{warning}");
     until_reported(&cluster, "tc", CLUSTER, "ledger remains the archive")?;
+    until_reported(&cluster, "tc", CLUSTER, "apply its StoragePool again")?;
     assert_eq!(cluster.run(&["get", "cold"])?["value"], value());
 
     cluster.apply("StoragePool", "ledger", json!({}))?;
