@@ -77,6 +77,18 @@ fn each_policy_logs_both_values() {
 }
 
 #[test]
+fn a_new_version_of_the_same_value_is_no_conflict() {
+    let (cluster, store) = device(Options::default());
+    ["edited", "deleted"].iter().for_each(|key| cluster.put(key, "base", 0));
+    sync(&store, &cluster).unwrap();
+    store.write(&[(b"edited", Some(b"mine")), (b"deleted", None)]).unwrap();
+    ["edited", "deleted"].iter().for_each(|key| cluster.put(key, "base", 1000));
+    let report = sync(&store, &cluster).unwrap();
+    assert_eq!((report.pushed, report.conflicts), (2, 0));
+    assert_eq!((cluster.value("edited"), cluster.value("deleted")), (Some("mine".into()), None));
+}
+
+#[test]
 fn an_unacknowledged_put_does_not_resurrect_a_deleted_key() {
     let (cluster, store) = device(Options::default().with_policy(Policy::ClientWins));
     store.put("k", "mine").unwrap();
