@@ -1,7 +1,7 @@
 //! Maps the store's keys, which are relative to its prefix, to the cluster's.
 
 use bytes::Bytes;
-use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, device_marker};
 
 use crate::error::{Error, Result};
 
@@ -32,7 +32,7 @@ impl Prefix {
     }
 
     pub(crate) fn marker(&self, device: &str) -> Bytes {
-        [&self.0, RESERVED, b"device/", device.as_bytes()].concat().into()
+        [&self.0, device_marker::SEPARATOR, device.as_bytes()].concat().into()
     }
 
     /// Applies the cluster's limits before a write is queued.

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+#[doc(hidden)]
+pub mod device_marker;
+
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::nursery)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::use_self, clippy::or_fun_call)]
 mod generated {

@@ -86,7 +86,9 @@ impl Watch for WatchService {
         let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!("the node is serving its limit of {} watches", self.max_watches))
         })?;
-        let call = Call { received, interval, wants_snapshots: request.snapshot, _permit: permit };
+        // An edge may have cached a marker.
+        let wants_markers = is_edge || thermocline_proto::device_marker::is_marker_range(&request.start, &request.end);
+        let call = Call { received, interval, wants_snapshots: request.snapshot, wants_markers, _permit: permit };
         let state = (Watcher::new(self.clone(), call, plan), self.stop.clone());
         let responses = stream::try_unfold(state, |(mut watcher, stop)| async move {
             let next = stop.run_until_cancelled(watcher.next()).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_proto::replica::v1::FeedStep;
-use thermocline_proto::v1;
+use thermocline_proto::{device_marker, v1};
 use thermocline_shard::feed::Span;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
@@ -23,6 +23,7 @@ pub(super) struct Call {
     pub(super) received: Instant,
     pub(super) interval: Duration,
     pub(super) wants_snapshots: bool,
+    pub(super) wants_markers: bool,
     pub(super) _permit: OwnedSemaphorePermit,
 }
 
@@ -88,7 +89,11 @@ impl Watcher {
             }
         }
         let snapshot = (step == FeedStep::Snapshot).then(|| polled.cursor.span());
-        let events: Vec<_> = polled.changes.into_iter().filter_map(response::event_of).collect();
+        let mut events: Vec<_> = polled.changes.into_iter().filter_map(response::event_of).collect();
+        if !self.call.wants_markers {
+            // A range delete may start at a marker and reach beyond them.
+            events.retain(|event| !event.end.is_empty() || !device_marker::is_marker(&event.key));
+        }
         Ok((snapshot.is_some() || !events.is_empty()).then(|| self.respond(events, snapshot)))
     }
 

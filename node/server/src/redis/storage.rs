@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt;
 use thermocline_proto::v1::{self, condition::Expected};
-use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA, UNDER_RESERVE};
+use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA, UNDER_RESERVE, device_marker};
 use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
 use thermocline_shard::operation::Change;
 use thermocline_shard::program::{change_of, entry_of};
-use thermocline_structures::Entry;
+use thermocline_structures::{Entry, Kind};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -39,6 +39,13 @@ impl ClusterStorage {
     }
 }
 
+/// A mobile device's marker counts as an element, which the keyspace commands skip without losing their position.
+fn listed(record: v1::DetailedRecord) -> (Bytes, Entry) {
+    let (key, entry) = (record.key.clone(), entry_of(record));
+    let kind = if device_marker::is_marker(&key) { Kind::Element } else { entry.kind };
+    (key, Entry { kind, ..entry })
+}
+
 impl Storage for ClusterStorage {
     fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
         Box::pin(async move {
@@ -63,7 +70,7 @@ impl Storage for ClusterStorage {
             }
             let records =
                 retry_overload(|| self.store.scan(start, end, reverse, limit, keys_only)).await.map_err(failed_read)?;
-            Ok(records.into_iter().map(|record| (record.key.clone(), entry_of(record))).collect())
+            Ok(records.into_iter().map(listed).collect())
         })
     }
 

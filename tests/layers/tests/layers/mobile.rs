@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use layers::{Cluster, Edge, Spec, until};
 use serde_json::json;
+use thermocline_client::ScanOptions;
 use thermocline_faults::{Link, Rule};
 use thermocline_mobile::{Credentials, Error, Lookup, Options, Policy, Remote, Store};
 use thermocline_proto::v1::records_client::RecordsClient;
@@ -33,6 +34,30 @@ async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> 
     let conflicts = "thermocline_mobile_requests_total{operation=\"conflict\"}";
     assert_eq!((cluster.metric("main-0", conflicts)?, edge.metric(conflicts)?), (1.0, 1.0));
     drop(edge);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_readers_of_a_prefix_see_no_markers_unless_they_ask() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis())?;
+    let remote = Remote::new([cluster.kv("main-0")?.to_string()], &Credentials::default())?;
+    let phone = Store::open(":memory:", "users/ada/", Options::default())?;
+    phone.put("note", "text")?;
+    phone.sync(&remote)?;
+
+    let mut redis = redis::Client::open(format!("redis://{}", cluster.redis("main-1")?))?.get_connection()?;
+    assert_eq!(redis::cmd("KEYS").arg("users/*").query::<Vec<String>>(&mut redis)?, ["users/ada/note"]);
+    assert_eq!(redis::cmd("DBSIZE").query::<u64>(&mut redis)?, 1);
+    let file = cluster.directory().join("users.csv");
+    cluster.run(&["export", &file.display().to_string()])?;
+    assert_eq!(std::fs::read_to_string(file)?.lines().count(), 2, "a header and the note");
+    let everyone = Store::open(":memory:", "users/", Options::default())?;
+    everyone.sync(&remote)?;
+    assert_eq!(everyone.scan("", None, 9)?, [(b"ada/note".to_vec(), value("text"))]);
+
+    let client = cluster.client().await?;
+    let mut markers = client.scan(ScanOptions::prefix([&b"users/ada/"[..], &[0xff; 8], b"device/"].concat()));
+    assert!(markers.next().await?.is_some() && markers.next().await?.is_none());
     cluster.finish()
 }
 

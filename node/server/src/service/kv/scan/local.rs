@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::{Cancel, EngineError, Scan, ScanOptions, Snapshot};
-use thermocline_proto::v1;
+use thermocline_proto::{device_marker, v1};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::Status;
@@ -206,12 +206,15 @@ impl Reader {
             limit.and_then(|limit| usize::try_from(limit).ok()).map_or(CHUNK_RECORDS, |limit| limit.min(CHUNK_RECORDS));
         let (filter, target) = (Filter { clock_ms: self.presentation.clock_ms, wall_ms: 0 }, self.sink.chunk_bytes());
         let (mut records, mut stubs, mut bytes, mut end) = (Vec::new(), Vec::new(), 0, ChunkEnd::Full);
+        let keys = self.position.keys();
+        let hides_markers = !keys.end().is_some_and(|end| device_marker::is_marker_range(keys.start(), end));
         while bytes < target && records.len() < most && stubs.len() < STUBS_PER_FETCH {
             let Some((key, found)) = scan.next().transpose().map_err(|error| self.failed(&error))? else {
                 end = if is_limited && self.has_skipped { ChunkEnd::Reseek } else { ChunkEnd::Last };
                 break;
             };
-            match filter.judge(found.value.attributes()) {
+            let is_hidden = hides_markers && device_marker::is_marker(&key);
+            match if is_hidden { Visibility::Hidden } else { filter.judge(found.value.attributes()) } {
                 Visibility::Hidden => {
                     self.has_skipped = true;
                     continue;
