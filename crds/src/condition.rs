@@ -14,7 +14,7 @@ documented! {
     pub enum ConditionType {
         /// The object is working as specified.
         Ready,
-        /// At least one node serves reads and writes.
+        /// At least one node serves, and no shard is unavailable because of a node that is down.
         Available,
         /// The controller is working toward the desired state.
         Progressing,

@@ -6,6 +6,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'thermocline_replicas_leaderless{namespace="a",cluster="demo",node="main-0"}', values: '0x60'}
+      - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-0"}', values: '0x47 4x12'}
       - {series: 'thermocline_tier_under_reserve{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0x60'}
       - {series: 'thermocline_tier_damaged{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0x60'}
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="wanted",pod="one"}', values: '3x60'}
@@ -24,6 +25,7 @@ tests:
       - {series: 'thermocline_operator_reconciles_total{namespace="b",outcome="error"}', values: '0+0.1x60'}
     alert_rule_test:
       - &quiet {eval_time: 50m, alertname: ThermoclineShardWithoutLeader, exp_alerts: []}
+      - {<<: *quiet, alertname: ThermoclineShardSingleCopy}
       - {<<: *quiet, alertname: ThermoclineWritesRefused}
       - {<<: *quiet, alertname: ThermoclineTiersFull}
       - {<<: *quiet, alertname: ThermoclineTierDamaged}
@@ -41,6 +43,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'thermocline_replicas_leaderless{namespace="a",cluster="demo",node="main-0"}', values: '2x60'}
+      - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-0"}', values: '2x60'}
+      - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-1"}', values: '1x60'}
       - {series: 'thermocline_tier_under_reserve{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
       - {series: 'thermocline_tier_damaged{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="wanted",pod="one"}', values: '3x60'}
@@ -63,6 +67,11 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: critical}
             exp_annotations: {summary: 'a/demo: 2 shards have no leader and accept no writes', runbook_url: docs/runbooks.md#thermoclineshardwithoutleader}
+      - eval_time: 50m
+        alertname: ThermoclineShardSingleCopy
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: critical}
+            exp_annotations: {summary: 'a/demo: 3 shards have only one current copy of their data', runbook_url: docs/runbooks.md#thermoclineshardsinglecopy}
       - eval_time: 50m
         alertname: ThermoclineWritesRefused
         exp_alerts:

@@ -12,6 +12,14 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shards have no leader and accept no writes'
           runbook_url: docs/runbooks.md#thermoclineshardwithoutleader
 
+      - alert: ThermoclineShardSingleCopy
+        expr: sum by (namespace, cluster) (thermocline_shards_single_copy) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shards have only one current copy of their data'
+          runbook_url: docs/runbooks.md#thermoclineshardsinglecopy
+
       - alert: ThermoclineWritesRefused
         expr: max by (namespace, cluster, node, tier) (thermocline_tier_under_reserve) == 1
         for: 1m

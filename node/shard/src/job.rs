@@ -41,7 +41,7 @@ pub enum JobKind {
         /// Where it is.
         leaving_node: NodeId,
     },
-    /// A replica takes another one's place.
+    /// A replica takes another one's place. On the same node and with the other role, it promotes a witness or demotes a data replica.
     Move {
         /// The new replica.
         replica: ReplicaId,

@@ -84,8 +84,8 @@ pub struct Controller<H> {
     failures: BTreeMap<String, (String, Instant)>,
     /// Nodes that could not be started when it was last tried, and why.
     unstarted: BTreeMap<String, String>,
-    /// Nodes with nothing on their disks any more that no other one can take the place of, and since when.
-    lost: BTreeMap<String, Instant>,
+    /// Nodes with nothing on their disks any more that no other one can take the place of, and when that was first and last tried.
+    lost: BTreeMap<String, (Instant, Instant)>,
     /// Nodes that are to be replaced and that a shard cannot do without, and since when, or since copies were missing last.
     waiting: BTreeMap<String, Instant>,
     migrations: migrations::Migrations,
@@ -347,14 +347,8 @@ impl<H: Home> Controller<H> {
         };
         for gone in objects.iter().filter(|object| !desired.paused && is_gone(object)).map(Object::name) {
             // Not where nothing is remembered of its pool: what is on its disks may be all there is.
-            if roster::is_struck_off(&self.memory.rosters, gone) {
-                // Disks that are only away are the second copy until there is another one.
-                if self.migrations.is_counted_on(gone) && !matches!(self.home.kept(gone).await, Ok(None)) {
-                    let why = "the lost node's volumes are kept until its shards are re-replicated; delete them if the new node can get no other volumes";
-                    self.failed(Kind::StorageNode, gone, "DisksKept", why).await;
-                    continue;
-                }
-                self.home.discard(gone).await?;
+            if roster::is_struck_off(&self.memory.rosters, gone) && !self.discard_volumes(gone).await? {
+                continue;
             }
             self.home.forget_node(gone).await?;
         }
@@ -377,7 +371,8 @@ impl<H: Home> Controller<H> {
     async fn write_statuses(&mut self, objects: &[Object], view: View<'_>) -> Result<(), H::Error> {
         self.figures_written.retain(|_, at| at.elapsed() < FIGURES);
         let mut outcome = Ok(());
-        let mut told = status::told(objects, view);
+        let outage = self.outage(view.desired, view.statuses);
+        let mut told = status::told_with_outage(objects, view, outage.as_deref());
         if let Some(stored) = secure::cluster(objects) {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);

@@ -6,6 +6,7 @@ use thermocline_proto::v1;
 
 use crate::desired::{Desired, DesiredNode};
 use crate::home::Protection;
+use crate::last_copy::cover_all_keys;
 use crate::reconcile::serves;
 use crate::restart::Restarts;
 
@@ -22,9 +23,10 @@ pub(crate) fn lacking(node: &DesiredNode, told: Option<&v1::NodeStatus>, serving
     let lacks = |shard: &&v1::ShardStatus| {
         let there = |witness: bool| {
             let of_kind = shard.members.iter().filter(|member| member.votes && member.witness == witness);
-            of_kind.filter(|member| serving.contains(&member.node)).count()
+            let whole = of_kind.filter(|member| !shard.needs_snapshot.contains(&member.replica));
+            whole.filter(|member| serving.contains(&member.node)).count()
         };
-        there(false) < wanted.0 || there(true) < wanted.1
+        shard.witness || there(false) < wanted.0 || there(true) < wanted.1
     };
     led.filter(lacks).count()
 }
@@ -62,20 +64,8 @@ fn is_an_absent_node_needed(statuses: &BTreeMap<String, v1::NodeStatus>) -> bool
 fn are_all_led(statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
     // Also the one with the index: the first keys are there.
     let shards = statuses.values().flat_map(|status| &status.shards);
-    let led = shards.filter(|told| told.leads && told.epoch != 0);
-    let mut ranges: Vec<(&[u8], &[u8])> = led.map(|told| (told.start.as_ref(), told.end.as_ref())).collect();
-    ranges.sort_unstable();
-    let mut reached: &[u8] = &[];
-    for (start, end) in ranges {
-        if start > reached {
-            return false;
-        }
-        if end.is_empty() {
-            return true;
-        }
-        reached = reached.max(end);
-    }
-    false
+    let led = shards.filter(|told| told.leads && !told.witness && told.epoch != 0);
+    cover_all_keys(led.collect())
 }
 
 #[cfg(test)]
@@ -134,6 +124,17 @@ mod tests {
             statuses.get_mut("main-0").unwrap().shards[0].members.push(voter);
             assert_eq!(are_complete(&Desired::default(), &statuses), Some(is_copy), "{lag:?}");
         }
+    }
+
+    #[test]
+    fn copies_are_not_complete_while_a_witness_leads_or_a_voter_needs_a_snapshot() {
+        let mut statuses = told(&[("", "")]);
+        statuses.get_mut("main-0").unwrap().shards[0].witness = true;
+        assert_eq!(are_complete(&Desired::default(), &statuses), None);
+        let shard = &mut statuses.get_mut("main-0").unwrap().shards[0];
+        shard.members.push(v1::MemberStatus { replica: 2, votes: true, lag: Some(30), ..v1::MemberStatus::default() });
+        (shard.witness, shard.needs_snapshot) = (false, vec![2]);
+        assert_eq!(are_complete(&Desired::default(), &statuses), Some(false));
     }
 
     #[test]

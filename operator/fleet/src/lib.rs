@@ -8,6 +8,7 @@
 //!   [`policy_message`] (what a node is told of a policy), [`revision`] (generations that only grow), [`roster`] (which nodes a pool
 //!   has), [`reconcile`] (desired and observed -> actions), [`restart`] (whether a node can be spared), [`migration`] (how far a move
 //!   is and what to do next), [`held_tiers`] (which tiers may not be taken away), [`status`] (what is told in the objects).
+//! - `last_copy`: whether the shards can do without a node, and which nodes the unavailable ones need. Pure.
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
@@ -27,6 +28,7 @@ pub mod event;
 mod followed;
 pub mod held_tiers;
 pub mod home;
+mod last_copy;
 mod layers;
 pub mod local;
 pub mod migration;

@@ -60,6 +60,8 @@ pub struct Restarts<'a> {
     serving: BTreeSet<u64>,
     /// Replicas that have failed, as their nodes say. Their leader may not know: nothing lags where nothing is written.
     failed: BTreeSet<u64>,
+    /// Replicas that need a snapshot, as they or their leaders say. They may lack only a few entries.
+    incomplete: BTreeSet<u64>,
 }
 
 impl<'a> Restarts<'a> {
@@ -68,6 +70,7 @@ impl<'a> Restarts<'a> {
     pub fn new(statuses: &'a BTreeMap<String, v1::NodeStatus>) -> Self {
         let all = || statuses.values().flat_map(|status| &status.shards);
         let failed = all().filter(|told| !told.failure.is_empty()).map(|told| told.replica).collect();
+        let incomplete = all().flat_map(|told| &told.needs_snapshot).copied().collect();
         let mut leaders: BTreeMap<u64, &'a v1::ShardStatus> = BTreeMap::new();
         // A witness leads only until it has handed over.
         for told in all().filter(|told| told.leads && !told.witness && told.failure.is_empty()) {
@@ -77,7 +80,7 @@ impl<'a> Restarts<'a> {
             }
         }
         let serving = statuses.values().filter(|status| serves(Some(*status))).map(|status| status.node_id);
-        Self { leaders, serving: serving.collect(), failed }
+        Self { leaders, serving: serving.collect(), failed, incomplete }
     }
 
     /// What the restart of a node that serves waits for, where it has waited for so long since copies were missing last. Its shards
@@ -97,7 +100,7 @@ impl<'a> Restarts<'a> {
     pub fn is_a_voter_unsound(&self) -> bool {
         self.leaders.values().any(|told| {
             let mut voters = told.members.iter().filter(|member| member.votes);
-            voters.any(|member| !has_copy(told, member) || self.failed.contains(&member.replica))
+            voters.any(|member| !self.has_copy(told, member) || self.failed.contains(&member.replica))
         })
     }
 
@@ -120,7 +123,7 @@ impl<'a> Restarts<'a> {
             // Two nodes that each have a failed one may need the restart both.
             return Some(Wait::Failed(shard));
         }
-        if others.any(|member| !has_copy(told, member) || !self.serving.contains(&member.node)) {
+        if others.any(|member| !self.has_copy(told, member) || !self.serving.contains(&member.node)) {
             return Some(Wait::Copies(shard));
         }
         if told.members.iter().filter(|member| member.votes).count() < voters {
@@ -130,11 +133,11 @@ impl<'a> Restarts<'a> {
         let has_job = told.job.as_ref().is_some_and(|job| !job.paused) || told.changing_members;
         has_job.then_some(Wait::Job(shard))
     }
-}
 
-/// By what the leader says.
-fn has_copy(leader: &v1::ShardStatus, member: &v1::MemberStatus) -> bool {
-    member.replica == leader.replica || member.lag.is_some_and(is_near)
+    fn has_copy(&self, leader: &v1::ShardStatus, member: &v1::MemberStatus) -> bool {
+        let follows = member.lag.is_some_and(is_near) && !leader.unreachable.contains(&member.replica);
+        member.replica == leader.replica || (follows && !self.incomplete.contains(&member.replica))
+    }
 }
 
 fn votes(own: &v1::ShardStatus) -> bool {

@@ -164,3 +164,12 @@ fn a_replica_that_does_not_vote_or_has_failed_holds_up_no_restart() {
     };
     assert_eq!(reason(NOW, failed), None, "the restart may mend it");
 }
+
+#[test]
+fn a_voter_that_needs_a_snapshot_or_that_its_leader_does_not_reach_is_no_copy_whatever_its_lag() {
+    let lacks = why("another voter of shard 7 is unreachable or lagging");
+    for reporter in ["main-2", "main-3"] {
+        assert_eq!(reason(PATIENCE, |statuses| of(statuses, reporter).needs_snapshot = vec![13]), lacks);
+    }
+    assert_eq!(reason(PATIENCE, |statuses| of(statuses, "main-2").unreachable = vec![13]), lacks);
+}

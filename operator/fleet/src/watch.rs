@@ -13,7 +13,7 @@ use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::{IO_MEASURE_METADATA, IO_SATURATION, v1};
 use thermocline_security::Dialer;
 use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -131,6 +131,24 @@ impl Watches {
     pub fn latest(&self) -> BTreeMap<String, v1::NodeStatus> {
         let voices = self.voices.lock();
         voices.iter().filter_map(|(name, voice)| Some((name.clone(), voice.latest.as_deref()?.clone()))).collect()
+    }
+
+    /// Asks every node that is heard for its status now. [`Self::latest`] may be seconds old, which is too old to delete data by.
+    pub(crate) async fn poll(&self) -> BTreeMap<String, v1::NodeStatus> {
+        let heard = self.tasks.keys().filter_map(|name| Some((name.clone(), self.heard_at(name)?)));
+        let mut calls = JoinSet::new();
+        for (name, uri) in heard {
+            let dialer = self.dialer.clone();
+            calls.spawn(tokio::time::timeout(CALL, async move {
+                let status = Box::pin(open(&dialer, &uri)).await.ok()?.message().await.ok()??;
+                (status.node == name).then_some((name, status))
+            }));
+        }
+        let mut statuses = BTreeMap::new();
+        while let Some(ended) = calls.join_next().await {
+            statuses.extend(ended.ok().and_then(Result::ok).flatten());
+        }
+        statuses
     }
 
     /// What the nodes said last, and when: on a stream that is still open, one that hangs has said nothing for a while.

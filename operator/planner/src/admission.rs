@@ -155,6 +155,9 @@ fn members_are_sound(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> R
     let goes = match candidate.change {
         Change::RemoveReplica { replica, .. } => Some(replica),
         Change::MoveReplica { replica, .. } if candidate.reason.must_happen() => Some(replica),
+        Change::AddReplica { role: Role::Data, .. } if candidate.reason == Reason::NodeFailure => {
+            view.silent_data_replica(shard).map(|replica| replica.id)
+        }
         _ => None,
     };
     let reader_goes = matches!(candidate.change, Change::RemoveReplica { role: Role::Learner, .. });
@@ -231,7 +234,8 @@ fn target_takes_it(view: &View<'_>, ledger: &Ledger, shard: &Shard, candidate: &
     let gone = || Refusal::Gone { change: candidate.change.clone() };
     if let Some((to, arrival)) = placement::arrival(&candidate.change, shard, candidate.cannot_wait()) {
         let place = view.fleet.place_of(to).ok_or_else(gone)?;
-        return placement::admit(view, ledger, place, &arrival);
+        let exchange = arrival.exchange || may_convert(view, shard, candidate);
+        return placement::admit(view, ledger, place, &placement::Arrival { exchange, ..arrival });
     }
     if let Change::SplitShard { .. } = candidate.change {
         let mut places = shard.replicas.iter().filter_map(|replica| view.fleet.place_of(replica.node));
@@ -250,6 +254,17 @@ fn target_takes_it(view: &View<'_>, ledger: &Ledger, shard: &Shard, candidate: &
         }
     }
     Ok(())
+}
+
+/// Whether a new voter may replace the one on its node: only to promote a witness in a repair, and to undo that.
+fn may_convert(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> bool {
+    match (&candidate.change, candidate.reason) {
+        (Change::AddReplica { role: Role::Data, .. }, Reason::NodeFailure) => true,
+        (Change::AddReplica { role: Role::Witness, .. }, Reason::Rebalance) => {
+            shard.has_promoted_witness(view.policies.of(&shard.pool).replication)
+        }
+        _ => false,
+    }
 }
 
 /// What is done to help a node must not leave another worse off, nor raise the imbalance.

@@ -22,7 +22,8 @@ pub enum Change {
         /// The witness that is on `to` and goes to `from` in the same joint change, so that no node ever has two voters.
         exchange: Option<ReplicaId>,
     },
-    /// A member more.
+    /// A member more. On a node that has a voter of the other role, it replaces that voter: a witness is promoted, or a data replica
+    /// demoted.
     AddReplica {
         /// The shard.
         shard: ShardId,

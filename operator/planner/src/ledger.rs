@@ -171,6 +171,9 @@ impl Ledger {
             Change::MoveReplica { role, from, to, .. } => {
                 [at(*from, *role, leads(*from), -1.0), at(*to, *role, leads(*from), 1.0)]
             }
+            Change::AddReplica { role: Role::Witness, to, .. } if has_data_on(shard, *to) => {
+                [at(*to, Role::Data, leads(*to), -1.0), None]
+            }
             Change::AddReplica { role, to, .. } => [at(*to, *role, false, 1.0), None],
             Change::RemoveReplica { role, from, .. } => [at(*from, *role, leads(*from), -1.0), None],
             Change::TransferLeader { from, to, .. } => {
@@ -262,6 +265,7 @@ impl Ledger {
                 self.receive(view, place(to), shard);
             }
             Change::AddReplica { role, to, .. } if *role != Role::Witness => self.receive(view, place(to), shard),
+            Change::AddReplica { to, .. } if has_data_on(shard, *to) => self.give(view, place(to), shard),
             Change::RemoveReplica { role, from, .. } if *role != Role::Witness => self.give(view, place(from), shard),
             Change::ChangeTier { from_tier, to_tier, bytes, .. } => {
                 let stores = |replica: &&Replica| replica.role != Role::Witness;
@@ -272,6 +276,11 @@ impl Ledger {
             _ => {}
         }
     }
+}
+
+/// Whether a node has a data replica of a shard, which a witness that is added there replaces.
+fn has_data_on(shard: &Shard, node: NodeId) -> bool {
+    shard.members(Role::Data).any(|replica| replica.node == node)
 }
 
 /// The share of device time that a member takes: its part of what its leader's node is busy with.

@@ -16,7 +16,7 @@ pub(crate) struct Arrival<'a> {
     pub role: Role,
     /// The node it leaves, where it leaves one.
     pub leaving: Option<NodeId>,
-    /// Whether the witness on the target goes the other way.
+    /// Whether it replaces the target's voter of the other role. In a move, that witness goes the other way.
     pub exchange: bool,
     /// It cannot wait: a busy node is good enough, and one that is not well where there is no other.
     pub cannot_wait: bool,
@@ -59,7 +59,7 @@ pub(crate) fn admit(view: &View<'_>, ledger: &Ledger, place: usize, arrival: &Ar
     let (shard, node) = (arrival.shard, &view.fleet.nodes()[place]);
     ready(view, place, shard, arrival.cannot_wait)?;
     match shard.replica_on(node.id) {
-        Some(replica) if arrival.exchange && replica.role == Role::Witness => {}
+        Some(replica) if arrival.exchange && replica.votes() && replica.role != arrival.role => {}
         Some(_) => return Err(Refusal::TwoMembers { shard: shard.id, node: node.id }),
         None => ledger.takes_one_more(view, place)?,
     }

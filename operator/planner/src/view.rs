@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     ChangeKind, FleetState, HealthScore, Moment, NodeId, Policies, Policy, PoolName, Reason, ShardId,
-    fleet::{Replica, Shard},
+    fleet::{Replica, Role, Shard},
 };
 
 /// How long what was begun over a threshold is remembered: within it, relief goes on below the threshold.
@@ -121,6 +121,12 @@ impl<'a> View<'a> {
     /// Whether a member has what the leader has and its node is there.
     pub fn is_sound(&self, replica: &Replica) -> bool {
         replica.is_sound() && self.fleet.node(replica.node).is_some_and(|node| !node.is_silent())
+    }
+
+    /// A data replica of a shard whose node is silent.
+    pub fn silent_data_replica<'s>(&self, shard: &'s Shard) -> Option<&'s Replica> {
+        let is_silent = |replica: &&Replica| self.fleet.node(replica.node).is_some_and(|node| node.is_silent());
+        shard.members(Role::Data).find(is_silent)
     }
 
     /// Moves of a shard within a day, without those that must happen.

@@ -191,10 +191,14 @@ fn problems(
     let mut problems = Vec::new();
     if !told.leads {
         problems.push("no leader".to_owned());
+    } else if told.witness {
+        problems.push("the witness leads, and serves no requests".to_owned());
     }
     let away: BTreeSet<u64> =
         told.members.iter().map(|member| member.node).filter(|node| !there.contains_key(node)).collect();
     problems.extend(away.into_iter().map(|node| format!("{} is unreachable", name(node))));
+    let behind = told.members.iter().filter(|member| member.votes && told.needs_snapshot.contains(&member.replica));
+    problems.extend(behind.map(|member| format!("the replica on {} needs a snapshot", name(member.node))));
     let failed = told.members.iter().filter_map(|member| Some((member, failures.get(&member.replica)?)));
     problems.extend(failed.map(|(member, why)| format!("the replica on {} is not running: {why}", name(member.node))));
     problems

@@ -1,6 +1,6 @@
 //! What the replicas of a node add up to: a figure for each shard would be a label without bound.
 
-use thermocline_proto::v1::ShardStatus;
+use thermocline_proto::v1::{MemberStatus, ShardStatus};
 
 /// Sums over the replicas of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -15,8 +15,10 @@ pub struct ReplicaFigures {
     pub witnesses: u64,
     /// That do not run.
     pub failed: u64,
-    /// That know of nobody who leads.
+    /// That know of no data replica that leads.
     pub leaderless: u64,
+    /// Shards led here whose leader is their only working data replica.
+    pub single_copy: u64,
     /// Members of shards led here of which it is not known how far they are.
     pub unheard: u64,
     /// Entries that the member furthest behind lacks, of shards led here.
@@ -41,7 +43,9 @@ impl ReplicaFigures {
             self.failed += 1;
             return;
         }
-        self.leaderless += u64::from(shard.leader == 0);
+        // A witness that leads serves no request.
+        let is_served = data_voters(shard).any(|member| shard.leader != 0 && member.node == shard.leader);
+        self.leaderless += u64::from(!is_served);
         let votes = shard.members.iter().any(|member| member.replica == shard.replica && member.votes);
         let role = match (shard.witness, shard.leads, votes) {
             (true, ..) => &mut self.witnesses,
@@ -54,22 +58,61 @@ impl ReplicaFigures {
             let others = || shard.members.iter().filter(|member| member.replica != shard.replica);
             self.unheard += others().filter(|member| member.lag.is_none()).count() as u64;
             self.lag = others().filter_map(|member| member.lag).max().unwrap_or_default().max(self.lag);
+            self.single_copy += u64::from(!shard.witness && has_single_copy(shard));
             self.jobs += u64::from(shard.job.is_some());
             self.copy_left += shard.job.as_ref().map_or(0, |job| job.copy_bytes.saturating_sub(job.copied_bytes));
         }
     }
 }
 
+/// Whether the leader of a replicated shard is its only working data replica.
+fn has_single_copy(shard: &ShardStatus) -> bool {
+    let is_replicated = shard.members.iter().filter(|member| member.votes).count() > 1;
+    let mut others = data_voters(shard).map(|member| member.replica).filter(|replica| *replica != shard.replica);
+    is_replicated && others.all(|other| shard.unreachable.contains(&other) || shard.needs_snapshot.contains(&other))
+}
+
+fn data_voters(shard: &ShardStatus) -> impl Iterator<Item = &MemberStatus> {
+    shard.members.iter().filter(|member| member.votes && !member.witness)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermocline_proto::v1::{MemberStatus, ShardJob};
+    use thermocline_proto::v1::ShardJob;
 
     fn shard(replica: u64, leads: bool, leader: u64) -> ShardStatus {
         let member =
             |replica, lag| MemberStatus { replica, node: replica, votes: true, lag, ..MemberStatus::default() };
         let members = vec![member(1, None), member(2, Some(7)), member(3, Some(900))];
         ShardStatus { replica, leads, leader, members, ..ShardStatus::default() }
+    }
+
+    fn with_witness(mut shard: ShardStatus) -> ShardStatus {
+        shard.members[2].witness = true;
+        ShardStatus { witness: shard.replica == 3, ..shard }
+    }
+
+    #[test]
+    fn a_shard_that_its_witness_leads_is_leaderless() {
+        let leaderless = |leader| {
+            ReplicaFigures::of(&[2, 3].map(|replica| with_witness(shard(replica, replica == leader, leader))))
+                .leaderless
+        };
+        assert_eq!([2, 3].map(leaderless), [0, 2]);
+    }
+
+    #[test]
+    fn a_shard_has_a_single_copy_while_its_other_data_replicas_are_down_or_need_snapshots() {
+        let single_copies = |shards: &[ShardStatus]| ReplicaFigures::of(shards).single_copy;
+        let led = || with_witness(shard(1, true, 1));
+        assert_eq!(single_copies(&[led(), ShardStatus { unreachable: vec![3], ..led() }]), 0);
+        let down = ShardStatus { unreachable: vec![2], ..led() };
+        assert_eq!(single_copies(&[down, ShardStatus { needs_snapshot: vec![2], ..led() }]), 2);
+        assert_eq!(single_copies(&[ShardStatus { unreachable: vec![2], ..shard(1, true, 1) }]), 0, "two of three");
+        let mut unreplicated = led();
+        unreplicated.members.truncate(1);
+        assert_eq!(single_copies(&[unreplicated]), 0);
     }
 
     #[test]
@@ -86,6 +129,7 @@ mod tests {
             witnesses: 1,
             failed: 1,
             leaderless: 1,
+            single_copy: 0,
             unheard: 0,
             lag: 900,
             jobs: 1,

@@ -267,6 +267,7 @@ impl Families {
             witnesses,
             failed,
             leaderless,
+            single_copy,
             unheard,
             lag,
             jobs,
@@ -279,6 +280,7 @@ impl Families {
         let sums = [
             (&table::REPLICAS_FAILED, failed),
             (&table::REPLICAS_LEADERLESS, leaderless),
+            (&table::SHARDS_SINGLE_COPY, single_copy),
             (&table::REPLICAS_UNHEARD, unheard),
             (&table::REPLICA_LAG, lag),
             (&table::REPLICA_JOBS, jobs),

@@ -190,6 +190,12 @@ pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower) -
     is_filled.then_some(bounds.kept_bytes.saturating_sub(follower.lacks_bytes) / LASTS)
 }
 
+/// Whether a follower is down, and has used half of the log that is kept for it. A repair that starts now can end before the purge.
+pub(super) fn is_outrun(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> bool {
+    let is_purged = follower.matched.is_some_and(|matched| matched < log.released);
+    follower.silent >= bounds.patience && (is_purged || follower.lacks_bytes > bounds.kept_bytes / 2)
+}
+
 fn claim(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> Claim {
     let answers = follower.silent < bounds.patience;
     let advances = !follower.copied && follower.stalled < bounds.patience;

@@ -237,3 +237,11 @@ fn logs_that_share_little_space_get_what_the_others_leave_and_a_copy_gets_more()
     let unlimited = SharedRoom { bytes: u64::MAX, logs: 1000, taken: 1 << 40 };
     assert_eq!(LogBounds::default().within(unlimited, false), LogBounds::default());
 }
+
+#[test]
+fn a_follower_that_is_down_is_outrun_from_half_of_the_kept_log() {
+    assert!(!is_outrun(&BOUNDS, log(900), &dead(TWO, 950)));
+    assert!(is_outrun(&BOUNDS, log(900), &dead(TWO, 949)));
+    assert!(is_outrun(&BOUNDS, log(990), &dead(TWO, 980)), "it lacks little, but that is purged");
+    assert!(!is_outrun(&BOUNDS, log(900), &alive(TWO, 900)), "the leader waits for a live voter");
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, rate_for};
+use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, is_outrun, rate_for};
 use super::{Host, Resident};
 use crate::command::{Command, Release};
 use crate::fitness::Cause;
@@ -34,6 +34,8 @@ struct Watch {
     /// When a snapshot was last seen under way.
     copied: Option<Instant>,
     followers: BTreeMap<ReplicaId, Seen>,
+    /// Followers that the log has outrun. Each stays here until it responds: after a purge, its lag in bytes is unknown.
+    outrun: BTreeSet<ReplicaId>,
 }
 
 /// A follower as it was seen.
@@ -75,6 +77,7 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             let Some(group) = leads.then(|| resident.replica().group()).filter(GroupView::leads) else {
                 watches.remove(&replica);
                 resident.slow_down(None);
+                resident.set_outrun(&BTreeSet::new());
                 continue;
             };
             let watch = watches.entry(replica).or_default();
@@ -104,6 +107,8 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             }
             let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
             resident.slow_down(decision.rate);
+            watch.note_outrun(&followers, log, bounds);
+            resident.set_outrun(&watch.outrun);
             if decision.lets_go {
                 let_go(&resident, group.applied).await;
             }
@@ -128,6 +133,12 @@ async fn let_go<S: ShardStore, R: Replica>(resident: &Resident<S, R>, upto: u64)
 }
 
 impl Watch {
+    fn note_outrun(&mut self, followers: &[Follower], log: LogFacts, bounds: &LogBounds) {
+        let stays = |follower: &Follower| follower.silent >= bounds.patience && self.outrun.contains(&follower.replica);
+        let outrun = followers.iter().filter(|follower| stays(follower) || is_outrun(bounds, log, follower));
+        self.outrun = outrun.map(|follower| follower.replica).collect();
+    }
+
     fn look<S: ShardStore, R: Replica>(
         &mut self,
         resident: &Resident<S, R>,

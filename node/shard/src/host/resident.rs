@@ -1,9 +1,11 @@
 //! A replica that runs on this node, as its services use it.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thermocline_engine::KeyRange;
 use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
@@ -14,7 +16,7 @@ use crate::command::{Load, Write};
 use crate::ledger::Ledger;
 use crate::machine::{Answer, Applied, ShardStore};
 use crate::operation::{Obstacle, Operation, Outcome, blocked};
-use crate::raft::{ProposeError, RaftReplica, ReadIndexError, ShardView};
+use crate::raft::{GroupView, ProposeError, RaftReplica, ReadIndexError, ShardView};
 use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
 
 /// A read or an operation waits this long for a transaction's locks. Its caller then retries.
@@ -29,6 +31,8 @@ pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
     proposer: Option<Proposer>,
     /// Bytes of writes that may be proposed in a second, for the sake of replicas that lag; `None`: as many as come.
     rate: watch::Sender<Option<u64>>,
+    /// Of a leader: the unreachable members that its log has been purged past, or is about to be.
+    outrun: Mutex<BTreeSet<ReplicaId>>,
     /// Holds nothing: by its store a replica is named that agrees by Raft.
     store: PhantomData<fn() -> S>,
 }
@@ -106,7 +110,7 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         let rate = watch::Sender::new(None);
         let stores = replica.role() == Role::Data;
         let proposer = stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall));
-        Self { shard, ledger: replica.ledger(), replica, proposer, rate, store: PhantomData }
+        Self { shard, ledger: replica.ledger(), replica, proposer, rate, outrun: Mutex::default(), store: PhantomData }
     }
 
     /// The shard.
@@ -222,6 +226,28 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
     /// Has no more written than so many bytes a second; `None`: as many as come.
     pub(super) fn slow_down(&self, rate: Option<u64>) {
         self.rate.send_if_modified(|now| std::mem::replace(now, rate) != rate);
+    }
+
+    pub(super) fn set_outrun(&self, members: &BTreeSet<ReplicaId>) {
+        self.outrun.lock().clone_from(members);
+    }
+
+    /// The members that cannot catch up from the log. A follower knows that only of itself.
+    #[doc(hidden)]
+    pub fn needing_snapshots(&self, group: &GroupView) -> BTreeSet<ReplicaId> {
+        let mut members = BTreeSet::new();
+        if group.leads() {
+            members.clone_from(&self.outrun.lock());
+            let purged = self.replica.purged();
+            let is_behind = |member: &ReplicaId| {
+                let matched = group.matched.get(member).copied().flatten();
+                matched.is_some_and(|matched| matched < purged) || self.replica.copies_to(*member).is_some()
+            };
+            members
+                .extend(group.members.keys().copied().filter(|member| *member != group.replica && is_behind(member)));
+        }
+        members.extend(self.view().awaits_snapshot.then_some(group.replica));
+        members
     }
 
     fn other_leader(&self) -> Option<ReplicaId> {

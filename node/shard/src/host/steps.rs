@@ -108,7 +108,8 @@ pub fn next_step(job: &Job, group: &GroupView, progress: &Progress) -> Step {
         return leave(job, group, *leaving);
     }
     if let Some((leaving, node)) = departures.iter().find(|(leaving, _)| !progress.cleared.contains(leaving)) {
-        return Step::Clear(*leaving, *node);
+        // Until the new membership is committed, another leader may need the old replica.
+        return if group.is_agreed() { Step::Clear(*leaving, *node) } else { Step::Wait("committing the membership") };
     }
     Step::End(JobOutcome::Done, "the membership changed")
 }
@@ -158,7 +159,7 @@ fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival])
         return Step::End(JobOutcome::Done, "the new replica serves reads");
     }
     if !job.cut_over {
-        return Step::CutOver;
+        return hold_demotion(job, group, progress).unwrap_or(Step::CutOver);
     }
     let departures = job.kind.departures();
     let leaves = departures.iter().any(|(leaving, _)| *leaving == group.replica);
@@ -171,7 +172,22 @@ fn join(job: &Job, group: &GroupView, progress: &Progress, arrivals: &[Arrival])
     voters.retain(|id| *id == group.replica || departures.iter().all(|(leaving, _)| leaving != id));
     // Where nobody else can lead the new one with data votes first, and the lead goes to it. A new witness would be beside this one.
     voters.extend(arrivals.iter().filter(|new| !leaves || new.role == Role::Data).map(|new| new.replica));
+    if voters == group.wanted_voters() {
+        return Step::Wait("no other data replica is responding");
+    }
     Step::Voters(voters)
+}
+
+/// A witness replaces a data replica only while all other data replicas respond. `None` if the job may go on.
+fn hold_demotion(job: &Job, group: &GroupView, progress: &Progress) -> Option<Step> {
+    let JobKind::Move { role: Role::Witness, leaving, .. } = job.kind else { return None };
+    let demotes = group.members.get(&leaving).is_some_and(|member| member.role == Role::Data);
+    if !demotes || remaining_data(job, group).iter().all(|id| answers(group, *id)) {
+        return None;
+    }
+    // A new leader has not heard everybody yet.
+    let why = "another data replica is not responding";
+    Some(if progress.waited < SILENT { Step::Wait(why) } else { Step::Cancel(why) })
 }
 
 /// Whether a replica that stays is on a node already, as where two jobs were asked for at once.

@@ -337,3 +337,52 @@ fn no_replica_comes_to_a_node_that_has_one_of_the_shard() {
         }
     }
 }
+
+/// A new replica with this role takes the place of `leaving`, on its node.
+fn conversion(leaving: ReplicaId, replica: ReplicaId, role: Role) -> Job {
+    let kind = JobKind::Move { replica, node: node(leaving), role, leaving, leaving_node: node(leaving) };
+    Job { kind, ..move_of(leaving) }
+}
+
+#[test]
+fn a_witness_is_promoted_in_one_change_of_the_members_while_a_data_replica_is_down() {
+    let mut group = group(ONE, &[ONE, TWO, WITNESS], &[]);
+    group.answered_ago.remove(&TWO);
+    let new = Arrival { node: node(WITNESS), ..new() };
+    let expected = [
+        Step::Create(new),
+        Step::Learn(new),
+        Step::Verify(new),
+        Step::CutOver,
+        Step::Voters(set(&[ONE, TWO, NEW])),
+        Step::Clear(WITNESS, node(WITNESS)),
+        Step::End(JobOutcome::Done, "the membership changed"),
+    ];
+    assert_eq!(play(conversion(WITNESS, NEW, Role::Data), group), expected);
+}
+
+#[test]
+fn a_data_replica_is_demoted_only_while_the_others_respond() {
+    let demotion = conversion(NEW, NEW_WITNESS, Role::Witness);
+    for leader in [ONE, NEW] {
+        let mut group = group(leader, &[ONE, TWO, NEW], &[]);
+        assert!(play(demotion, group.clone()).contains(&Step::Voters(set(&[ONE, TWO, NEW_WITNESS]))));
+        group.answered_ago.remove(&TWO);
+        assert!(matches!(play(demotion, group.clone())[..], [Step::Create(_), Step::Learn(_), Step::Wait(_)]));
+        group.members.insert(NEW_WITNESS, Member { node: node(NEW), role: Role::Witness });
+        group.matched.insert(NEW_WITNESS, Some(group.last));
+        assert!(matches!(next_step(&demotion, &group, &Progress { waited: SILENT, ..done() }), Step::Cancel(_)));
+    }
+    let mut alone = group(NEW, &[ONE, TWO, NEW], &[]);
+    alone.answered_ago.retain(|id, _| *id == NEW_WITNESS);
+    let steps = play(Job { cut_over: true, ..demotion }, alone);
+    assert!(matches!(steps[..], [Step::Create(_), Step::Learn(_), Step::Wait(_)]), "{steps:?}");
+}
+
+#[test]
+fn an_old_replica_is_wiped_only_after_the_new_membership_is_committed() {
+    let job = Job { cut_over: true, ..move_of(TWO) };
+    let changed = |applied| GroupView { members_changed_at: 1000, applied, ..group(ONE, &[ONE, WITNESS, NEW], &[]) };
+    assert!(matches!(next_step(&job, &changed(999), &done()), Step::Wait(_)));
+    assert_eq!(next_step(&job, &changed(1000), &done()), Step::Clear(TWO, node(TWO)));
+}

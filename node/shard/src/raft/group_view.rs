@@ -122,6 +122,13 @@ impl GroupView {
         self.answered_ago.get(&replica).is_some_and(|ago| *ago < time)
     }
 
+    /// The members that have not responded to this leader for long, or never. Empty on a follower.
+    #[doc(hidden)]
+    pub fn unreachable(&self) -> impl Iterator<Item = ReplicaId> {
+        let others = self.members.keys().copied().filter(|member| self.leads() && *member != self.replica);
+        others.filter(|member| !self.answered_within(SILENT, *member))
+    }
+
     /// Whether another voter is there at this moment: while one that is not is asked to lead, nobody does.
     #[must_use]
     pub fn can_be_asked_to_lead(&self, replica: ReplicaId) -> bool {

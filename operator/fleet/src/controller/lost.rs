@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::Controller;
 use crate::desired::Desired;
 use crate::home::{Hindrance, Home, Observed};
+use crate::last_copy::{self, Unproven};
 use crate::{rebalance, reconcile, roster};
 
 /// What keeps another node from taking the place of one without disks needs a person after so long.
@@ -34,6 +35,7 @@ impl<H: Home> Controller<H> {
         observed: &BTreeMap<String, Observed>,
         statuses: &BTreeMap<String, v1::NodeStatus>,
     ) {
+        self.lost.retain(|_, (_, last)| last.elapsed() < GIVEN_UP);
         self.missed.note(desired.nodes.keys().filter(|name| !reconcile::serves(statuses.get(*name))));
         for name in desired.nodes.keys() {
             let hindrance = observed.get(name).and_then(|seen| seen.hindrance.as_ref());
@@ -48,11 +50,10 @@ impl<H: Home> Controller<H> {
     }
 
     /// Another node takes the place of one that has lost its disks, or is lost with them. Where more than that is wrong it is waited
-    /// for: the disks may only be away, and have what nobody else has.
+    /// for: the disks may only be away, and have what nobody else has. This is the only way to replace a node that was not drained.
     pub(super) async fn give_up(&mut self, name: &str, desired: &Desired, what: &str) {
-        let statuses = self.watches.latest();
-        let others_serve = desired.nodes.keys().all(|other| other == name || reconcile::serves(statuses.get(other)));
-        if others_serve && self.migrations.have_all(|node| node != name && statuses.contains_key(node)) {
+        let others = desired.nodes.keys().map(String::as_str).filter(|other| *other != name).collect::<Vec<_>>();
+        let Err(obstacle) = self.check_removal(name, &others).await else {
             roster::strike_off(&mut self.memory.rosters, name);
             self.unstarted.remove(name);
             self.lost.remove(name);
@@ -60,14 +61,53 @@ impl<H: Home> Controller<H> {
             tracing::warn!(node = name, why);
             self.warn(Kind::StorageNode, name, "DisksGone", &why).await;
             return;
-        }
+        };
         // After a start nobody leads for a moment.
-        if self.lost.entry(name.to_owned()).or_insert_with(Instant::now).elapsed() >= GIVEN_UP {
-            let why = format!(
-                "{what}; the node cannot be replaced while other nodes are not serving or lack some of the keys: restore its disks"
-            );
+        let now = Instant::now();
+        let first = self.lost.get(name).map_or(now, |(first, _)| *first);
+        self.lost.insert(name.to_owned(), (first, now));
+        if now - first >= GIVEN_UP {
+            let why = format!("{what}; the node cannot be replaced because {obstacle}: restore its disks");
             self.failed(Kind::StorageNode, name, "CannotStart", &why).await;
             self.unstarted.insert(name.to_owned(), why);
         }
+    }
+
+    /// Deletes the volumes of a node that was struck off, unless a shard may need them. Returns whether it did.
+    pub(super) async fn discard_volumes(&mut self, name: &str) -> Result<bool, H::Error> {
+        // Disks that are only away are the second copy until there is another one.
+        let why = if self.migrations.is_counted_on(name) && !matches!(self.home.kept(name).await, Ok(None)) {
+            "the lost node's volumes are kept until its shards are re-replicated; delete them if the new node can get no other volumes".to_owned()
+        } else if roster::is_active(&self.memory.rosters, name)
+            && let Err(obstacle) = self.check_removal(name, &[]).await
+        {
+            format!("the node's volumes are kept because {obstacle}")
+        } else {
+            self.home.discard(name).await?;
+            return Ok(true);
+        };
+        self.failed(Kind::StorageNode, name, "DisksKept", &why).await;
+        Ok(false)
+    }
+
+    /// Checks that the nodes in `required` serve, and that every key has a current copy on another node than `name`.
+    async fn check_removal(&self, name: &str, required: &[&str]) -> Result<(), Unproven> {
+        let check = |mut statuses: BTreeMap<String, v1::NodeStatus>| {
+            // A node that was struck off may still run, but its replicas are about to go.
+            statuses.retain(|node, _| !roster::is_struck_off(&self.memory.rosters, node));
+            last_copy::check_removal(name, required, &statuses)
+        };
+        // The streams' statuses may predate the loss. They only spare the nodes a call in each round.
+        check(self.watches.latest())?;
+        check(self.watches.poll().await)
+    }
+
+    /// The shards that are unavailable for want of a node, in words.
+    pub(super) fn outage(&self, desired: &Desired, statuses: &BTreeMap<String, v1::NodeStatus>) -> Option<String> {
+        let active = desired.nodes.iter().filter(|(_, node)| node.run.layer().is_active());
+        let names = active.map(|(name, _)| name.as_str());
+        let down: Vec<&str> = names.filter(|name| !reconcile::serves(statuses.get(*name))).collect();
+        let last: Vec<_> = self.migrations.last_statuses().collect();
+        last_copy::outage(statuses, &last, &down).filter(|_| self.memory.has_begun)
     }
 }

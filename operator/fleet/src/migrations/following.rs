@@ -153,7 +153,7 @@ impl Following<'_> {
             }
             (_, Desired::Cancel) => step(MigrationPhase::Cancelled, 0, "cancelled before anything changed".to_owned()),
             (_, Desired::Pause) => step(MigrationPhase::Paused, 0, "spec.desired is Pause".to_owned()),
-            (AskState::Free, Desired::Run) => match self.begin() {
+            (AskState::Free, Desired::Run) => match self.begin(told) {
                 Some(begin) => step(MigrationPhase::Running, 0, "sending the request to the leader".to_owned())
                     .asks(self, self.epoch, begin),
                 None => step(MigrationPhase::Failed, 0, "the change is not a shard move".to_owned()),
@@ -167,7 +167,7 @@ impl Following<'_> {
         self.seen && told.ended.len() >= REMEMBERED
     }
 
-    fn begin(&self) -> Option<Ask> {
+    fn begin(&self, told: &v1::ShardStatus) -> Option<Ask> {
         let (job, bytes_per_second) = (self.job, self.bytes_per_second);
         let (from, to) = (self.change.from().map(|node| node.0), self.change.to().map(|node| node.0));
         Some(match self.change {
@@ -176,7 +176,15 @@ impl Following<'_> {
             }
             Change::AddReplica { role, .. } => {
                 let witness = *role == Role::Witness;
-                Ask::AddReplica(v1::AddReplica { job, node: to?, witness, bytes_per_second })
+                let node = to?;
+                let is_replaced =
+                    |member: &v1::MemberStatus| member.node == node && member.votes && member.witness != witness;
+                if told.members.iter().any(is_replaced) {
+                    let (data, witness) = if witness { (node, 0) } else { (0, node) };
+                    Ask::ExchangeReplica(v1::ExchangeReplica { job, data, witness, bytes_per_second })
+                } else {
+                    Ask::AddReplica(v1::AddReplica { job, node, witness, bytes_per_second })
+                }
             }
             Change::RemoveReplica { .. } => Ask::RemoveReplica(v1::RemoveReplica { job, node: from? }),
             Change::MoveReplica { exchange: Some(_), .. } => {

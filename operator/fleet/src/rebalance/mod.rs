@@ -26,6 +26,7 @@ pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;
 pub use news::RefusalNews;
 pub use policies::{policies, policy};
+pub(crate) use state::without_outdated;
 pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, involved, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
     one_a_shard, strangers, was_away,

@@ -81,11 +81,11 @@ pub fn strangers(known: &Known) -> BTreeSet<u64> {
     nodes
 }
 
-/// What the node that leads a shard says of it, as far as it was heard a moment ago.
+/// What the node that leads a shard says of it, as far as it was heard a moment ago. A witness that leads carries out nothing.
 #[must_use]
 pub fn led(known: &Known, shard: u64) -> Option<&v1::ShardStatus> {
     let told = known.values().filter(|heard| heard.is_fresh()).flat_map(|heard| &heard.status.shards);
-    told.filter(|told| told.shard == shard && told.leads).max_by_key(|told| told.term)
+    told.filter(|told| told.shard == shard && told.leads).max_by_key(|told| told.term).filter(|told| !told.witness)
 }
 
 /// The number of a node, by its name: of several that had it the one that was heard last.
@@ -166,13 +166,23 @@ pub fn is_empty(known: &Known, name: &str, lost_after: Duration) -> bool {
     has_none && !is_counted_on(known, name)
 }
 
-/// Whether a shard has a member on a node, or may have: not all leaders are heard.
+/// Whether a shard has a member on a node, or may have: its leader is not heard, is a witness or was deposed, or its membership is
+/// not committed.
 #[must_use]
 pub fn is_counted_on(known: &Known, name: &str) -> bool {
     // One that has never said anything may be this one.
     let may_be = |heard: &Heard| heard.name == name || heard.status.tiers.is_empty();
     let is_on = |member: &v1::MemberStatus| known.get(&member.node).is_none_or(may_be);
-    all_shards(known).is_none_or(|shards| shards.iter().flat_map(|shard| &shard.members).any(is_on))
+    let mut terms: BTreeMap<u64, u64> = BTreeMap::new();
+    for told in known.values().filter(|heard| heard.is_fresh()).flat_map(|heard| &heard.status.shards) {
+        let term = terms.entry(told.shard).or_default();
+        *term = told.term.max(*term);
+    }
+    let may_count = |told: &&v1::ShardStatus| {
+        let is_deposed = terms.get(&told.shard).is_some_and(|term| *term > told.term);
+        told.witness || is_deposed || told.applied < told.members_changed_at || told.members.iter().any(is_on)
+    };
+    all_shards(known).is_none_or(|shards| shards.iter().any(may_count))
 }
 
 /// What the planner judges.
@@ -247,7 +257,7 @@ pub fn one_a_shard(open: Vec<OpenMove>) -> Vec<OpenMove> {
 
 /// The shards by their keys, without those that are told as they were before a merge or a split: of two that claim a key the one with
 /// the newer epoch has it.
-fn without_outdated<'a>(mut shards: Vec<(&'a v1::ShardStatus, &'a Heard)>) -> Vec<(&'a v1::ShardStatus, &'a Heard)> {
+pub(crate) fn without_outdated<T>(mut shards: Vec<(&v1::ShardStatus, T)>) -> Vec<(&v1::ShardStatus, T)> {
     shards.sort_by(|(one, _), (other, _)| one.start.cmp(&other.start));
     let mut outdated = vec![false; shards.len()];
     for (place, (told, _)) in shards.iter().enumerate() {
@@ -389,8 +399,12 @@ fn shard(told: &v1::ShardStatus, pool: &str, by: &Heard, known: &Known) -> Shard
             // A witness that leads hands over, and carries out nothing.
             leader: leads && role == Role::Data,
             lag: member.lag.unwrap_or(unknown),
-            needs_snapshot: false,
-            healthy: member_status(member).is_some_and(|status| status.failure.is_empty()),
+            needs_snapshot: member_status(member)
+                .into_iter()
+                .chain([told])
+                .any(|status| status.needs_snapshot.contains(&member.replica)),
+            healthy: member_status(member).is_some_and(|status| status.failure.is_empty())
+                && !told.unreachable.contains(&member.replica),
         }
     };
     let most = |figure: fn(&v1::ShardStatus) -> u64| {
@@ -456,6 +470,7 @@ fn change(told: &v1::ShardStatus, job: &v1::ShardJob) -> Change {
     let (replica, from, to) = (ReplicaId(job.leaving), NodeId(job.from), NodeId(job.to));
     match job.kind.as_str() {
         "AddReplica" => Change::AddReplica { shard, role, to },
+        "MoveReplica" if from == to => Change::AddReplica { shard, role, to },
         "AddReader" => Change::AddReplica { shard, role: Role::Learner, to },
         "RemoveReplica" => Change::RemoveReplica { shard, replica, role, from },
         "MergeShards" => Change::MergeShards { left: shard, right: ShardId(job.right) },

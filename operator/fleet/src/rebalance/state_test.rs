@@ -439,3 +439,30 @@ fn a_shard_is_a_part_of_another_one_where_the_leaders_of_all_keys_do_not_know_it
     assert!(absorbed(vec![whole.clone()], 2));
     assert!(absorbed(vec![whole, right], 2), "its leader has not heard of it yet");
 }
+
+#[test]
+fn only_the_current_data_leader_can_say_that_a_shard_does_not_count_on_a_node() {
+    let members = [(10, 1, false), (12, 3, true)];
+    let is_counted_on = |leader: v1::ShardStatus, other_term| {
+        let other = v1::ShardStatus { term: other_term, ..shard(1, 12, false, &members) };
+        let nodes = vec![heard(1, 0, vec![all_keys(leader)]), heard(2, 60, vec![]), heard(3, 0, vec![all_keys(other)])];
+        super::is_counted_on(&named(nodes), "main-2")
+    };
+    let leader = || shard(1, 10, true, &members);
+    assert!(!is_counted_on(leader(), 1));
+    assert!(is_counted_on(leader(), 2), "it was deposed");
+    assert!(is_counted_on(v1::ShardStatus { witness: true, ..leader() }, 1));
+    assert!(is_counted_on(v1::ShardStatus { applied: 8, members_changed_at: 9, ..leader() }, 1));
+}
+
+#[test]
+fn a_leader_is_not_drained_while_its_follower_needs_a_snapshot_however_few_entries_it_lacks() {
+    let drain = |by_leader: &[u64], by_itself: &[u64]| {
+        let mut nodes = three_nodes(v1::ShardStatus { needs_snapshot: by_leader.to_vec(), ..held(10) });
+        nodes[1].status.shards[0].needs_snapshot = by_itself.to_vec();
+        nodes[0].is_gone = true;
+        nodes.push(heard(4, 0, vec![]));
+        planned(&named(nodes)).len()
+    };
+    assert_eq!([drain(&[], &[]), drain(&[11], &[]), drain(&[], &[11])], [1, 0, 0]);
+}

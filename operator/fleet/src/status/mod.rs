@@ -64,13 +64,18 @@ pub struct View<'a> {
 /// The objects with the status they should have, those that differ alone; StorageNodes that are missing are made.
 #[must_use]
 pub fn told(objects: &[Object], view: View<'_>) -> Vec<Object> {
+    told_with_outage(objects, view, None)
+}
+
+/// As [`told`], where `outage` names the unavailable shards and the nodes that they need.
+pub(crate) fn told_with_outage(objects: &[Object], view: View<'_>, outage: Option<&str>) -> Vec<Object> {
     let mut changed = Vec::new();
     for object in objects {
         let mut new = object.clone();
         match &mut new {
-            Object::StorageCluster(cluster) => view.cluster(cluster, objects),
+            Object::StorageCluster(cluster) => view.cluster(cluster, objects, outage),
             Object::StorageTier(tier) => view.tier(tier),
-            Object::StoragePool(pool) => view.pool(pool),
+            Object::StoragePool(pool) => view.pool(pool, outage),
             Object::StorageNode(node) => view.node(node),
             Object::MigrationPolicy(policy) => view.policy(policy),
             Object::Migration(migration) => view.migration(migration),
@@ -133,8 +138,11 @@ impl View<'_> {
         to: &mut Vec<Condition>,
         nodes: &[(&String, &DesiredNode)],
         (invalid, extra): (Option<&str>, Option<String>),
+        outage: Option<&str>,
         generation: Option<i64>,
     ) {
+        // The Active pools share all keys.
+        let outage = outage.filter(|_| nodes.iter().any(|(_, node)| node.run.layer().is_active()));
         let (up, down) = self.serving(nodes);
         let pending = self.pending(nodes);
         let refusing: Vec<(&str, (Reason, String))> =
@@ -148,6 +156,7 @@ impl View<'_> {
                 let each = refusing.iter().map(|(name, (_, why))| format!("{name}: {why}"));
                 said(false, *reason, each.collect::<Vec<_>>().join("; "))
             }
+            (None, []) if let Some(why) = outage => said(false, Reason::NodesNotReady, why),
             (None, []) => match &pending {
                 None => said(true, Reason::AsDeclared, format!("{} of {} nodes are serving", up.len(), nodes.len())),
                 Some(why) => said(false, Reason::Reconciling, why.as_str()),
@@ -157,7 +166,7 @@ impl View<'_> {
         self.set(to, ConditionType::Ready, ready, generation);
         let available = if up.is_empty() {
             said(false, Reason::NoNodeReady, "no node is serving")
-        } else if let Some(why) = self.outage(nodes) {
+        } else if let Some(why) = self.outage(nodes).or(outage) {
             said(false, Reason::NodesNotReady, why)
         } else {
             said(true, Reason::AsDeclared, format!("{} of {} nodes are serving", up.len(), nodes.len()))
@@ -173,6 +182,7 @@ impl View<'_> {
         self.set(to, ConditionType::Progressing, progressing, generation);
         let mut troubles: Vec<String> =
             nodes.iter().filter_map(|(name, _)| Some(format!("{name}: {}", self.trouble(name)?.1))).collect();
+        troubles.extend(outage.filter(|_| !up.is_empty()).map(str::to_owned));
         let reason = if troubles.is_empty() { Reason::NotAsDeclared } else { Reason::NodesNotReady };
         troubles.extend(extra.into_iter().chain(self.concerns.iter().cloned()));
         let degraded = if troubles.is_empty() {
@@ -248,7 +258,7 @@ impl View<'_> {
         (!waiting.is_empty()).then(|| waiting.join("; "))
     }
 
-    fn cluster(&self, cluster: &mut StorageCluster, objects: &[Object]) {
+    fn cluster(&self, cluster: &mut StorageCluster, objects: &[Object], outage: Option<&str>) {
         let nodes: Vec<_> = self.desired.nodes.iter().collect();
         let generation = cluster.metadata.generation;
         let pools: Vec<&str> = objects.iter().filter(|one| one.kind() == Kind::StoragePool).map(Object::name).collect();
@@ -277,10 +287,10 @@ impl View<'_> {
                 cluster.spec.version, other.node, other.version, other.version
             )
         });
-        self.group(&mut status.conditions, &nodes, (invalid, extra), generation);
+        self.group(&mut status.conditions, &nodes, (invalid, extra), outage, generation);
     }
 
-    fn pool(&self, pool: &mut StoragePool) {
+    fn pool(&self, pool: &mut StoragePool, outage: Option<&str>) {
         let name = pool.metadata.name.clone().unwrap_or_default();
         let nodes = self.nodes_of(&name);
         let generation = pool.metadata.generation;
@@ -293,6 +303,7 @@ impl View<'_> {
             &mut status.conditions,
             &nodes,
             (self.desired.why_invalid(Kind::StoragePool, &name), memory_too_small(&nodes)),
+            outage,
             generation,
         );
     }

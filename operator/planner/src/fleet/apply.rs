@@ -61,6 +61,11 @@ impl FleetParts {
                 moved(shard, now);
             }
             Change::AddReplica { to, role, .. } => {
+                let led = shard.replica_on(*to).is_some_and(|replaced| replaced.leader);
+                shard.replicas.retain(|replaced| replaced.node != *to);
+                if let Some(heir) = shard.replicas.iter_mut().find(|heir| led && heir.role == Role::Data) {
+                    heir.leader = true;
+                }
                 shard.replicas.push(member(new, *to, *role, false));
                 moved(shard, now);
             }

@@ -346,6 +346,8 @@ fn while_a_drain_is_on_a_lost_node_is_replaced_only_where_all_else_is_sound_and_
     let drains = Availability::Draining { cancelled: false };
     let mut parts = failed();
     parts.nodes[3].availability = drains;
+    // Or the witnesses there would be promoted.
+    parts.nodes[2].read_only = true;
     assert_refused(&planned(parts.clone(), &auto()), RefusalKind::NoTarget);
     parts.nodes[3].availability = Availability::Draining { cancelled: true };
     assert!(!by(&planned(parts, &auto()), Reason::NodeFailure).is_empty());
@@ -378,7 +380,7 @@ fn a_pool_with_too_few_nodes_says_so() {
 #[test]
 fn a_member_that_nobody_can_take_is_named_with_the_reason() {
     let mut parts = failed();
-    parts.nodes[3].tiers[0].used = parts.nodes[3].tiers[0].capacity;
+    parts.nodes[2..].iter_mut().for_each(|node| node.tiers[0].used = node.tiers[0].capacity);
     let plan = planned(parts, &auto());
     assert_refused(&plan, RefusalKind::NoTarget);
     let (_, _, examples) = plan.refusals.iter().find(|(kind, ..)| *kind == RefusalKind::NoTarget).unwrap();

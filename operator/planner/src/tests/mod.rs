@@ -3,6 +3,7 @@
 
 mod gates;
 mod placement;
+mod promotion;
 mod properties;
 mod recheck;
 mod triggers;

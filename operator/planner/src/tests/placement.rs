@@ -87,7 +87,7 @@ fn nothing_is_placed_on_a_tier_that_fails_or_is_full() {
 #[test]
 fn two_voters_of_a_shard_are_never_on_one_node() {
     let mut parts = fleet(vec![node(1), node(2), node(3)], vec![shard(1, &[2, 1, 3])]);
-    parts.nodes[0].availability = LOST;
+    parts.nodes[2].availability = LOST;
     assert_refused(&planned(parts, &auto()), RefusalKind::NoTarget);
 }
 

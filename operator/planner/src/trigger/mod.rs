@@ -57,7 +57,9 @@ pub(crate) fn still_needed(view: &View<'_>, ledger: &Ledger, proposal: &Proposal
     match (proposal.reason, change) {
         (Reason::Manual, _) => Ok(None),
         (Reason::NodeFailure, _) => {
-            node_failure::is_lost(view, from.ok_or_else(not_needed)?).ok_or_else(not_needed)?.map(|()| None)
+            let lost = change.from().map_or_else(|| view.silent_data_replica(shard), |node| shard.replica_on(node));
+            let verdict = lost.and_then(|replica| node_failure::is_replica_lost(view, shard, replica));
+            verdict.ok_or_else(not_needed)?.map(|()| None)
         }
         (Reason::Drain, _) => only_if(from.is_some_and(|place| view.fleet.nodes()[place].is_draining())),
         (Reason::NodeOverload, _) => {

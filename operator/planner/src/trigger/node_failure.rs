@@ -2,6 +2,10 @@
 //! only where exactly one node looks lost, and all other members of the shard are sound and a majority: automation that is
 //! too eager has lost more data than it has saved. A drain does not hold it up, for it waits itself until all members are
 //! sound; a node that is being drained is given nothing.
+//!
+//! If no spare node can take a data replica, the shard's witness is promoted to one. `replication` undoes that afterwards.
+
+use std::time::Duration;
 
 use crate::{
     Change, Effect, Figure, Priority, Reason, Refusal, RefusalKind,
@@ -13,29 +17,46 @@ use crate::{
     view::View,
 };
 
+/// The repair of a shard that is down to one copy starts after this silence, if `nodeLostAfter` is longer. The replica will need a
+/// snapshot anyway, so only a quick restart is worth waiting for.
+const LAST_COPY_AFTER: Duration = Duration::from_secs(10);
+
 pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
     let mut findings = Findings::default();
     for place in 0..view.fleet.nodes().len() {
         if view.fleet.held_count(place) == 0 {
             continue;
         }
-        match is_lost(view, place) {
-            Some(Ok(())) => replace_all(view, ledger, &mut findings, place),
-            Some(Err(refusal)) => findings.refusals.add(refusal),
-            None => {}
+        let Some(verdict) = is_lost(view, place) else { continue };
+        if let Err(refusal) = verdict {
+            findings.refusals.add(refusal);
         }
+        replace_all(view, ledger, &mut findings, place);
     }
     findings
 }
 
 /// Whether a node is lost and its members may be replaced; `None` where it is not silent at all.
 pub(super) fn is_lost(view: &View<'_>, place: usize) -> Option<Result<(), Refusal>> {
+    is_lost_after(view, place, view.policy_of_node(place).triggers.node_lost_after)
+}
+
+/// As [`is_lost`], for one member. That is sooner if the log is purged past it, and the shard has only one other copy.
+pub(super) fn is_replica_lost(view: &View<'_>, shard: &Shard, replica: &Replica) -> Option<Result<(), Refusal>> {
+    let place = view.fleet.place_of(replica.node)?;
+    let after = view.policy_of_node(place).triggers.node_lost_after;
+    let leaves_one_copy =
+        replica.role == Role::Data && replica.needs_snapshot && shard.members(Role::Data).count() == 2;
+    is_lost_after(view, place, if leaves_one_copy { after.min(LAST_COPY_AFTER) } else { after })
+}
+
+fn is_lost_after(view: &View<'_>, place: usize, after: Duration) -> Option<Result<(), Refusal>> {
     let node = &view.fleet.nodes()[place];
     let Availability::Silent { since } = node.availability else {
         return None;
     };
     let policy = view.policy_of_node(place);
-    if let Some(left) = view.now.left_of(policy.triggers.node_lost_after, Some(since)) {
+    if let Some(left) = view.now.left_of(after, Some(since)) {
         return Some(Err(Refusal::NotYetLost { node: node.id, left }));
     }
     let nodes = view.fleet.nodes().iter().enumerate();
@@ -48,6 +69,7 @@ pub(super) fn is_lost(view: &View<'_>, place: usize) -> Option<Result<(), Refusa
 
 fn replace_all(view: &View<'_>, ledger: &mut Ledger, findings: &mut Findings, place: usize) {
     let mut lost: Vec<(&Shard, &Replica)> = view.fleet.held(place).collect();
+    lost.retain(|(shard, replica)| matches!(is_replica_lost(view, shard, replica), Some(Ok(()))));
     lost.sort_by(|a, b| b.0.operations().total_cmp(&a.0.operations()).then(a.0.id.cmp(&b.0.id)));
     let all = lost.len();
     for (number, (shard, replica)) in lost.into_iter().enumerate() {
@@ -76,7 +98,8 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
     let wanted = view.policies.of(&shard.pool).replication;
     let superfluous = match role {
         Role::Learner => true,
-        Role::Data => shard.members(Role::Data).count() > wanted.data as usize,
+        // A promoted witness only stands in: its node is to become the witness again.
+        Role::Data => shard.members(Role::Data).count() > wanted.data as usize && !shard.has_promoted_witness(wanted),
         Role::Witness => !wanted.witness,
     };
     if superfluous {
@@ -84,8 +107,25 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
         return admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::NodeFailure));
     }
     let arrival = Arrival { shard, role, leaving: Some(from), exchange: false, cannot_wait: true };
-    let to = placement::choose(view, ledger, &arrival)?;
-    let change = Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange: None };
+    let change = match placement::choose(view, ledger, &arrival) {
+        Ok(to) => Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange: None },
+        Err(no_target) if role == Role::Data => promotion(view, ledger, shard, no_target)?,
+        Err(no_target) => return Err(no_target),
+    };
     let effect = Effect { figure: Figure::Members, node: None, before: others as f64, after: others as f64 + 1.0 };
     admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::NodeFailure).with(effect))
+}
+
+/// The change that makes the witness's node a data replica. `no_target` says why no other node takes one.
+fn promotion(view: &View<'_>, ledger: &Ledger, shard: &Shard, no_target: Refusal) -> Result<Change, Refusal> {
+    let witness = shard.members(Role::Witness).next();
+    let Some(place) = witness.and_then(|witness| view.fleet.place_of(witness.node)) else { return Err(no_target) };
+    let arrival = Arrival { shard, role: Role::Data, leaving: None, exchange: true, cannot_wait: true };
+    match (placement::admit(view, ledger, place, &arrival), no_target) {
+        (Ok(()), _) => Ok(Change::AddReplica { shard: shard.id, role: Role::Data, to: view.fleet.nodes()[place].id }),
+        (Err(refusal), Refusal::NoTarget { shard, because: None }) => {
+            Err(Refusal::NoTarget { shard, because: Some(Box::new(refusal)) })
+        }
+        (Err(_), no_target) => Err(no_target),
+    }
 }

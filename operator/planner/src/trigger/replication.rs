@@ -1,7 +1,9 @@
 //! Members that a shard lacks for the replication of its pool, and members that it has too many. Readers count for neither.
 
+use std::{cell::LazyCell, collections::BTreeMap};
+
 use crate::{
-    Change, Effect, Figure, Priority, Reason, Refusal, RefusalKind,
+    Change, Effect, Figure, NodeId, Priority, Reason, Refusal, RefusalKind, ShardId,
     admission::{self, Candidate},
     fleet::{Replica, Role, Shard},
     ledger::Ledger,
@@ -20,7 +22,14 @@ pub(super) fn missing(view: &View<'_>, ledger: &mut Ledger) -> Findings {
         view.fleet.shards().iter().filter_map(|shard| Some((shard, lacks(view, shard)?))).collect();
     // Those with the fewest members first.
     lacking.sort_by_key(|(shard, _)| (shard.replicas.len(), shard.id));
-    each(lacking, |(shard, role)| add(view, ledger, shard, role))
+    let added = LazyCell::new(|| last_added(view));
+    each(lacking, |(shard, role)| {
+        if has_promoted_witness(view, shard) {
+            demote(view, ledger, shard, added.get(&shard.id).copied())
+        } else {
+            add(view, ledger, shard, role)
+        }
+    })
 }
 
 pub(super) fn surplus(view: &View<'_>, ledger: &mut Ledger) -> Findings {
@@ -53,7 +62,8 @@ pub(super) fn in_the_way<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a Re
     let is_lost = |place| matches!(node_failure::is_lost(view, place), Some(Ok(())));
     let must_go = |place: usize| view.fleet.nodes()[place].is_draining() || is_lost(place);
     let mut voters = shard.replicas.iter().filter(|replica| replica.votes());
-    let needs_a_place = lacks(view, shard).is_some() || voters.any(|voter| place(voter).is_some_and(must_go));
+    let lacks_a_voter = lacks(view, shard).is_some() && !has_promoted_witness(view, shard);
+    let needs_a_place = lacks_a_voter || voters.any(|voter| place(voter).is_some_and(must_go));
     let mut ready = view.staying[view.pool_of_shard(shard)].iter().copied().filter(|place| is_ready(*place));
     let is_free = ready.any(|place| shard.replica_on(view.fleet.nodes()[place].id).is_none());
     (needs_a_place && !is_free).then_some(reader)
@@ -72,6 +82,9 @@ pub(super) fn lacks(view: &View<'_>, shard: &Shard) -> Option<Role> {
 /// the leader.
 pub(super) fn has_too_many<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a Replica> {
     let wanted = view.policies.of(&shard.pool).replication;
+    if shard.has_promoted_witness(wanted) {
+        return None;
+    }
     let role = if shard.members(Role::Data).count() > wanted.data as usize {
         Role::Data
     } else if shard.members(Role::Witness).count() > usize::from(wanted.witness) {
@@ -100,6 +113,46 @@ fn add(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, role: Role) -> Resul
     let effect = Effect { figure: Figure::Members, node: None, before, after: before + 1.0 };
     let change = Change::AddReplica { shard: shard.id, role, to };
     admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::Rebalance).with(effect))
+}
+
+fn has_promoted_witness(view: &View<'_>, shard: &Shard) -> bool {
+    shard.has_promoted_witness(view.policies.of(&shard.pool).replication)
+}
+
+/// For each shard, the node that a data replica was last added to.
+fn last_added(view: &View<'_>) -> BTreeMap<ShardId, NodeId> {
+    let completed = view.fleet.history().iter().filter(|record| record.completed);
+    let added = completed.filter_map(|record| match record.change {
+        Change::AddReplica { shard, role: Role::Data, to } => Some((record.ended, shard, to)),
+        _ => None,
+    });
+    let mut added: Vec<_> = added.collect();
+    added.sort_unstable();
+    let mut last = BTreeMap::new();
+    for (_, shard, node) in added {
+        last.insert(shard, node);
+    }
+    last
+}
+
+/// Turns a data replica into the witness: the `promoted` one, which restores the earlier balance, or else the fullest follower.
+/// Admission holds this back until all three have caught up.
+fn demote(
+    view: &View<'_>,
+    ledger: &mut Ledger,
+    shard: &Shard,
+    promoted: Option<NodeId>,
+) -> Result<crate::Proposal, Refusal> {
+    let candidates = shard.members(Role::Data).filter_map(|replica| {
+        let place = view.fleet.place_of(replica.node)?;
+        let rank =
+            (placement::ready(view, place, shard, true).is_ok(), Some(replica.node) == promoted, !replica.leader);
+        Some((rank, ledger.fullness(view, place), replica.node))
+    });
+    let best = candidates.max_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+    let (.., to) = best.ok_or(Refusal::NoTarget { shard: shard.id, because: None })?;
+    let change = Change::AddReplica { shard: shard.id, role: Role::Witness, to };
+    admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::Rebalance))
 }
 
 /// Tries each, until the cluster has no place for one more, or enough were refused.

@@ -10,6 +10,7 @@ mod demo;
 mod edge;
 mod expiry;
 mod full_tiers;
+mod last_copy;
 mod mobile;
 mod pools;
 mod redis_port;

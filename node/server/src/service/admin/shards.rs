@@ -98,7 +98,11 @@ pub(super) async fn change(
             changing.begin(order.job, kind, order.bytes_per_second).await?;
         }
         Change::ExchangeReplica(order) => {
-            let kind = changing.exchange(NodeId(order.data), NodeId(order.witness)).await?;
+            let kind = match (order.data, order.witness) {
+                (0, witness) => changing.convert(NodeId(witness), Role::Data).await?,
+                (data, 0) => changing.convert(NodeId(data), Role::Witness).await?,
+                (data, witness) => changing.exchange(NodeId(data), NodeId(witness)).await?,
+            };
             changing.begin(order.job, kind, order.bytes_per_second).await?;
         }
         Change::Merge(order) => {
@@ -183,6 +187,21 @@ impl<'a> Changing<'a> {
         }
         let (replica, witness) = (self.new_replica().await?, self.new_replica().await?);
         Ok(JobKind::Exchange { replica, node, witness, leaving, leaving_node, leaving_witness })
+    }
+
+    /// The job that replaces the voter on a node by one with the other role.
+    async fn convert(&self, node: NodeId, role: Role) -> Result<JobKind, Status> {
+        let ((leaving, old_role), shard) = (self.voter_on(node)?, self.descriptor.shard);
+        if old_role == role {
+            return Err(Status::failed_precondition(format!("{leaving} of {shard} on {node} already has that role")));
+        }
+        let has_witness = self.group.members.values().any(|member| member.role == Role::Witness);
+        if role == Role::Witness && (has_witness || self.group.other_data_voters(leaving).len() < 2) {
+            return Err(Status::failed_precondition(format!(
+                "{leaving} on {node} cannot become a witness: {shard} must have two other data replicas and no witness"
+            )));
+        }
+        Ok(JobKind::Move { replica: self.new_replica().await?, node, role, leaving, leaving_node: node })
     }
 
     /// What makes the right neighbour a part of the shard. It has the same members, so a replica of it is here.
@@ -364,6 +383,8 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
             String::new()
         },
         members_changed_at: group.members_changed_at,
+        needs_snapshot: resident.needing_snapshots(&group).into_iter().map(|replica| replica.0).collect(),
+        unreachable: group.unreachable().map(|replica| replica.0).collect(),
         bytes: bytes.map(|(tier, bytes)| v1::TierBytes { tier: (*tier).to_owned(), bytes: *bytes }).collect(),
         records: size.size.records,
         reads_per_second: tenths(reads),

@@ -122,11 +122,10 @@ impl Migrations {
         known.iter().all(|(node, heard)| heard.is_fresh() || rebalance::is_lost(&known, *node, after))
     }
 
-    /// Whether these nodes have all keys between them.
-    pub(super) fn have_all(&self, is_one: impl Fn(&str) -> bool) -> bool {
-        let mut known = self.known();
-        known.retain(|_, heard| is_one(&heard.name));
-        rebalance::all_shards(&known).is_some()
+    /// The name and the last status of each node that was ever heard and still matters.
+    pub(super) fn last_statuses(&self) -> impl Iterator<Item = (&str, &v1::NodeStatus)> {
+        let heard = self.heard.values().filter(|(_, status, _)| !status.tiers.is_empty());
+        heard.map(|(name, status, _)| (name.as_str(), &**status))
     }
 
     /// The names of the nodes that store a shard, and whether each is reachable; `None` while the shard has no known leader.

@@ -182,6 +182,36 @@ async fn a_node_whose_disks_are_gone_is_another_one_from_then_on_unless_they_had
 }
 
 #[tokio::test]
+async fn a_status_from_before_the_loss_does_not_let_a_node_go() {
+    let scene = Scene::new().await;
+    let mut controller = Controller::new(Arc::clone(&scene.home), || Timestamp::UNIX_EPOCH).await.unwrap();
+    let begun = Instant::now();
+    while controller.round().await.unwrap().serving < 2 {
+        assert!(begun.elapsed() < PATIENCE, "the nodes are not heard");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let desired = desired::desired(&scene.home.0.lock().objects, &*scene.home, &mut Memory::default());
+    // The runtime has one thread, so the controller hears nothing of this before it decides.
+    scene.nodes[0].played.lock().shards[1].leads = false;
+    controller.give_up("main-1", &desired, "lost").await;
+    assert!(!crate::roster::is_struck_off(&controller.memory.rosters, "main-1"));
+}
+
+#[tokio::test]
+async fn the_remaining_volumes_of_a_replaced_node_stay_while_a_witness_leads() {
+    let scene = Scene::new().await;
+    scene.supervisor(3, |scene| scene.home.0.lock().objects.iter().any(|object| object.name() == "main-1")).await;
+    scene.ends_with_disks("main-1", false);
+    scene.nodes[0].played.lock().shards[1].witness = true;
+    crate::roster::strike_off(&mut scene.home.0.lock().memory.rosters, "main-1");
+    let is_kept = |event: &crate::event::Event| event.reason == "DisksKept" && event.message.contains("shard 1");
+    scene.supervisor(3, |scene| scene.home.0.lock().events.iter().any(is_kept)).await;
+    assert!(scene.home.0.lock().discarded.is_empty());
+    scene.nodes[0].played.lock().shards[1].witness = false;
+    scene.supervisor(0, |scene| scene.home.0.lock().discarded == ["main-1"]).await;
+}
+
+#[tokio::test]
 async fn the_disks_of_a_node_that_was_given_up_stay_until_no_shard_counts_on_them() {
     let scene = Scene::new().await;
     let members = |members: &[(u64, u64)]| scene.nodes[0].played.lock().shards[1] = shard(1, members);
