@@ -140,7 +140,7 @@ impl Sequence {
         match (&self.0, typed) {
             (Some(due), Some(part)) if due.key == key && identity(due) == identity(part) => {}
             (Some(due), _) => {
-                let rule = "its lines must be consecutive, and agree in type, expiry and length";
+                let rule = "its lines must be consecutive, and agree in key, type, expiry and length";
                 return Err(LineError::bad(line, format!("{}; {rule}", incomplete(due))));
             }
             (None, Some(part)) if part.offset > 0 => {

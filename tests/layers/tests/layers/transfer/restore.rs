@@ -47,12 +47,23 @@ async fn write(client: &Client) -> Result<(u64, u64)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_continues_above_every_version_of_its_source() -> Result<()> {
+    restore_in_turn(&[("one", "one")]).await
+}
+
+/// The last restore goes back to a backup that is older than its source.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts four clusters: make test-faults"]
+async fn versions_grow_through_repeated_restores() -> Result<()> {
+    restore_in_turn(&[("one", "one"), ("two", "two"), ("three", "one")]).await
+}
+
+/// Each round names the backup to take, and the one to restore into the next cluster.
+async fn restore_in_turn(rounds: &[(&str, &str)]) -> Result<()> {
     let repository = tempfile::tempdir()?;
     let url = format!("file://{}", repository.path().display());
     let mut cluster = Cluster::start(Spec::default())?;
     cluster.client().await?.put("doc", "first").await?;
-    // The second restore goes back to a backup that is older than its source.
-    for (backup, restored) in [("one", "one"), ("two", "one")] {
+    for &(backup, restored) in rounds {
         cluster.run(&["backup", &url, "--name", backup])?;
         let (_, highest) = write(&cluster.client().await?).await?;
         cluster.finish()?;
