@@ -23,6 +23,12 @@ pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 /// starting it again changes nothing.
 pub const MISUSED_EXIT: u8 = 2;
 
+/// The exit status of a replicated node that misses a part of its files. Their device may only be unmounted.
+pub const STATE_MISSING_EXIT: u8 = 4;
+
+/// The exit status of a replicated node whose Raft log, WAL or metadata is corrupt, truncated or reverted.
+pub const STATE_DAMAGED_EXIT: u8 = 5;
+
 /// What holds where a field is left out. The engine and the API types have their own, and tests compare them with these.
 pub mod defaults {
     use std::time::Duration;

@@ -46,6 +46,8 @@ mod format;
 mod guard;
 mod lease;
 mod limits;
+mod loss;
+mod manifest_mark;
 mod mover;
 mod options;
 mod placement;
@@ -75,6 +77,7 @@ pub use lease::RangeLease;
 pub use limits::{
     MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_QUEUED_BYTES, MAX_QUEUED_ENTRIES, MAX_TIERS, MAX_VALUE_BYTES, MAX_VERSION,
 };
+pub use loss::Loss;
 pub use mover::{Backlog, Cancel, HintCursor, MoveReason, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
 pub use range::KeyRange;

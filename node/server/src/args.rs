@@ -27,7 +27,8 @@ const SCAN_BYTES: u64 = 2 << 20;
 #[command(name = "thermocline-node", version = crate::VERSION, about, long_about = None)]
 #[command(
     after_help = "Exit codes: 0 clean shutdown, 1 failure, 2 invalid usage or configuration, 3 the data directory is \
-in use by another process, 130 or 143 a second SIGINT or SIGTERM aborted the shutdown (writes acknowledged as sync or \
+in use by another process, 4 a replicated node misses a part of its files, 5 its Raft log or metadata is damaged, \
+130 or 143 a second SIGINT or SIGTERM aborted the shutdown (writes acknowledged as sync or \
 wal are recovered from the log)."
 )]
 pub struct Args {

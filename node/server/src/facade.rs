@@ -133,6 +133,7 @@ impl Facade {
         v1::NodeStatus {
             node_id: cluster.map_or(0, |cluster| cluster.book.me().0),
             cluster_id: cluster.map(|cluster| cluster.id.clone()).unwrap_or_default(),
+            state_damage: cluster.and_then(Cluster::state_damage).unwrap_or_default().to_owned(),
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),
             shards: cluster.map(|cluster| shard_statuses(cluster, &tiers)).unwrap_or_default(),
             round_trips: cluster.map(|cluster| cluster.trips.all()).into_iter().flatten().map(round_trip).collect(),

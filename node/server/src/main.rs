@@ -7,5 +7,5 @@ use thermocline_node::args::Args;
 use thermocline_node::process;
 
 fn main() -> ExitCode {
-    process::run(&Args::parse()).into()
+    process::main(&Args::parse())
 }

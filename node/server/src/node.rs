@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use thermocline_engine::log::StorageFailure;
 use thermocline_engine::{Engine, Environment, OpenError, Tuning, is_in_use};
@@ -246,6 +247,7 @@ impl Node {
         let facade = Arc::clone(&self.facade);
         tokio::select! {
             error = ended(&mut self.servers) => error,
+            Some(error) = OptionFuture::from(facade.cluster.as_deref().map(Cluster::fenced)) => error.into(),
             failure = logs_failed(&facade) => NodeError::Logs(failure),
         }
     }

@@ -1,13 +1,15 @@
 //! The life of the process: logs, configuration, node, signals, exit code.
 
 mod any_node;
+mod state_loss;
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use thermocline_engine::{OpenError, is_out_of_descriptors};
+use thermocline_engine::{Loss, OpenError, is_out_of_descriptors};
+use thermocline_node_config::{STATE_DAMAGED_EXIT, STATE_MISSING_EXIT};
 use thiserror::Error;
 
 use self::any_node::AnyNode;
@@ -82,6 +84,10 @@ enum ProcessError {
     Signals(#[source] std::io::Error),
     #[error("the node failed")]
     Node(#[from] NodeError),
+    #[error("the node has lost its state, and must be replaced unless its files come back")]
+    StateMissing(#[source] NodeError),
+    #[error("the node's state is damaged, and the node must be replaced")]
+    StateDamaged(#[source] NodeError),
     #[error("the node failed")]
     Layer(#[source] LayerError),
     #[error("the node started but cannot report readiness")]
@@ -95,6 +101,24 @@ enum ProcessError {
 }
 
 impl ProcessError {
+    /// Sets apart the failures after which a replicated node has to be rebuilt from its peers.
+    fn of_replicated_node(self) -> Self {
+        let Self::Node(error) = self else { return self };
+        match state_loss::of(&error) {
+            Some(Loss::Missing) => Self::StateMissing(error),
+            Some(Loss::Damaged) => Self::StateDamaged(error),
+            None => Self::Node(error),
+        }
+    }
+
+    fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::StateMissing(_) => STATE_MISSING_EXIT.into(),
+            Self::StateDamaged(_) => STATE_DAMAGED_EXIT.into(),
+            _ => self.exit().into(),
+        }
+    }
+
     fn exit(&self) -> Exit {
         match self {
             Self::Config(_) | Self::Security(_) | Self::Telemetry(_) | Self::OpenFiles(_) => Exit::Misused,
@@ -121,15 +145,19 @@ impl ProcessError {
 ///
 /// If storage fails for lack of file descriptors or space, the process executes its program again with the same arguments.
 pub fn run(args: &Args) -> Exit {
-    match try_run(args) {
-        Ok(()) => Exit::Stopped,
-        Err(error) => {
-            // The one place where an error is printed. Not as a log: it may be that there are none, and a person waits.
-            // Where it cannot be written the exit status is what is left to tell.
-            let _ = writeln!(std::io::stderr(), "thermocline-node: {}", telemetry::chain(&error));
-            error.exit()
-        }
-    }
+    try_run(args).inspect_err(print).map_or_else(|error| error.exit(), |()| Exit::Stopped)
+}
+
+/// As [`run`], with the exit codes for lost and damaged state, which [`Exit`] lacks.
+#[doc(hidden)]
+pub fn main(args: &Args) -> ExitCode {
+    try_run(args).inspect_err(print).map_or_else(|error| error.exit_code(), |()| Exit::Stopped.into())
+}
+
+/// The one place where an error is printed. Not as a log: it may be that there are none, and a person waits.
+fn print(error: &ProcessError) {
+    // Where it cannot be written the exit status is what is left to tell.
+    let _ = writeln!(std::io::stderr(), "thermocline-node: {}", telemetry::chain(error));
 }
 
 fn try_run(args: &Args) -> Result<(), ProcessError> {
@@ -151,7 +179,9 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
         .max_blocking_threads(limits.requests.running + limits.scans.running + 64)
         .build()
         .map_err(ProcessError::Runtime)?;
+    let is_replicated = configuration.settings.shards.is_some() && !crate::layers::is_selected(&configuration);
     let outcome = runtime.block_on(serve(configuration, args, limits));
+    let outcome = outcome.map_err(|error| if is_replicated { error.of_replicated_node() } else { error });
     // A call that outlived the grace period must not keep the process. But one that is in RocksDB while the process takes that
     // down ends it by an abort, so those that are nearly done may end.
     runtime.shutdown_timeout(LAST_CALLS);

@@ -11,6 +11,7 @@ mod cells;
 mod execute;
 mod layers;
 mod lost;
+mod lost_state;
 mod migrate;
 mod migrations;
 mod missed;
@@ -90,6 +91,7 @@ pub struct Controller<H> {
     waiting: BTreeMap<String, Instant>,
     migrations: migrations::Migrations,
     missed: missed::Missed,
+    state_losses: BTreeMap<String, lost_state::StateLoss>,
     security: Security,
     backups: Backups,
     layers: layers::Layers,
@@ -124,6 +126,7 @@ impl<H: Home> Controller<H> {
             waiting: BTreeMap::new(),
             migrations: migrations::Migrations::default(),
             missed: missed::Missed::default(),
+            state_losses: BTreeMap::new(),
             layers: layers::Layers::dialling_with(security.dialer.clone()),
             triggers: triggers::Triggers::default(),
             security,
@@ -183,6 +186,7 @@ impl<H: Home> Controller<H> {
         self.tell_ends(&self.seen, &observed).await;
         if act && !desired.paused {
             self.replace_nodes_of_lost_machines(&desired, &observed, &statuses).await;
+            Box::pin(self.replace_nodes_with_lost_state(&desired, &statuses)).await;
         }
         let (silent, held, others) = (self.watches.silent(), held_tiers(&objects), self.layers.others(&observed));
         let waiting = self.waiting.iter().map(|(node, since)| (node.clone(), since.elapsed()));

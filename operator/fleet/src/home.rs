@@ -257,6 +257,11 @@ pub trait Home: Placement + Send + Sync + 'static {
         None
     }
 
+    /// The exit status of a node whose process has exited by itself and has not been started again.
+    fn exit_status(&self, _node: &str) -> Option<i32> {
+        None
+    }
+
     /// Begins to run a node that does not run.
     fn run(&self, run: &NodeRun) -> impl Future<Output = Result<(), Self::Error>> + Send;
 

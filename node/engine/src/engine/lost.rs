@@ -11,12 +11,16 @@ use std::path::Path;
 use super::open_error::OpenError;
 use super::plan::Plan;
 use crate::error::{IoContext, Result};
+use crate::manifest_mark::damaged_manifest;
 use crate::rocks::Database;
 use crate::tier::TierLayout;
 
 /// The column families on disk. Refuses files that none of them knows; behind the locks, before anything is made.
 pub(super) fn column_families(plan: &Plan) -> Result<Vec<String>, OpenError> {
     let database = plan.root.database();
+    if let Some(path) = damaged_manifest(&database).on("verify the MANIFEST in", &database)? {
+        return Err(OpenError::ManifestDamaged { path });
+    }
     let on_disk = Database::column_families(&database)?;
     if on_disk.is_empty() {
         let data = plan.tiers.iter().map(|(identity, _)| identity).chain(&plan.leaving);

@@ -8,6 +8,7 @@ mod audit;
 mod background;
 mod checkpoint;
 mod lost;
+mod metadata_check;
 mod open;
 mod open_error;
 mod placement_api;

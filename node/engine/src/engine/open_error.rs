@@ -142,6 +142,12 @@ pub enum OpenError {
         /// The last one there is.
         found: u64,
     },
+    /// RocksDB's list of files is truncated or corrupt. RocksDB would delete the files that it no longer names.
+    #[error("{} is truncated or corrupt; restore the store from a checkpoint or a backup", path.display())]
+    ManifestDamaged {
+        /// The MANIFEST.
+        path: PathBuf,
+    },
     /// The layout on disk is of another version.
     #[error("the store has format {found}, this version reads {FORMAT} and {EXTENDED_FORMAT}")]
     Format {

@@ -30,6 +30,8 @@ use super::reserve::Reserve;
 use super::stats::{Counters, LogStats};
 use super::tail::TailBudget;
 use super::writer::Writer;
+use crate::loss::Loss;
+use crate::manifest_mark::{ManifestMark, damaged_manifest};
 use crate::synced_mark::SyncedMark;
 
 /// What one request may hold: far below the 4 GiB that a batch can.
@@ -47,6 +49,7 @@ pub struct LogStore {
     database: ArcSwapOption<Database>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     reserve: Reserve,
+    damage: OnceLock<LogError>,
     folder: PathBuf,
 }
 
@@ -92,9 +95,15 @@ impl LogStore {
         let folder = folder.as_ref().to_path_buf();
         let in_folder = |source: io::Error| LogError::Folder { path: folder.clone(), source: Arc::new(source) };
         make_durable_folder(&folder).map_err(in_folder)?;
-        let database_options = database_options(&options);
         let path = folder.join("db");
+        if let Some(manifest) = damaged_manifest(&path).map_err(in_folder)? {
+            let reason = format!("{} is truncated or corrupt", manifest.display());
+            return Err(in_folder(io::Error::new(io::ErrorKind::InvalidData, reason)));
+        }
+        let (mut database_options, manifest) = (database_options(&options), ManifestMark::new(&path));
+        database_options.add_event_listener(manifest.clone());
         let handle = Arc::new(DB::open(&database_options, &path).map_err(|source| open_error(path, source))?);
+        manifest.update();
 
         let mark = SyncedMark::open(&folder.join("synced")).map_err(in_folder)?;
         let found = handle.latest_sequence_number();
@@ -137,12 +146,21 @@ impl LogStore {
             database: ArcSwapOption::from_pointee(Database { handle: Arc::clone(&handle), options: database_options }),
             threads: Mutex::new(Vec::new()),
             reserve,
+            damage: OnceLock::new(),
             folder,
         };
         let weak = Arc::downgrade(&shared);
         store.start(WRITER_THREAD, move || writer.run(&shared))?;
         store.start(RECLAIMER_THREAD, move || reclaim::run(&weak, &handle, &work))?;
         Ok(store)
+    }
+
+    /// Whether `folder` holds a store, whole or not.
+    ///
+    /// # Errors
+    /// When the folder cannot be read.
+    pub fn exists(folder: impl AsRef<Path>) -> io::Result<bool> {
+        folder.as_ref().join("db/CURRENT").try_exists()
     }
 
     fn start(&self, name: &'static str, body: impl FnOnce() + Send + 'static) -> Result<(), LogError> {
@@ -325,8 +343,12 @@ impl LogStore {
             return Err(LogError::Failed(failure));
         }
         let database = self.database.load_full().ok_or(LogError::Closed)?;
-        self.group(group)
-            .map_or_else(|| Ok(Vec::new()), |group| reader::read(&database.handle, &group, range, max_bytes))
+        let Some(group) = self.group(group) else { return Ok(Vec::new()) };
+        reader::read(&database.handle, &group, range, max_bytes).inspect_err(|error| {
+            if Loss::of_log(error).is_some() {
+                self.damage.get_or_init(|| error.clone());
+            }
+        })
     }
 
     /// As [`read`](Self::read), where all that it brings is in memory; `None` where it may wait for a device, or fail.
@@ -367,6 +389,11 @@ impl LogStore {
     /// The storage failure that stopped the store, if one did.
     pub fn failure(&self) -> Option<Arc<StorageFailure>> {
         self.shared.failure()
+    }
+
+    /// The first read that found entries corrupt or missing. Other entries are still served.
+    pub fn damage(&self) -> Option<&LogError> {
+        self.damage.get()
     }
 
     /// Counters since opening, and what there is now.

@@ -23,6 +23,7 @@ use super::{retuning, tuning};
 use crate::descriptors::TableFileLimits;
 use crate::error::{EngineError, Result, RocksContext};
 use crate::format::record::{self, RecordKind};
+use crate::manifest_mark::ManifestMark;
 use crate::options::EngineOptions;
 use crate::tier::{Codecs, Profile};
 use crate::tuning::JobLimits;
@@ -106,6 +107,8 @@ impl Database {
         let mut rocks = tuning::database(options, &wal, open_files, jobs);
         let events = Arc::new(BackgroundEvents::default());
         rocks.add_event_listener(Listener(Arc::clone(&events)));
+        let manifest = ManifestMark::new(&database);
+        rocks.add_event_listener(manifest.clone());
 
         let mut families = vec![
             ColumnFamilyDescriptor::new("default", tuning::meta()),
@@ -128,6 +131,7 @@ impl Database {
             families.push(ColumnFamilyDescriptor::new(&tier.column_family, column));
         }
         let mut db = DB::open_cf_descriptors(&rocks, &database, families).attempting("open the database")?;
+        manifest.update();
         let (synced, lost) = Synced::open(&mark, &db)?;
         let mut occupied = Vec::new();
         for tier in &leaving {

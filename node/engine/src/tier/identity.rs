@@ -17,6 +17,9 @@ pub(crate) const FORMAT: u32 = 1;
 /// The version of a store that may hold Snappy blocks or record attributes. An older build would take them for corruption.
 pub(crate) const EXTENDED_FORMAT: u32 = 2;
 
+/// Begins the message about an identity file that cannot be parsed.
+const CORRUPT: &str = "the identity file";
+
 /// `ROOT/store.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoreIdentity {
@@ -54,10 +57,15 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     };
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
         EngineError::Invalid(format!(
-            "the identity file {} is corrupt ({error}); restore it from store.json in the store's root directory",
+            "{CORRUPT} {} is corrupt ({error}); restore it from store.json in the store's root directory",
             path.display()
         ))
     })
+}
+
+/// Whether [`read`] found a file that it cannot parse.
+pub(crate) fn is_corrupt(error: &EngineError) -> bool {
+    matches!(error, EngineError::Invalid(message) if message.starts_with(CORRUPT))
 }
 
 /// Writes an identity so that after a power loss either the old or the new one is there.

@@ -6,7 +6,7 @@
 //!   store.lock               locked while the store is open
 //!   synced                   how far the log was synced: the mark (`synced_mark`)
 //!   heat.bin                 its heat, written now and then and when it closes
-//!   db/                      MANIFEST, CURRENT, OPTIONS, `meta` and the default column family
+//!   db/                      MANIFEST and its checksum (`manifest_mark`), CURRENT, OPTIONS, `meta` and the default column family
 //!   wal/                     the write-ahead log
 //! TIER/                      one per tier, on its device
 //!   tier.json                the tier's identity

@@ -83,6 +83,22 @@ fn a_store_whose_database_is_gone_is_refused_and_keeps_what_is_left() {
 }
 
 #[test]
+fn a_store_whose_manifest_is_truncated_anywhere_is_refused_and_keeps_its_files() {
+    let folder = tempfile::tempdir().unwrap();
+    store(folder.path());
+    let database = folder.path().join("root/db");
+    let manifest = database.join(std::fs::read_to_string(database.join("CURRENT")).unwrap().trim_end());
+    let bytes = std::fs::read(&manifest).unwrap();
+    for length in (0..bytes.len()).step_by(37) {
+        std::fs::write(&manifest, &bytes[..length]).unwrap();
+        let error = refused(options(folder.path(), 2));
+        assert!(matches!(&error, OpenError::ManifestDamaged { path } if *path == manifest), "{length}: {error:?}");
+    }
+    std::fs::write(&manifest, bytes).unwrap();
+    is_whole(folder.path());
+}
+
+#[test]
 fn a_tier_with_files_that_the_database_does_not_know_is_refused_and_keeps_them() {
     let folder = tempfile::tempdir().unwrap();
     let (root, aside) = (folder.path().join("root"), folder.path().join("aside"));

@@ -199,6 +199,7 @@ impl Heard {
                 message = self.said.message() => {
                     for request in message.ok()??.appends {
                         match message::known_sign(&request) {
+                            Some(_) if request.reverted => self.host.fence(ReplicaId(request.to)),
                             Some(vote) => sign(&self.host, ReplicaId(request.to), &vote),
                             None => self.answering.push(Box::pin(answer(Arc::clone(&self.host), request))),
                         }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::features::{self, Feature, FeatureNames, NotEnabled};
 
 /// The file, in the root folder.
-const FILE: &str = "cluster.json";
+pub(super) const FILE: &str = "cluster.json";
 /// The format of the file. A file without a version has version 1.
 const VERSION: u32 = 1;
 /// Nodes that are remembered, at most. A cluster has fewer; more are told by somebody who is mistaken.

@@ -4,7 +4,7 @@
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `features` (feature negotiation), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
-//! `figures` (shard statistics), `fitness` (which nodes are unfit to lead).
+//! `figures` (shard statistics), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state).
 
 mod append_codec;
 mod appending;
@@ -18,6 +18,7 @@ mod figures;
 mod fitness;
 mod greeting;
 mod hinting;
+mod integrity;
 mod lane;
 mod limit;
 mod lines;
@@ -133,6 +134,7 @@ pub struct Cluster {
     /// The recent changes of its replicas.
     pub(crate) journal: Arc<Journal>,
     logs: Arc<LogStore>,
+    integrity: integrity::Integrity,
     seeds: Vec<String>,
 }
 
@@ -164,6 +166,7 @@ impl Cluster {
         me: NodeEntry,
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
+        let integrity = integrity::Integrity::check(root, engine)?;
         let log_room = log_room(engine);
         let book = Arc::new(Book::open(root, &settings.id, number)?);
         book.introduce(NodeEntry { node: book.me().0, ..me });
@@ -174,7 +177,7 @@ impl Cluster {
         let fitness = Fitness::default();
         let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies)).with_fitness(fitness);
         let logs = {
-            let folder = root.join("raft-log");
+            let folder = root.join(integrity::LOG_DIRECTORY);
             let options = LogOptions::within(budget.raft_log, log_room);
             let opened = tokio::task::spawn_blocking(move || LogStore::open(folder, options));
             Arc::new(opened.await.map_err(|_| LogError::Closed)??)
@@ -208,6 +211,7 @@ impl Cluster {
             figures: Arc::default(),
             journal,
             logs,
+            integrity,
             seeds: settings.seeds.clone(),
         }))
     }
@@ -224,6 +228,8 @@ impl Cluster {
         tasks.spawn(upkeep.clone().go_on("fitness", move || fitness::announce(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("index", move || publishing::publish(Arc::clone(&cluster), token.clone())));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        tasks.spawn(upkeep.clone().go_on("integrity", move || integrity::watch(Arc::clone(&cluster), token.clone())));
         let (host, directory, token) = (Arc::clone(&self.host), self.directory.clone(), stop.clone());
         let sweep = move || sweeping::sweep(Arc::clone(&host), directory.clone(), token.clone());
         tasks.spawn(upkeep.clone().go_on("sweeping", sweep));

@@ -130,6 +130,10 @@ impl Transport for Wire {
         self.appending.sign(member.node, message::sign(to, vote))
     }
 
+    fn fence(&self, to: ReplicaId, member: Member, vote: &Vote) {
+        self.appending.sign(member.node, message::fence(to, vote));
+    }
+
     async fn vote(
         &self,
         to: ReplicaId,

@@ -10,6 +10,7 @@ mod ask;
 mod clock_steps;
 mod driver;
 mod entry;
+mod fencing;
 mod log_bounds;
 mod log_keeping;
 mod merge_steps;
@@ -28,7 +29,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -36,6 +37,7 @@ use thermocline_engine::{EngineError, KeyRange};
 use tokio::sync::mpsc;
 
 pub use ask::{AskError, Asks, SendRate, SendRates};
+pub use fencing::has_replicas;
 pub use log_bounds::{Follower, LogBounds, LogDecision, LogFacts, decide};
 pub use merging::{FrozenShard, MergeRefusal, MergeSide, Merging, MergingError, may_merge};
 pub use proposer::{Proposer, Told, Waiter, WriteError};
@@ -136,6 +138,7 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     consensus: C,
     fitness: Fitness,
     news: NewsSender,
+    fenced: OnceLock<ReplicaId>,
     residents: RwLock<Residents<S, C::Replica>>,
     /// One at a time creates, starts or removes.
     changing: tokio::sync::Mutex<()>,
@@ -173,8 +176,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let changing = tokio::sync::Mutex::new(());
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
         let log_room = AtomicU64::new(u64::MAX);
-        let fitness = consensus.fitness();
-        let host = Arc::new(Self { place, consensus, fitness, news, residents, changing, log_room, upkeep });
+        let (fitness, fenced) = (consensus.fitness(), OnceLock::new());
+        let host = Arc::new(Self { place, consensus, fitness, news, fenced, residents, changing, log_room, upkeep });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
         host.place.store.sync()?;

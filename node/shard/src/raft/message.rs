@@ -36,6 +36,7 @@ pub fn append_request(to: ReplicaId, request: &AppendEntriesRequest<TypeConfig>)
         committed: request.leader_commit.as_ref().map(log_id),
         number: 0,
         sign: false,
+        reverted: false,
     }
 }
 
@@ -43,6 +44,13 @@ pub fn append_request(to: ReplicaId, request: &AppendEntriesRequest<TypeConfig>)
 #[must_use]
 pub fn sign(to: ReplicaId, vote: &Vote) -> wire::AppendRequest {
     wire::AppendRequest { to: to.0, vote: Some(vote_message(vote)), sign: true, ..wire::AppendRequest::default() }
+}
+
+/// Tells a follower that its log has gone back. An older build takes it for a [`sign`].
+#[doc(hidden)]
+#[must_use]
+pub fn fence(to: ReplicaId, vote: &Vote) -> wire::AppendRequest {
+    wire::AppendRequest { reverted: true, ..sign(to, vote) }
 }
 
 /// The vote of the leader that lives, where a message says no more than that.
@@ -56,7 +64,7 @@ pub fn known_sign(message: &wire::AppendRequest) -> Option<Vote> {
 /// # Errors
 /// When they are not what a version of ours sends.
 pub fn known_append_request(message: wire::AppendRequest) -> io::Result<AppendEntriesRequest<TypeConfig>> {
-    let wire::AppendRequest { to: _, vote, previous, entries, committed, number: _, sign: _ } = message;
+    let wire::AppendRequest { to: _, vote, previous, entries, committed, number: _, sign: _, reverted: _ } = message;
     Ok(AppendEntriesRequest {
         vote: known_vote(&required(vote, "vote")?),
         prev_log_id: previous.as_ref().map(known_log_id),

@@ -3,7 +3,7 @@
 //! `types` and `pace` (what openraft is told), `encoding` (bytes on disk and wire), `log` (its log and vote), `logs` (where they
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
 //! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network`,
-//! `notices` and `leisure` (what it sends, and when).
+//! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
@@ -26,6 +26,7 @@ mod notices;
 mod pace;
 mod replaced;
 mod replica;
+mod reversion;
 mod standby;
 mod state_machine;
 mod types;

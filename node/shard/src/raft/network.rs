@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::leisure::Leisure;
 use super::notices::{Awaited, with_fewer_notices};
+use super::reversion::FollowerProgress;
 use super::standby::{SmallWrites, Standby};
 use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
@@ -67,6 +68,9 @@ pub trait Transport: Clone + Send + Sync + 'static {
     fn sign(&self, _to: ReplicaId, _member: Member, _vote: &Vote) -> bool {
         false
     }
+
+    /// Tells a follower that it has lost entries which it acknowledged, without waiting for anything. It may be lost, and is repeated.
+    fn fence(&self, _to: ReplicaId, _member: Member, _vote: &Vote) {}
 
     /// A candidate asks for a vote; with `pre`, whether it would get one.
     fn vote(
@@ -155,6 +159,8 @@ pub struct Network<S, T> {
     leisure: Arc<Leisure>,
     standby: Option<Standby>,
     awaited: Option<Awaited>,
+    /// Made for the first peer, and shared by all.
+    progress: Option<Arc<Mutex<FollowerProgress>>>,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -168,6 +174,7 @@ pub struct Peer<S, T> {
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
     awaited: Awaited,
+    progress: Arc<Mutex<FollowerProgress>>,
     /// Set if the peer is a witness.
     standby: Option<Standby>,
     store: std::marker::PhantomData<fn() -> S>,
@@ -185,6 +192,7 @@ impl<S, T> Network<S, T> {
             leisure,
             standby: None,
             awaited: None,
+            progress: None,
             store: std::marker::PhantomData,
         }
     }
@@ -223,6 +231,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
             leisure,
             standby,
             awaited: self.awaited.clone().filter(|_| member.role == Role::Data).unwrap_or_default(),
+            progress: Arc::clone(self.progress.get_or_insert_default()),
             store: std::marker::PhantomData,
         }
     }
@@ -255,11 +264,24 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         let (entries, bytes) = (request.entries.len(), payload_bytes(&request.entries));
         let within = option.hard_ttl() + time_on_the_way(bytes);
         let small = self.standby.as_ref().and_then(|_| SmallWrites::of(&request.entries));
+        let (vote, previous) = (request.vote, request.prev_log_id.map(|id| id.index));
+        let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
+        let must_match = previous.is_some_and(|index| self.progress.lock().has_acknowledged(vote, self.to, index));
         let call = std::pin::pin!(self.transport.append_entries(self.to, self.member, request, within));
         let answer = match &mut self.standby {
             Some(standby) => standby.hedge.send(entries, call).await,
             None => call.await,
         };
+        match (&answer, last) {
+            (Ok(AppendEntriesResponse::Success), Some(last)) => self.progress.lock().record(vote, self.to, last),
+            // openraft must not see this response: it would count the follower as a part of its quorum.
+            (Ok(AppendEntriesResponse::Conflict), _) if must_match => {
+                self.transport.fence(self.to, self.member, &vote);
+                let reason = "its log lacks entries that it has acknowledged, so its node must be replaced".to_owned();
+                return Err(unreachable(TransportError::Unreachable { to: self.to, reason }).into());
+            }
+            _ => {}
+        }
         // openraft makes the next request when it has this answer, of all that has gathered by then.
         if let Some(pause) = self.leisure.pause_after(self.to, entries, bytes) {
             tokio::time::sleep(pause).await;
@@ -334,6 +356,9 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             // Of now, not of when openraft asked: the receiver is told what it really gets.
             let (meta, taken) = source.take_now().await.map_err(unreachable)?;
             let sent = self.transport.snapshot(self.to, self.member, vote, meta, taken).await;
+            if sent.as_ref().is_ok_and(|response| response.vote == vote) {
+                self.progress.lock().record(vote, self.to, from);
+            }
             sent.map_err(|error| StreamingError::from(unreachable(error)))
         };
         tokio::select! {

@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use thermocline_crds::v1alpha1::ValidatedPool;
 use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
-use thermocline_node_config::{MISUSED_EXIT, NodeConfig, SECURITY_DIRECTORY_KEY};
+use thermocline_node_config::{
+    MISUSED_EXIT, NodeConfig, SECURITY_DIRECTORY_KEY, STATE_DAMAGED_EXIT, STATE_MISSING_EXIT,
+};
 use thermocline_security::Files;
 
 use super::endpoints::{self, EndpointsError};
@@ -109,7 +111,8 @@ struct Node {
 struct End {
     at: Instant,
     asked: bool,
-    refused: bool,
+    /// `None` after a signal, and for an adopted process.
+    status: Option<i32>,
     reason: String,
 }
 
@@ -203,23 +206,23 @@ impl LocalHome {
                 (since, true)
             }
         };
-        let (how, refused) = match &mut node.child {
+        let (how, status) = match &mut node.child {
             Some(child) => match child.try_wait() {
-                Ok(Some(status)) => (described(status), status.code() == Some(MISUSED_EXIT.into())),
+                Ok(Some(status)) => (described(status), status.code()),
                 Ok(None) => return,
-                Err(error) => (format!("cannot wait for the node's process: {error}"), false),
+                Err(error) => (format!("cannot wait for the node's process: {error}"), None),
             },
             None if process::is_alive(&node.record.process) => return,
-            None => ("the node exited".to_owned(), false),
+            None => ("the node exited".to_owned(), None),
         };
         let log = self.layout.node_log(name);
         let reason = match logs::last_words_after(&log, node.log_before) {
             _ if asked => how,
-            Some(words) if refused => format!("{how}: {words} (log: {})", log.display()),
+            Some(words) if is_refusal(status) => format!("{how}: {words} (log: {})", log.display()),
             Some(words) => format!("{how}; last log message: {words} (log: {})", log.display()),
             None => format!("{how} (log: {})", log.display()),
         };
-        node.note_end(asked, refused && !asked, since.elapsed() >= GOOD_RUN, reason);
+        node.note_end(asked, status.filter(|_| !asked), since.elapsed() >= GOOD_RUN, reason);
         node.child = None;
         node.state = State::Absent;
         let _ = std::fs::remove_file(self.record_file(name));
@@ -304,12 +307,12 @@ impl LocalHome {
 }
 
 impl Node {
-    fn note_end(&mut self, asked: bool, refused: bool, good: bool, reason: String) {
+    fn note_end(&mut self, asked: bool, status: Option<i32>, good: bool, reason: String) {
         self.in_a_row = if asked || good { 0 } else { self.in_a_row };
         if !asked {
             self.in_a_row += 1;
         }
-        self.ended = Some(End { at: Instant::now(), asked, refused, reason });
+        self.ended = Some(End { at: Instant::now(), asked, status, reason });
     }
 }
 
@@ -318,10 +321,15 @@ fn failed(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Local
     move |source| LocalHomeError::Io { attempt, path, source }
 }
 
+/// Whether a node that exited with this status will not start as it is.
+fn is_refusal(status: Option<i32>) -> bool {
+    [MISUSED_EXIT, STATE_MISSING_EXIT, STATE_DAMAGED_EXIT].iter().any(|refusal| status == Some(i32::from(*refusal)))
+}
+
 fn described(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(0), _) => "the node exited with status 0".to_owned(),
-        (Some(code), _) if code == i32::from(MISUSED_EXIT) => "the node refuses to start".to_owned(),
+        (code, _) if is_refusal(code) => "the node refuses to start".to_owned(),
         (Some(code), _) => format!("the node exited with status {code}"),
         (None, Some(signal)) => format!("the node was killed by signal {signal}"),
         (None, None) => "the node exited".to_owned(),
@@ -385,7 +393,7 @@ impl Home for LocalHome {
                         in_a_row: node.in_a_row,
                         ago: end.at.elapsed(),
                         asked: end.asked,
-                        refused: end.refused,
+                        refused: is_refusal(end.status),
                         reason: end.reason.clone(),
                     }),
                 },
@@ -394,6 +402,10 @@ impl Home for LocalHome {
             (name.clone(), Observed { presence, restarts: node.record.restarts, listen, hindrance: None })
         };
         Ok(nodes.iter_mut().map(see).collect())
+    }
+
+    fn exit_status(&self, node: &str) -> Option<i32> {
+        self.nodes.lock().get(node)?.ended.as_ref()?.status
     }
 
     async fn run(&self, run: &NodeRun) -> Result<(), LocalHomeError> {

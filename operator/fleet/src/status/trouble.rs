@@ -15,6 +15,10 @@ impl View<'_> {
         let unstarted = || Some((Reason::CannotStart, self.unstarted.get(name)?.clone()));
         if let Some(status) = self.statuses.get(name) {
             return match status.health() {
+                v1::Health::Serving if !status.state_damage.is_empty() => {
+                    let advice = "the node is replaced once other nodes lead all shards";
+                    Some((Reason::NodesNotReady, format!("{}; {advice}", status.state_damage)))
+                }
                 // It serves, but not as declared.
                 v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => unstarted(),
                 v1::Health::ReadOnly => self.refusing_writes(name),

@@ -332,6 +332,10 @@ impl Home for KubernetesHome {
         pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
     }
 
+    fn exit_status(&self, node: &str) -> Option<i32> {
+        observe::exit_status(&*self.cache.pods.get(&self.namespace, node)?)
+    }
+
     async fn run(&self, run: &NodeRun) -> Result<(), HomeError> {
         let (owner, tiers) = (self.owner(), self.tiers_of(&run.name));
         let class = |name: &str| {

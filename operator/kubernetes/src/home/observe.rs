@@ -124,6 +124,14 @@ fn observed(pod: &Pod, since: Duration, in_a_row: u32) -> Observed {
     Observed { presence, restarts, listen: None, hindrance }
 }
 
+/// The exit status of the node's container, until the kubelet has started it again.
+pub(super) fn exit_status(pod: &Pod) -> Option<i32> {
+    let node = containers(pod).find(|container| container.name == CONTAINER)?;
+    let state = node.state.as_ref().filter(|state| state.running.is_none())?;
+    let terminated = state.terminated.as_ref().or_else(|| node.last_state.as_ref()?.terminated.as_ref())?;
+    Some(terminated.exit_code)
+}
+
 /// Whether a pod was to have ended by now.
 fn is_overdue(pod: &Pod, since: Duration) -> bool {
     let grace = pod.metadata.deletion_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok());
@@ -222,6 +230,20 @@ mod tests {
         let seen = observed(&pod, TOLD_AFTER, 0);
         assert_eq!(seen.hindrance.unwrap().reason, "container istio-init: CrashLoopBackOff: 40s");
         assert_eq!(seen.restarts, 1);
+    }
+
+    #[test]
+    fn the_exit_status_is_that_of_the_nodes_container_while_it_does_not_run() {
+        let of = |name: &str, state: &str| {
+            let last = "{terminated: {exitCode: 4}}";
+            exit_status(&pod(&format!(
+                "{{status: {{containerStatuses: [{{name: {name}, state: {state}, lastState: {last}}}]}}}}"
+            )))
+        };
+        assert_eq!(of("node", "{terminated: {exitCode: 5}}"), Some(5));
+        assert_eq!(of("node", "{waiting: {reason: CrashLoopBackOff}}"), Some(4));
+        assert_eq!(of("node", "{running: {}}"), None);
+        assert_eq!(of("istio-proxy", "{terminated: {exitCode: 5}}"), None);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod edge;
 mod expiry;
 mod full_tiers;
 mod last_copy;
+mod lost_state;
 mod mobile;
 mod pools;
 mod redis_port;

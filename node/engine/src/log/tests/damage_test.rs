@@ -47,7 +47,9 @@ fn a_damaged_entry_is_named_and_the_entries_before_it_and_other_groups_are_serve
     database.put(key, value).unwrap();
     drop(database);
     let store = open(folder.path());
+    assert!(store.damage().is_none());
     let damage = store.read(1, 6..51, usize::MAX).unwrap_err();
+    assert_eq!(store.damage().map(ToString::to_string), Some(damage.to_string()));
     assert!(
         matches!(damage, LogError::CorruptEntry { group: 1, index: 30, source: FormatError::Checksum { .. } }),
         "{damage:?}"
@@ -144,4 +146,18 @@ fn a_write_ahead_log_that_is_gone_is_told() {
     }
     let refused = LogStore::open(folder.path(), LogOptions::default());
     assert!(matches!(refused, Err(LogError::Lost { .. } | LogError::Open { .. })), "{refused:?}");
+}
+
+#[test]
+fn a_manifest_that_lacks_its_last_byte_keeps_the_store_closed() {
+    let folder = written();
+    drop(open(folder.path()));
+    let database = folder.path().join("db");
+    let manifest = database.join(fs::read_to_string(database.join("CURRENT")).unwrap().trim_end());
+    let bytes = fs::read(&manifest).unwrap();
+    fs::write(&manifest, &bytes[..bytes.len() - 1]).unwrap();
+    let refused = LogStore::open(folder.path(), LogOptions::default()).unwrap_err();
+    assert_eq!(crate::Loss::of_log(&refused), Some(crate::Loss::Damaged), "{refused:?}");
+    fs::write(&manifest, bytes).unwrap();
+    assert_eq!(open(folder.path()).read(2, 0..100, usize::MAX).unwrap(), entries(2, 1..51));
 }
