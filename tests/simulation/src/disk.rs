@@ -1,5 +1,5 @@
 //! A node's logs on a simulated device: requests are taken at once, written together, and answered once they are synced. A crash
-//! takes what was not; what was being written is there wholly or not at all.
+//! takes what was not; what was being written is there wholly or not at all. The device can also be full, hang or fail.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -13,6 +13,7 @@ use thermocline_shard::ReplicaId;
 use thermocline_shard::raft::{Durable, Logs};
 
 use crate::flaw::Flaw;
+use crate::hardware::INJECTED;
 use crate::observer::Observer;
 
 /// The logs of one node; outlives its processes.
@@ -30,6 +31,10 @@ struct Held {
     waiting: VecDeque<(ReplicaId, Change, Option<Durable>)>,
     /// When the write under way is done, and how many of those that wait are in it.
     writing: Option<(u64, usize)>,
+    is_full: bool,
+    is_hung: bool,
+    /// Until the next crash, as the real log store stops for good after a failed write.
+    has_failed: bool,
 }
 
 /// A log, as it is or as it was synced.
@@ -88,6 +93,9 @@ impl Disk {
     pub fn step(&self, now: u64, latency: u64) {
         let mut done = Vec::new();
         let mut held = self.held.lock();
+        if held.is_hung || held.has_failed {
+            return;
+        }
         if let Some((_, count)) = held.writing.filter(|(until, _)| *until <= now) {
             held.writing = None;
             for _ in 0..count {
@@ -104,6 +112,25 @@ impl Disk {
         done.into_iter().for_each(|answer| answer(Ok(())));
     }
 
+    /// A full device refuses entries, and still takes votes, truncations and purges.
+    pub fn set_full(&self, is_full: bool) {
+        self.held.lock().is_full = is_full;
+    }
+
+    /// A hung device takes requests, and completes none.
+    pub fn set_hung(&self, is_hung: bool) {
+        self.held.lock().is_hung = is_hung;
+    }
+
+    /// Fails all requests that wait, and all later ones. The write under way may still have reached the device.
+    pub fn fail(&self) {
+        let mut held = self.held.lock();
+        held.has_failed = true;
+        let answers: Vec<Durable> = held.waiting.iter_mut().filter_map(|(_, _, answer)| answer.take()).collect();
+        drop(held);
+        answers.into_iter().for_each(|answer| answer(Err(io::Error::other(INJECTED))));
+    }
+
     /// The process dies; with it what was not synced, but for the write under way, if that one was `lucky`.
     pub fn crash(&self, lucky: bool) {
         let mut held = self.held.lock();
@@ -112,6 +139,7 @@ impl Disk {
             held.synced.entry(replica).or_default().change(&change);
             self.observer.log_synced(replica, &change);
         }
+        held.has_failed = false;
         held.now = held.synced.clone();
         let now = held.now.keys().copied().collect::<Vec<_>>();
         drop(held);
@@ -120,6 +148,10 @@ impl Disk {
 
     fn submit(&self, replica: ReplicaId, change: Change, done: Durable) {
         let mut held = self.held.lock();
+        if held.has_failed {
+            drop(held);
+            return done(Err(io::Error::other(INJECTED)));
+        }
         held.now.entry(replica).or_default().change(&change);
         let early = match (self.flaw, &change) {
             (Some(Flaw::EntriesNotSynced), Change::Append(_)) => true,
@@ -144,7 +176,14 @@ impl Logs for Disk {
         false
     }
 
+    fn has_room(&self) -> bool {
+        !self.held.lock().is_full
+    }
+
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
+        if !self.has_room() {
+            return done(Err(io::ErrorKind::StorageFull.into()));
+        }
         let next = self.held.lock().now.get(&replica).and_then(Log::next);
         let fits = entries.first().is_none_or(|(first, _)| next.is_none_or(|next| next == *first));
         if !fits {
@@ -175,6 +214,9 @@ impl Logs for Disk {
 
     fn read(&self, replica: ReplicaId, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<(u64, Bytes)>> {
         let held = self.held.lock();
+        if held.has_failed {
+            return Err(io::Error::other(INJECTED));
+        }
         let Some(log) = held.now.get(&replica) else { return Ok(Vec::new()) };
         if range.start >= range.end {
             return Ok(Vec::new());

@@ -66,3 +66,27 @@ fn a_disk_that_answers_before_it_synced_loses_what_it_answered() {
     asked.disk.crash(false);
     assert_eq!(asked.disk.last_index(REPLICA), None);
 }
+
+#[test]
+fn a_hung_disk_answers_only_when_it_recovers() {
+    let asked = Asked::new(None);
+    asked.disk.set_hung(true);
+    asked.append(1);
+    (0..10).for_each(|now| asked.disk.step(now, 1));
+    assert_eq!(asked.answered(), 0);
+    asked.disk.set_hung(false);
+    (10..12).for_each(|now| asked.disk.step(now, 1));
+    assert_eq!(asked.answered(), 1);
+}
+
+#[test]
+fn a_full_or_failed_disk_refuses_entries_at_once_and_keeps_none() {
+    for fault in [|disk: &Disk| disk.set_full(true), Disk::fail] {
+        let asked = Asked::new(None);
+        fault(&asked.disk);
+        let (sender, outcome) = std::sync::mpsc::channel();
+        asked.disk.append(REPLICA, vec![(1, Bytes::new())], Box::new(move |done| sender.send(done).unwrap()));
+        assert!(outcome.try_recv().unwrap().is_err());
+        assert_eq!(asked.disk.last_index(REPLICA), None);
+    }
+}

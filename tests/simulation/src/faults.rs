@@ -20,7 +20,6 @@ enum Wrong {
     Cut(NodeId, NodeId),
     Storm,
     SlowDisk(NodeId),
-    Clock(NodeId),
 }
 
 /// How often what went wrong.
@@ -34,7 +33,7 @@ pub struct Wrongs {
     pub pauses: u32,
     /// Nodes that were cut off others, one way or both.
     pub cuts: u32,
-    /// Networks, devices and clocks that were bad for a while.
+    /// Networks and devices that were slow or lossy for a while.
     pub others: u32,
 }
 
@@ -192,13 +191,6 @@ impl Faults {
                 trace.note(now, &format!("the device of {hit} is slow"), &node.latency.to_be_bytes());
                 self.until(now, 500, 5000, Wrong::SlowDisk(hit));
             }
-            95.. => {
-                self.counts.others += 1;
-                let skew = self.chance.random_range(-3_600_000..3_600_000);
-                trace.note(now, &format!("the clock of {hit} is off by {skew} ms"), &[]);
-                node.set_skew(skew);
-                self.until(now, 500, 20_000, Wrong::Clock(hit));
-            }
             _ => {}
         }
         Ok(())
@@ -223,7 +215,7 @@ impl Faults {
         trace: &Trace,
     ) -> anyhow::Result<()> {
         trace.note(now, &format!("put right: {wrong:?}"), &[]);
-        let (Wrong::Down(of) | Wrong::Paused(of) | Wrong::SlowDisk(of) | Wrong::Clock(of)) = wrong else {
+        let (Wrong::Down(of) | Wrong::Paused(of) | Wrong::SlowDisk(of)) = wrong else {
             match wrong {
                 Wrong::Cut(from, to) => network.join(from, to),
                 _ => network.set_weather(self.fine),
@@ -235,7 +227,6 @@ impl Faults {
             Wrong::Down(_) if !node.runs() => node.start()?,
             Wrong::Paused(_) => node.resume(),
             Wrong::SlowDisk(_) => node.latency = 1,
-            Wrong::Clock(_) => node.set_skew(0),
             _ => {}
         }
         Ok(())

@@ -153,6 +153,7 @@ impl Node {
         self.paused = None;
         self.inbox.clear();
         self.disk.crash(lucky);
+        self.store.set_failed(false);
         self.network.crashed(self.id, tells);
     }
 

@@ -21,6 +21,8 @@ pub struct Plan {
     pub clients: u64,
     /// Clients that make transfers across shards.
     pub tellers: u64,
+    /// Whether a client takes leases. A shard that has applied one no longer logs plain writes, so some runs have none.
+    pub leases: bool,
     /// What a client waits between two calls, in milliseconds at most.
     pub pause: u64,
     /// The network where nothing is wrong with it.
@@ -49,6 +51,7 @@ impl Plan {
             trouble: seconds * 1000,
             flaw: None,
             tellers: 0,
+            leases: !seed.is_multiple_of(4),
             nodes: chance.random_range(4..=5),
             clients: chance.random_range(4..=8),
             pause: chance.random_range(20..=80),

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::faults::Wrongs;
+use crate::hardware::HardwareFaults;
 use crate::invariant::Violation;
 use crate::observer::Sights;
 use crate::operator::Asked;
@@ -38,6 +39,10 @@ pub struct Report {
     pub exchanges: usize,
     /// What went wrong.
     pub wrongs: Wrongs,
+    /// Faults of disks and clocks.
+    pub hardware: HardwareFaults,
+    /// Leases that were seen to expire.
+    pub expired: u64,
 }
 
 impl fmt::Display for Report {
@@ -58,6 +63,9 @@ impl fmt::Display for Report {
             asked.purges,
         )?;
         writeln!(formatter, "committed={} abandoned={}", self.transactions.0, self.transactions.1)?;
+        let HardwareFaults { full_disks, failed_disks, hung_disks, wrong_clocks } = self.hardware;
+        write!(formatter, "full-disks={full_disks} failed-disks={failed_disks} hung-disks={hung_disks} ")?;
+        writeln!(formatter, "wrong-clocks={wrong_clocks} expired={}", self.expired)?;
         write!(
             formatter,
             "kills={} power-losses={} pauses={} cuts={} others={}",

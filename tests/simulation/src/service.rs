@@ -15,6 +15,7 @@ use thermocline_shard::raft::message;
 use thermocline_shard::{NodeId, ReplicaId, ShardId};
 
 use crate::flaw::Flaw;
+use crate::invariant::Violation;
 use crate::message::{Answer, Call, Route};
 use crate::observer::Observer;
 use crate::store::Store;
@@ -91,6 +92,10 @@ impl Service {
 
     async fn append(&self, request: wire::AppendRequest) -> Result<Answer, Answer> {
         let resident = self.resident(ReplicaId(request.to))?;
+        if request.reverted {
+            let said = format!("the leader of replica {} takes its log for reverted", request.to);
+            self.observer.judge(Err(Violation::of("only a replica that has lost entries is fenced", said)));
+        }
         if let Some(vote) = message::known_sign(&request) {
             resident.replica().on_sign(&vote);
             return Ok(Answer::Done);

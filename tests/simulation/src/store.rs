@@ -1,15 +1,20 @@
 //! A node's data and records on a simulated device: what was applied survives the process; a power loss takes it back to what
-//! was synced, or to any moment since.
+//! was synced, or to any moment since. The device can also be full or fail.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
-use thermocline_engine::{ApplyEntry, CallerRecord, Effort, EngineError, KeyRange, LogicalHash, WriteOutcome};
+use thermocline_engine::{
+    ApplyEntry, CallerRecord, Effort, EngineError, KeyRange, LogicalHash, Mutation, RecordChange, WriteOutcome,
+};
+use thermocline_proto::v1::DetailedRecord;
 use thermocline_shard::NodeId;
 use thermocline_shard::machine::{Exported, ExportedData, HashDone, MemoryStore, RangeOf, ShardStore, StoredRecord};
 
 use crate::flaw::Flaw;
+use crate::hardware::INJECTED;
+use crate::leases::is_lease;
 use crate::observer::Observer;
 
 /// The store of one node; outlives its processes.
@@ -25,6 +30,8 @@ struct Held {
     synced: MemoryStore,
     /// What was applied since the last sync, in its order.
     since: Vec<Change>,
+    is_full: bool,
+    has_failed: bool,
 }
 
 struct Change {
@@ -36,6 +43,11 @@ impl Change {
     fn make(&self, store: &MemoryStore) -> Result<(), EngineError> {
         store.apply(&self.entries, &mut |_| self.records.clone()).map(drop)
     }
+}
+
+/// An error if the device has the fault.
+fn refuse_if(has_fault: bool) -> Result<(), EngineError> {
+    if has_fault { Err(EngineError::StorageFailed { reason: INJECTED.to_owned() }) } else { Ok(()) }
 }
 
 impl Held {
@@ -52,8 +64,24 @@ impl Held {
 impl Store {
     /// An empty one.
     pub fn new(node: NodeId, observer: Arc<Observer>, flaw: Option<Flaw>) -> Self {
-        let held = Held { now: MemoryStore::default(), synced: MemoryStore::default(), since: Vec::new() };
+        let held = Held {
+            now: MemoryStore::default(),
+            synced: MemoryStore::default(),
+            since: Vec::new(),
+            is_full: false,
+            has_failed: false,
+        };
         Self { node, held: Mutex::new(held), observer, flaw }
+    }
+
+    /// A full device refuses writes, and still syncs.
+    pub fn set_full(&self, is_full: bool) {
+        self.held.lock().is_full = is_full;
+    }
+
+    /// A failed device refuses writes and syncs.
+    pub fn set_failed(&self, has_failed: bool) {
+        self.held.lock().has_failed = has_failed;
     }
 
     /// The changes that a power loss may take, now.
@@ -98,6 +126,7 @@ impl ShardStore for Store {
         records: &mut dyn FnMut(&[WriteOutcome]) -> Vec<CallerRecord>,
     ) -> Result<Vec<WriteOutcome>, EngineError> {
         let mut held = self.held.lock();
+        refuse_if(held.is_full || held.has_failed)?;
         let mut written = Vec::new();
         let outcomes = held.now.apply(entries, &mut |outcomes| {
             written = records(outcomes);
@@ -107,6 +136,31 @@ impl ShardStore for Store {
         drop(held);
         self.observer.applied(self.node, &written);
         Ok(outcomes)
+    }
+
+    // A store in memory has no attributes, so a lease's value begins with its expiry. Snapshots and hashes then cover it.
+    fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<(), EngineError> {
+        let entry = |change: &RecordChange| {
+            let (key, attributes) = (change.key.clone(), change.attributes);
+            let mutation = match &change.value {
+                Some(value) if is_lease(&key) => {
+                    Mutation::Put { key, value: [&attributes.expires_at_ms.to_be_bytes()[..], value].concat().into() }
+                }
+                Some(value) => Mutation::Put { key, value: value.clone() },
+                None => Mutation::Delete { key },
+            };
+            let version = if attributes.visible_version == 0 { change.version } else { attributes.visible_version };
+            ApplyEntry { version, conditions: Vec::new(), mutations: vec![mutation] }
+        };
+        self.apply(&changes.iter().map(entry).collect::<Vec<_>>(), &mut |_| records.to_vec()).map(drop)
+    }
+
+    fn peek(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        let mut found = self.held.lock().now.peek(key)?;
+        if let Some(lease) = found.as_mut().filter(|_| is_lease(key)) {
+            lease.expires_at_ms = lease.value.get_u64();
+        }
+        Ok(found)
     }
 
     fn records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
@@ -132,6 +186,7 @@ impl ShardStore for Store {
 
     fn install(&self, range: &KeyRange, data: &ExportedData, records: &[CallerRecord]) -> Result<(), EngineError> {
         let mut held = self.held.lock();
+        refuse_if(held.is_full || held.has_failed)?;
         let mut synced = held.sync()?;
         held.now.install(range, data, records)?;
         held.synced.install(range, data, records)?;
@@ -143,6 +198,7 @@ impl ShardStore for Store {
     }
 
     fn sync(&self) -> Result<(), EngineError> {
+        refuse_if(self.held.lock().has_failed)?;
         if self.flaw == Some(Flaw::StateNotSynced) {
             return Ok(());
         }

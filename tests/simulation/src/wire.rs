@@ -120,6 +120,10 @@ impl Transport for Wire {
         true
     }
 
+    fn fence(&self, to: ReplicaId, member: Member, vote: &Vote) {
+        self.network.tell(self.from, member.node, Call::Append(message::fence(to, vote)));
+    }
+
     async fn vote(
         &self,
         to: ReplicaId,

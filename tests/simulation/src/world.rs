@@ -17,7 +17,9 @@ use crate::bank::Bank;
 use crate::clients::{CLIENTS, Client, History};
 use crate::dispatch::Dispatcher;
 use crate::faults::Faults;
+use crate::hardware::{Hardware, INJECTED};
 use crate::invariant::{Held, Outcome, Violation, linearizable};
+use crate::leases::Leases;
 use crate::network::{Body, Network, Packet};
 use crate::node::{Node, paused_runtime};
 use crate::observer::Observer;
@@ -46,10 +48,12 @@ pub struct World {
     clients: Runtime,
     history: Arc<History>,
     bank: Arc<Bank>,
+    leases: Arc<Leases>,
     network: Arc<Network>,
     observer: Arc<Observer>,
     trace: Arc<Trace>,
     faults: Faults,
+    hardware: Hardware,
     operator: Operator,
     folder: PathBuf,
     /// Jobs that were seen to be done.
@@ -81,10 +85,12 @@ impl World {
             clients: paused_runtime()?,
             history: Arc::default(),
             bank: Arc::default(),
+            leases: Arc::default(),
             network: Arc::clone(&network),
             observer,
             trace,
             faults: Faults::new(&plan, u64::MAX),
+            hardware: Hardware::new(plan.seed),
             operator: Operator::new(&plan),
             folder,
             done: BTreeMap::new(),
@@ -111,9 +117,11 @@ impl World {
             };
             let (faults, nodes) = (&mut self.faults, &mut self.nodes);
             faults.step(self.now, nodes, &self.network, &led, &self.trace).map_err(|error| broken(&error))?;
+            self.hardware.step(self.now, nodes, &self.trace).map_err(|error| broken(&error))?;
             self.operator.step(self.now, &self.nodes, &self.trace);
             self.step()?;
         }
+        self.hardware.end(self.now, &mut self.nodes, &self.trace).map_err(|error| broken(&error))?;
         self.faults.end(self.now, &mut self.nodes, &self.network, &self.trace).map_err(|error| broken(&error))?;
         self.come_to_rest()?;
         self.read_all()?;
@@ -143,6 +151,11 @@ impl World {
             let shards = Dispatcher::new(CLIENTS, nodes.clone(), Arc::clone(&self.network));
             self.clients
                 .spawn(Arc::clone(&self.bank).teller(shards, generator(self.plan.seed, &format!("teller {number}"))));
+        }
+        if self.plan.leases {
+            let shards = Dispatcher::new(CLIENTS, nodes, Arc::clone(&self.network));
+            let chance = generator(self.plan.seed, "leases");
+            self.clients.spawn(Arc::clone(&self.leases).run(shards, Arc::clone(&self.observer), chance));
         }
         self.until("the first node opens", GROWN, |world| {
             let host = world.nodes.get(&FIRST_NODE)?.host()?;
@@ -226,7 +239,8 @@ impl World {
                     self.observer.leads(resident.shard(), group.term, group.replica, node.boots());
                 }
             }
-            if let Some((replica, shard, reason)) = host.failed().into_iter().next() {
+            if let Some((replica, shard, reason)) = host.failed().into_iter().find(|(.., why)| !why.contains(INJECTED))
+            {
                 let said = format!("{replica} of {shard} on {} does not start: {reason}", node.id);
                 self.observer.judge(Err(Violation::of("a replica starts from what it wrote", said)));
             }
@@ -242,6 +256,7 @@ impl World {
     /// All changes of members end, and all replicas have everything.
     fn come_to_rest(&mut self) -> Held {
         self.bank.close();
+        self.leases.close();
         // As long as clients write, near is enough.
         self.rest(50)?;
         self.history.stop();
@@ -405,6 +420,8 @@ impl World {
             done: self.done.len(),
             exchanges: self.done.values().filter(|kind| matches!(kind, JobKind::Exchange { .. })).count(),
             wrongs: self.faults.counts(),
+            hardware: self.hardware.counts(),
+            expired: self.leases.expired(),
         }
     }
 }

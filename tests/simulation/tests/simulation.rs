@@ -8,7 +8,7 @@ use thermocline_simulation_tests::Flaw;
 
 /// Simulated seconds during which things go wrong.
 const SECONDS: u64 = 25;
-/// The fixed seeds. The first three together have every kind of fault and change, and `SIMULATION_FIXED_SEEDS` runs more.
+/// The fixed seeds. Three of them run at least, or as many as `SIMULATION_FIXED_SEEDS` says.
 const FIXED: [u64; 10] = [4, 5, 19, 2, 6, 7, 9, 10, 20, 26];
 
 /// What a run printed.
@@ -73,39 +73,45 @@ fn a_seed_replays_to_the_same_trace_in_every_process() {
     assert_ne!(first.hash(), Run::of(8, seconds, None, &[]).hash(), "another seed is another run");
 }
 
+fn total(runs: &[Run], figure: &str) -> u64 {
+    runs.iter().map(|run| run.figure(figure)).sum()
+}
+
+/// Runs the first fixed seeds, and further ones until each figure has reached its minimum. Any change to the replicas changes
+/// what a seed does.
+fn run_until_covered(minimums: &[(&str, u64)], run: impl Fn(u64) -> Run) -> Vec<Run> {
+    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
+    let lacking = |runs: &[Run]| minimums.iter().find(|(figure, least)| total(runs, figure) < *least);
+    let mut runs = Vec::new();
+    for seed in FIXED {
+        if runs.len() >= count && lacking(&runs).is_none() {
+            break;
+        }
+        runs.push(run(seed));
+    }
+    assert_eq!(lacking(&runs), None, "the fixed seeds have too few of this");
+    runs
+}
+
 #[test]
 fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
-    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
-    let runs: Vec<Run> = FIXED.iter().take(count).map(|seed| holds(*seed, SECONDS)).collect();
-    let all = |figure: &str| runs.iter().map(|run| run.figure(figure)).sum::<u64>();
+    let changes = ["splits", "merges", "done", "exchanges", "snapshots", "transfers", "purges", "expired"];
+    let faults =
+        ["kills", "power-losses", "pauses", "cuts", "full-disks", "failed-disks", "hung-disks", "wrong-clocks"];
+    let minimums: Vec<_> = changes.into_iter().chain(faults).map(|figure| (figure, 2)).collect();
+    let runs = run_until_covered(&minimums, |seed| holds(seed, SECONDS));
     // How much of a run its faults leave is up to the seed; together they must have left more.
-    assert!(all("answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");
-    for figure in [
-        "splits",
-        "merges",
-        "done",
-        "exchanges",
-        "snapshots",
-        "transfers",
-        "kills",
-        "power-losses",
-        "pauses",
-        "cuts",
-        "purges",
-    ] {
-        assert!(all(figure) >= 2, "the fixed seeds have too few of {figure}");
-    }
+    assert!(total(&runs, "answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");
 }
 
 #[test]
 fn transfers_across_shards_keep_the_total_and_leave_no_lock() {
-    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
-    let runs: Vec<Run> = FIXED.iter().take(count).map(|seed| Run::with_tellers(4, *seed, SECONDS, None, &[])).collect();
-    runs.iter().for_each(|run| assert_eq!(run.status, 0, "{}", run.said));
-    for (figure, least) in [("committed", 100), ("abandoned", 5), ("splits", 2), ("done", 7), ("kills", 1), ("cuts", 1)]
-    {
-        assert!(runs.iter().map(|run| run.figure(figure)).sum::<u64>() >= least, "too few of {figure}");
-    }
+    let minimums = [("committed", 100), ("abandoned", 5), ("splits", 2), ("done", 7), ("kills", 1), ("cuts", 1)];
+    run_until_covered(&minimums, |seed| {
+        let run = Run::with_tellers(4, seed, SECONDS, None, &[]);
+        assert_eq!(run.status, 0, "{}", run.said);
+        run
+    });
 }
 
 /// `SIMULATION_SEED` replays one, `SIMULATION_SEEDS` tries so many new ones. None without either.
