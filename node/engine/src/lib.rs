@@ -52,10 +52,12 @@ mod mover;
 mod options;
 mod placement;
 mod prefetch;
+mod quarantine;
 mod range;
 mod read;
 mod replica;
 mod rocks;
+mod scrub;
 mod space;
 mod spread;
 mod stats;
@@ -80,6 +82,7 @@ pub use limits::{
 pub use loss::Loss;
 pub use mover::{Backlog, Cancel, HintCursor, MoveReason, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
+pub use quarantine::LostRange;
 pub use range::KeyRange;
 pub use read::held::{HeldSnapshot, RangeSnapshot};
 pub use read::point::Record;
@@ -90,6 +93,7 @@ pub use replica::{
     ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash,
     RecordChange, StagedExport, TieredPage, TieredRecord, WriteObserver, checksum,
 };
+pub use scrub::{FileDamage, SstFile};
 pub use stats::{
     CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveTotal, TierReport,
 };

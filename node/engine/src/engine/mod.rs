@@ -37,12 +37,14 @@ use crate::lease::{Fences, Leases};
 use crate::mover::{Bucket, MoverControl};
 use crate::placement::Placement;
 use crate::prefetch::Prefetch;
+use crate::quarantine::Quarantine;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
 use crate::replica::ObserverSlot;
 use crate::rocks::Database;
+use crate::scrub::ScrubState;
 use crate::space::Space;
 use crate::stats::Stats;
 use crate::temperature::Temperature;
@@ -78,6 +80,8 @@ pub(crate) struct Inner {
     pub(crate) held_ranges: HeldRanges,
     pub(crate) leases: Arc<Leases>,
     pub(crate) fences: Fences,
+    pub(crate) quarantine: Quarantine,
+    pub(crate) scrub: ScrubState,
     pub(crate) space: Space,
     pub(crate) stats: Stats,
     pub(crate) heat: Temperature,

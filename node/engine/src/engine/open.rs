@@ -22,12 +22,14 @@ use crate::mover::{Bucket, MoverControl, chunk_bytes, forget_swept};
 use crate::options::EngineOptions;
 use crate::placement::Placement;
 use crate::prefetch::Prefetch;
+use crate::quarantine::Quarantine;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
 use crate::replica::ObserverSlot;
 use crate::rocks::{Database, Opened, Opening, TierHandle};
+use crate::scrub::{ScrubState, correct_named_file};
 use crate::space::{Space, Watched};
 use crate::stats::Stats;
 use crate::temperature::Temperature;
@@ -156,15 +158,22 @@ fn open_inner(
         StoreIdentity { tiers: tiers.iter().map(|(i, _)| i.clone()).chain(leaving.clone()).collect(), ..store };
     identity::write(&root.identity(), &with_leaving)?;
 
-    let opened = Database::open(Opening {
-        options,
-        jobs,
-        database: root.database(),
-        wal: root.wal(),
-        mark: root.mark(),
-        tiers: handles,
-        leaving: leaving_handles,
-    });
+    let opened = loop {
+        let opened = Database::open(Opening {
+            options,
+            jobs,
+            database: root.database(),
+            wal: root.wal(),
+            mark: root.mark(),
+            tiers: handles.clone(),
+            leaving: leaving_handles.clone(),
+        });
+        let directories = handles.iter().map(|tier| tier.data.clone()).chain([root.database()]);
+        let Err(EngineError::Rocks { source, .. }) = &opened else { break opened };
+        if !correct_named_file(source, directories) {
+            break opened;
+        }
+    };
     let Opened { database, occupied, lost } = opened.map_err(|error| in_use(error, &root))?;
     if let Some(lost) = lost {
         let (synced, found) = (lost.synced, lost.found);
@@ -209,6 +218,8 @@ fn open_inner(
     Ok(Inner {
         versions: Versions::open(&database)?,
         leases: Leases::open(&database)?,
+        quarantine: Quarantine::open(&database)?,
+        scrub: ScrubState::default(),
         database,
         tiers: states,
         stripes: Stripes::new(),

@@ -4,6 +4,7 @@
 //! 0x01                       the store's tiers, JSON (identity::StoreIdentity)
 //! 0x02                       version ceiling, 8 bytes big-endian
 //! 0x03                       lease generation, 8 bytes big-endian
+//! 0x04                       the lost ranges, JSON (quarantine::Entry)
 //! 0x04 generation (8, BE)    journal entry, JSON (mover::journal::JournalEntry)
 //! 0x05                       heat, in stores from before it was a file of its own
 //! 0x06                       the last tier that has no tombstones, its id, 8 bytes big-endian
@@ -20,6 +21,8 @@ pub(crate) const VERSION_CEILING: &[u8] = &[0x02];
 pub(crate) const LEASE_GENERATION: &[u8] = &[0x03];
 /// What a journal entry's key begins with.
 pub(crate) const JOURNAL: u8 = 0x04;
+/// The lost ranges, while there are any. Releases that would ignore them take this for a corrupt journal entry, and refuse to open.
+pub(crate) const QUARANTINE: &[u8] = &[JOURNAL];
 /// Where the heat was before it was a file of its own; taken from there once.
 pub(crate) const HEAT: &[u8] = &[0x05];
 /// The tier that was the last one when it was last looked through for tombstones: it has none.

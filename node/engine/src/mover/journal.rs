@@ -109,7 +109,7 @@ impl Inner {
 
     fn journal_entries(&self) -> Result<Vec<(Vec<u8>, JournalEntry)>> {
         let mut iterator = self.database.raw().raw_iterator_cf(self.database.meta());
-        iterator.seek([meta::JOURNAL]);
+        iterator.seek(meta::journal(0));
         let mut entries = Vec::new();
         while let (Some(key), Some(value)) = (iterator.key(), iterator.value()) {
             if key.first() != Some(&meta::JOURNAL) {

@@ -3,8 +3,11 @@
 use rocksdb::DBRawIteratorWithThreadMode;
 
 use crate::format::attributes::Attributes;
+use crate::format::keys;
 use crate::format::record::{self, RecordError, RecordKind, RecordRef};
 use crate::guard::Guard;
+use crate::quarantine::{LostRange, QuarantineView};
+use crate::range::KeyRange;
 
 type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
 
@@ -14,6 +17,34 @@ pub(crate) struct TierMerge<'a> {
     reverse: bool,
     /// The last key passed: says where an unreadable block is.
     near: Vec<u8>,
+    barrier: Barrier<'a>,
+}
+
+/// Stops a merge at the first lost range on its way.
+pub(super) struct Barrier<'a> {
+    quarantine: QuarantineView<'a>,
+    range: KeyRange,
+    generation: usize,
+    first: Option<LostRange>,
+}
+
+impl<'a> Barrier<'a> {
+    pub(super) fn new(quarantine: QuarantineView<'a>, range: &KeyRange, reverse: bool) -> Self {
+        let generation = quarantine.generation();
+        Self { generation, first: quarantine.first_in(range, reverse), quarantine, range: range.clone() }
+    }
+
+    /// Fails if a merge reaches a lost range on its way to a data key, or else to its end.
+    fn pass(&mut self, data_key: Option<&[u8]>, reverse: bool) -> Result<(), MergeError> {
+        if self.generation != self.quarantine.generation() {
+            *self = Self::new(self.quarantine.clone(), &self.range, reverse);
+        }
+        let Some(lost) = &self.first else { return Ok(()) };
+        let is_before = data_key.and_then(keys::decode).is_some_and(|key| {
+            if reverse { lost.range.end().is_some_and(|end| end <= key) } else { key < lost.range.start() }
+        });
+        if is_before { Ok(()) } else { Err(MergeError::Lost(Box::new(lost.clone()))) }
+    }
 }
 
 /// What the merge stands on.
@@ -41,11 +72,12 @@ pub(crate) enum MergeError {
         data_key: Vec<u8>,
         source: RecordError,
     },
+    Lost(Box<LostRange>),
 }
 
 impl<'a> TierMerge<'a> {
     /// Over iterators whose bounds are set; seeks them to their beginning.
-    pub(crate) fn new(mut iterators: Vec<RawIterator<'a>>, reverse: bool) -> Self {
+    pub(super) fn new(mut iterators: Vec<RawIterator<'a>>, reverse: bool, barrier: Barrier<'a>) -> Self {
         for iterator in &mut iterators {
             if reverse {
                 iterator.seek_to_last();
@@ -53,7 +85,7 @@ impl<'a> TierMerge<'a> {
                 iterator.seek_to_first();
             }
         }
-        Self { iterators, reverse, near: Vec::new() }
+        Self { iterators, reverse, near: Vec::new(), barrier }
     }
 
     /// The next record in order, tombstones included.
@@ -69,10 +101,9 @@ impl<'a> TierMerge<'a> {
         &mut self,
         take: impl FnOnce(&[u8], RecordRef<'_>, usize) -> T,
     ) -> Result<Option<T>, MergeError> {
-        let Some(tier) = self.winner()? else {
-            return Ok(None);
-        };
-        let Some((key, value)) = self.iterators[tier].item() else {
+        let next = self.winner()?.and_then(|tier| Some((tier, self.iterators[tier].item()?)));
+        self.barrier.pass(next.map(|(_, (key, _))| key), self.reverse)?;
+        let Some((tier, (key, value))) = next else {
             return Ok(None);
         };
         let record =

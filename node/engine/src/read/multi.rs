@@ -101,6 +101,7 @@ impl Inner {
                 false
             }
         });
+        let quarantine = self.quarantine.view();
         for tier in 0..self.database.tier_count() {
             if wanted.is_empty() {
                 break;
@@ -111,11 +112,15 @@ impl Inner {
             for want in wanted {
                 match found.next().flatten() {
                     None => left.push(want),
-                    Some(found) => answers.push((want.position, self.answer(&want, found))),
+                    Some(found) => {
+                        quarantine.check(want.key(), Some(found.version))?;
+                        answers.push((want.position, self.answer(&want, found)));
+                    }
                 }
             }
             wanted = left;
         }
+        wanted.iter().try_for_each(|want| quarantine.check(want.key(), None))?;
         answers.extend(wanted.into_iter().map(|want| (want.position, None)));
         Ok(answers)
     }

@@ -103,13 +103,13 @@ impl Inner {
             let (version, value) = (queued.version, queued.value.unwrap_or_default());
             return Ok(Some(Found { tier: 0, kind, version, attributes: Attributes::NONE, value }));
         }
-        let data_key = keys::encode(key);
+        let (data_key, quarantine) = (keys::encode(key), self.quarantine.view());
         for tier in 0..self.database.tier_count() {
             if let Some(found) = self.find_in_tier(tier, key, &data_key, count)? {
-                return Ok(Some(found));
+                return quarantine.check(key, Some(found.version)).map(|()| Some(found));
             }
         }
-        Ok(None)
+        quarantine.check(key, None).map(|()| None)
     }
 
     /// The record of a key in one tier.
@@ -169,6 +169,7 @@ impl Inner {
     }
 
     pub(crate) fn corrupt(&self, tier: usize, key: &[u8], detail: String) -> EngineError {
+        self.scrub.suspect(&detail);
         EngineError::Corrupt { tier: self.tiers[tier].name().to_owned(), key: printable_key(key), detail }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocksdb::{ReadOptions, SnapshotWithThreadMode};
 
-use super::merge::{MergeError, TierMerge};
+use super::merge::{Barrier, MergeError, TierMerge};
 use super::point::Record;
 use super::slab::Slab;
 use crate::engine::Inner;
@@ -20,6 +20,7 @@ use crate::format::record::{RecordKind, RecordRef, decode};
 use crate::guard::Guard;
 use crate::limits::READAHEAD_BYTES;
 use crate::mover::Cancel;
+use crate::quarantine::QuarantineView;
 use crate::range::KeyRange;
 use crate::replica::{Effort, ExportManifest, LogicalHash};
 
@@ -61,6 +62,7 @@ pub(crate) enum Reach {
 /// The store as it was at one moment.
 pub struct Snapshot<'a> {
     inner: &'a Inner,
+    quarantine: QuarantineView<'a>,
     snapshot: SnapshotWithThreadMode<'a, rocksdb::DB>,
     taken: Duration,
 }
@@ -86,6 +88,7 @@ impl Inner {
         self.buffered.flush(&self.database)?;
         Ok(Snapshot {
             inner: self,
+            quarantine: self.quarantine.view(),
             snapshot: self.database.raw().snapshot(),
             taken: self.environment.clock.monotonic(),
         })
@@ -100,6 +103,7 @@ impl Inner {
                 let key = keys::decode(&data_key).unwrap_or(&data_key);
                 self.corrupt(tier, key, source.to_string())
             }
+            MergeError::Lost(lost) => lost.error_at(lost.range.start()),
         }
     }
 }
@@ -119,11 +123,12 @@ impl<'a> Snapshot<'a> {
             if let Some(bytes) = found {
                 let RecordRef { kind, version, attributes, payload } =
                     decode(&bytes).map_err(|error| self.inner.corrupt(tier, key, error.to_string()))?;
+                self.quarantine.check(key, Some(version))?;
                 return Ok((kind != RecordKind::Tombstone)
                     .then(|| Record::of_stored(Bytes::copy_from_slice(payload), version, attributes)));
             }
         }
-        Ok(None)
+        self.quarantine.check(key, None).map(|()| None)
     }
 
     /// The records of a range as they were.
@@ -211,7 +216,7 @@ impl<'a> Snapshot<'a> {
                 self.inner.database.raw().raw_iterator_cf_opt(self.inner.database.tier(tier), read)
             }
         });
-        TierMerge::new(iterators.collect(), reverse)
+        TierMerge::new(iterators.collect(), reverse, Barrier::new(self.quarantine.clone(), range, reverse))
     }
 }
 

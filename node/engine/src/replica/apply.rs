@@ -91,6 +91,8 @@ impl Inner {
         self.versions.observe(&self.database, highest)?;
         self.database.write(&rocks, &self.database.wal, "apply replicated entries")?;
         drop(writer);
+        let deleted = own.iter().filter(|(_, version)| version.is_none());
+        self.quarantine.note_deleted(&self.database, deleted.map(|(key, _)| *key));
         self.settle(durability)?;
         self.count(entries, &outcomes, timer);
         Ok(outcomes)

@@ -74,6 +74,8 @@ impl Inner {
         self.versions.observe(&self.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
         self.database.write(&batch, &self.database.wal, "apply replicated changes")?;
         drop(writer);
+        let deletes = changes.iter().filter(|change| change.value.is_none());
+        self.quarantine.note_deleted(&self.database, deletes.map(|change| &change.key[..]));
         self.report_changes(changes, timer);
         Ok(())
     }

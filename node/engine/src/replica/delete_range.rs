@@ -36,6 +36,7 @@ impl Inner {
         let no_checkpoint = self.tier_capture.lock();
         self.leases.without_movers(range, || self.write_range_tombstones(range, records))?;
         drop(no_checkpoint);
+        self.quarantine.lift(&self.database, range);
         self.stats.wrote(timer, true, &self.environment);
         self.observer.replaced(range);
         Ok(())

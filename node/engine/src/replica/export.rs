@@ -56,9 +56,12 @@ impl Export {
     /// Begins to export what a range held.
     ///
     /// # Errors
-    /// When its size cannot be estimated.
+    /// When its size cannot be estimated, or it has lost records.
     pub fn begin(snapshot: RangeSnapshot) -> Result<Box<Self>> {
         let (inner, range) = (snapshot.inner(), snapshot.range());
+        if let Some(lost) = inner.quarantine.view().first_in(range, false) {
+            return Err(lost.error_at(lost.range.start()));
+        }
         let (packing, estimated_bytes) = (Packing::new(inner, range.clone()), inner.range_size(range)?.bytes());
         Ok(Box::new(Self { source: Source::new(snapshot, |_| None), packing, estimated_bytes }))
     }

@@ -67,6 +67,7 @@ impl Inner {
             Ok(()) => {
                 drop(fence);
                 self.fences.lift(lease.range());
+                self.quarantine.lift(&self.database, lease.range());
                 self.observer.replaced(lease.range());
                 Ok(())
             }

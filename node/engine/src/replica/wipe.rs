@@ -23,6 +23,7 @@ impl Inner {
         if wiped.is_ok() {
             drop(fence);
             self.fences.lift(lease.range());
+            self.quarantine.lift(&self.database, lease.range());
             // Bytes that a dropped range hides count as used: a node that gave its shards away would give away more and more.
             (0..self.database.tier_count()).try_for_each(|tier| self.compact(tier, lease.range()))
         } else {

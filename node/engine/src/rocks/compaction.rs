@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, Options};
@@ -44,6 +44,11 @@ impl ManualCompactions {
     /// Installs the filter in the options of the tier's column family.
     pub(super) fn install(&self, options: &mut Options) {
         options.set_compaction_filter_factory(Factory(Arc::clone(&self.purged)));
+    }
+
+    /// Keeps purges out. `None` while one runs.
+    pub(super) fn try_share(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        self.running.try_read()
     }
 }
 

@@ -91,7 +91,17 @@ fn table_file(detail: &str) -> Option<String> {
     (!name.is_empty()).then(|| format!("{name}.sst"))
 }
 
+/// The number of the table file that an error names last.
+pub(crate) fn file_number_in(detail: &str) -> Option<u64> {
+    table_file(detail)?.strip_suffix(".sst")?.parse().ok()
+}
+
 impl Database {
+    /// The numbers of the files that compactions could not read.
+    pub(crate) fn uncompactable_files(&self) -> Vec<u64> {
+        self.events.damage.files.lock().keys().filter_map(|(_, name)| file_number_in(name.as_deref()?)).collect()
+    }
+
     /// What compactions of a tier could not read; `None`: they go on.
     pub(crate) fn damage(&self, tier: usize) -> Option<String> {
         self.events.damage.of(self.tier_name(tier))

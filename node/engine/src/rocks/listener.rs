@@ -91,7 +91,7 @@ impl EventListener for Listener {
         match info.status() {
             Ok(()) => self.0.compacted(&family, info),
             Err(error) if is_unreadable(&error) && self.0.damage.note(&family, error.as_ref()) => {
-                tracing::error!(%error, "a compaction found corrupt blocks; restore that range or replace the device");
+                tracing::error!(%error, "a compaction found corrupt blocks");
             }
             Err(_) => {}
         }

@@ -18,6 +18,7 @@ mod obsolete;
 mod record_set;
 mod retuning;
 mod shape;
+mod sst_files;
 mod synced;
 mod table_file;
 mod table_stream;
@@ -25,7 +26,7 @@ mod tuning;
 
 pub(crate) use batching::{BATCHED_LEVEL0_FILES, Compactions};
 pub(crate) use compaction::Purge;
-pub(crate) use damage::is_unreadable;
+pub(crate) use damage::{file_number_in, is_unreadable};
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
 pub(crate) use files::{FileFacts, last_level};
 pub(crate) use listener::is_out_of_space;

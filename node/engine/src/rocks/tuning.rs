@@ -83,6 +83,8 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32, job
     // Off, RocksDB would pass over damage in more places. That a compaction over damaged blocks must not stop all writes
     // is the listener's doing; that recovery ends in silence at a damaged record of the log, that of `synced`.
     rocks.set_paranoid_checks(true);
+    // A file whose corrupt blocks the scrub has emptied has fewer records than its properties say, and must still compact.
+    rocks.set_compaction_verify_record_count(false);
     rocks.set_avoid_unnecessary_blocking_io(true);
     rocks.enable_statistics();
     // Its tickers. What its timers would tell is in our own latencies; they read the clock twice in each operation.

@@ -1,0 +1,56 @@
+//! The live SST files one by one, for the scrub.
+
+use std::path::Path;
+
+use rocksdb::{CompactionOptions, LiveFile};
+
+use super::damage::file_number_in;
+use super::database::{Database, META};
+use crate::error::{EngineError, Result, RocksContext};
+use crate::format::keys;
+use crate::range::KeyRange;
+use crate::scrub::SstFile;
+
+impl Database {
+    /// By ascending number.
+    pub(crate) fn sst_files(&self) -> Result<Vec<SstFile>> {
+        let live = self.raw().live_files().attempting("list the table files")?;
+        let mut files: Vec<SstFile> = live.iter().filter_map(|file| self.sst_file(file)).collect();
+        files.sort_unstable_by_key(|file| file.number);
+        Ok(files)
+    }
+
+    fn sst_file(&self, file: &LiveFile) -> Option<SstFile> {
+        let tier = (0..self.tier_count()).find(|tier| self.tier_name(*tier) == file.column_family_name);
+        if tier.is_none() && file.column_family_name != META {
+            return None;
+        }
+        let start = file.start_key.as_deref().and_then(keys::decode).unwrap_or_default();
+        // A range deletion may end beyond all keys.
+        let end = file.end_key.as_deref().and_then(keys::decode).map(|last| [last, &[0]].concat());
+        Some(SstFile {
+            number: file_number_in(&file.name)?,
+            path: Path::new(&file.directory).join(file.name.trim_start_matches('/')),
+            bytes: file.size as u64,
+            range: tier.and_then(|_| KeyRange::new(start, end.unwrap_or_default())),
+            tier,
+            level: file.level,
+        })
+    }
+
+    /// Compacts a file into its own level, so that no other level is read.
+    pub(crate) fn rewrite_file(&self, file: &SstFile) -> Result<()> {
+        let purging = || EngineError::RangeHeld { holder: "an eviction".to_owned() };
+        let _shared = file.tier.map(|tier| self.manual[tier].try_share().ok_or_else(purging)).transpose()?;
+        let (family, name) =
+            file.tier.map_or_else(|| (self.meta(), META), |tier| (self.tier(tier), self.tier_name(tier)));
+        let mut options = CompactionOptions::default();
+        options.unset_compression();
+        let compacted = self.raw().compact_files_cf(family, &options, [&format!("{:06}.sst", file.number)], file.level);
+        // RocksDB tells its listeners nothing of this compaction.
+        if let Some(job) = compacted.attempting("rewrite a damaged file")?.job_info {
+            self.events.compacted(name, job.info());
+        }
+        Ok(())
+    }
+}
