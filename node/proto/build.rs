@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/v1/backup.proto",
         "thermocline/v1/edge.proto",
         "thermocline/v1/records.proto",
+        "thermocline/v1/scrub.proto",
         "thermocline/v1/security.proto",
         "thermocline/v1/transfer.proto",
         "thermocline/authority/v1/authority.proto",
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/replica/v1/log.proto",
         "thermocline/replica/v1/operations.proto",
         "thermocline/replica/v1/redis.proto",
+        "thermocline/replica/v1/repair.proto",
         "thermocline/replica/v1/replicas.proto",
     ];
     println!("cargo::rerun-if-changed=proto");

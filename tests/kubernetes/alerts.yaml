@@ -17,6 +17,9 @@ tests:
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+0.1x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '7x60'}
       - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-0"}', values: '7x60'}
+      - {series: 'thermocline_corrupt_files_total{namespace="a",cluster="demo",node="main-0"}', values: '1x60'}
+      - {series: 'thermocline_replicas_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x44 1x15'}
+      - {series: 'thermocline_files_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x60'}
       - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '5x60'}
       - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '2x60'}
       - {series: 'thermocline_operator_leader{pod="one"}', values: '1x60'}
@@ -29,6 +32,8 @@ tests:
       - {<<: *quiet, alertname: ThermoclineWritesRefused}
       - {<<: *quiet, alertname: ThermoclineTiersFull}
       - {<<: *quiet, alertname: ThermoclineTierDamaged}
+      - {<<: *quiet, alertname: ThermoclineDamageRemains}
+      - {<<: *quiet, alertname: ThermoclineCorruptionFound}
       - {<<: *quiet, alertname: ThermoclineNodesMissing}
       - {<<: *quiet, alertname: ThermoclineStoreNotReady}
       - {<<: *quiet, alertname: ThermoclineReplicaFailed}
@@ -47,6 +52,9 @@ tests:
       - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-1"}', values: '1x60'}
       - {series: 'thermocline_tier_under_reserve{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
       - {series: 'thermocline_tier_damaged{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
+      - {series: 'thermocline_corrupt_files_total{namespace="a",cluster="demo",node="main-0"}', values: '0x20 1x40'}
+      - {series: 'thermocline_replicas_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x20 1x40'}
+      - {series: 'thermocline_files_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x60'}
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="wanted",pod="one"}', values: '3x60'}
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="serving",pod="one"}', values: '2x60'}
       - {series: 'thermocline_cluster_ready{namespace="a",cluster="demo"}', values: '0x60'}
@@ -87,6 +95,16 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, tier: hot, severity: critical}
             exp_annotations: {summary: 'a/main-0: tier hot has unreadable files', runbook_url: docs/runbooks.md#thermoclinetierdamaged}
+      - eval_time: 50m
+        alertname: ThermoclineDamageRemains
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: critical}
+            exp_annotations: {summary: 'a/main-0: corrupt data has not been repaired', runbook_url: docs/runbooks.md#thermoclinedamageremains}
+      - eval_time: 50m
+        alertname: ThermoclineCorruptionFound
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
+            exp_annotations: {summary: 'a/main-0: found a corrupt SST file, so a disk may be failing', runbook_url: docs/runbooks.md#thermoclinecorruptionfound}
       - eval_time: 50m
         alertname: ThermoclineNodesMissing
         exp_alerts:

@@ -37,10 +37,26 @@ groups:
 
       - alert: ThermoclineTierDamaged
         expr: max by (namespace, cluster, node, tier) (thermocline_tier_damaged) == 1
+        for: 5m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.node }}: tier {{ $labels.tier }} has unreadable files'
           runbook_url: docs/runbooks.md#thermoclinetierdamaged
+
+      - alert: ThermoclineDamageRemains
+        expr: max by (namespace, cluster, node) (thermocline_replicas_damaged + thermocline_files_damaged) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: corrupt data has not been repaired'
+          runbook_url: docs/runbooks.md#thermoclinedamageremains
+
+      - alert: ThermoclineCorruptionFound
+        expr: max by (namespace, cluster, node) (increase(thermocline_corrupt_files_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: found a corrupt SST file, so a disk may be failing'
+          runbook_url: docs/runbooks.md#thermoclinecorruptionfound
 
       - alert: ThermoclineNodesMissing
         expr: max by (namespace, cluster) (thermocline_cluster_nodes{state="wanted"}) - on (namespace, cluster) max by (namespace, cluster) (thermocline_cluster_nodes{state="serving"}) > 0

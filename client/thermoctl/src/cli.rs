@@ -6,6 +6,7 @@
 mod authority;
 mod backup;
 mod expire;
+mod scrub;
 mod watch;
 
 use clap::{Args, Parser, Subcommand};
@@ -13,6 +14,7 @@ use clap::{Args, Parser, Subcommand};
 pub use self::authority::{AuthorityArguments, AuthorityCommand, VersionedKey};
 pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments};
 pub use self::expire::ExpireArguments;
+pub use self::scrub::ScrubArguments;
 pub use self::watch::WatchArguments;
 use crate::{args, context::ClientOptions, exit_code::EXIT_CODE_HELP};
 
@@ -40,6 +42,8 @@ pub enum AnyCommand {
     Base(Box<args::Command>),
     /// Show each node's engine statistics: operations, traffic, caches, SST files, flushes and compactions
     Stats(StatsArguments),
+    /// Verify every node's SST files now, and report damage. Exits with 1 if damage remains after the repairs
+    Scrub(ScrubArguments),
     /// Back up the cluster to S3 or a directory, or list, verify or delete backups
     Backup(BackupArguments),
     /// Restore a backup into an empty cluster

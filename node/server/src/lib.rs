@@ -7,6 +7,9 @@
 //! Rules: the engine blocks, so it is called on blocking threads under admission only; every queue is bounded, and what
 //! does not fit is refused at once; a request is checked completely before the engine sees it.
 
+// The futures of requests nest deeply.
+#![recursion_limit = "256"]
+
 pub mod admission;
 mod archive;
 pub mod args;
@@ -27,6 +30,7 @@ pub mod owned_range;
 pub mod process;
 pub mod ready_file;
 mod redis;
+mod scrub;
 mod security;
 pub mod service;
 pub mod shutdown;

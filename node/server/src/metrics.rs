@@ -11,6 +11,7 @@ mod redis;
 mod replicas;
 mod requests;
 mod resources;
+mod scrub;
 mod security;
 pub mod snapshot;
 mod traffic;
@@ -20,6 +21,7 @@ pub(crate) use feed::{ArchiveMetrics, WatchMetrics};
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
+pub(crate) use scrub::ScrubMetrics;
 pub(crate) use security::SecurityMetrics;
 pub use traffic::{Metered, MeteredResponse};
 
@@ -184,6 +186,12 @@ definitions! {
     SWEEP_EXPIRED = Counter "thermocline_sweep_expired_records_total" [] "Expired records whose deletion the sweeper has committed. A record that was rewritten in the meantime counts too, but stays.";
     SWEEP_ORPHANED = Counter "thermocline_sweep_orphaned_elements_total" [] "Elements of deleted or expired Redis collections whose deletion the sweeper has committed.";
     SWEEP_FAILURES = Counter "thermocline_sweep_failures_total" [] "Expiry sweeps that could not read or delete their records. They are retried after 10 seconds.";
+    SCRUB_BYTES = Counter "thermocline_scrub_read_bytes_total" [] "Bytes of SST files that the scrub has read.";
+    SCRUB_LAST_PASS = Gauge "thermocline_scrub_last_pass_timestamp_seconds" [] "Unix time at which the scrub last completed a pass over all SST files, or 0.";
+    CORRUPT_FILES = Counter "thermocline_corrupt_files_total" [] "SST files in which the scrub has found bad blocks, repaired or not.";
+    DAMAGED_FILES = Gauge "thermocline_files_damaged" [] "SST files whose bad blocks the node could not remove.";
+    DAMAGED_REPLICAS = Gauge "thermocline_replicas_damaged" [] "Data replicas that have lost records to a corrupt block, or cannot apply their log because of one.";
+    REPLICA_REBUILDS = Counter "thermocline_replica_rebuilds_total" [] "Damaged replicas on this node that were rebuilt from their leader.";
     LAST_BACKUP = Gauge "thermocline_backup_last_success_timestamp_seconds" [] "Start time of the cluster's last complete backup that this node knows of, or 0.";
     AUTHENTICATION_FAILURES = Counter "thermocline_authentication_failures_total" ["reason"] "Refused connections and requests, by reason (handshake, certificate, plaintext, anonymous, password or throttled).";
 }

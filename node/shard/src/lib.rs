@@ -11,6 +11,8 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod command;
+#[doc(hidden)]
+pub mod damage;
 pub mod feed;
 pub mod fitness;
 pub mod host;

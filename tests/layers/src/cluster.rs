@@ -39,7 +39,7 @@ impl Cluster {
         spec = spec.cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
         spec = spec.cluster(json!({"listeners": {"redis": redis_port}}));
         std::fs::write(site.manifests(), spec.manifests())?;
-        let supervisor = Programs::pinned_in(&site.directory)?;
+        let (supervisor, is_single_node) = (Programs::pinned_in(&site.directory)?, spec.is_single_node());
         let mut cluster = Self {
             control: Control { name: CLUSTER, site, supervisor, environment: spec.environment.clone() },
             is_secured: spec.is_secured,
@@ -52,7 +52,11 @@ impl Cluster {
             let directory = cluster.security_directory().display().to_string();
             cluster.control.environment.push(("THERMOCLINE_SECURITY_DIR".to_owned(), directory));
         }
-        cluster.up()?;
+        if is_single_node {
+            cluster.start_supervisor()?
+        } else {
+            cluster.up()?
+        }
         if cluster.is_secured {
             cluster.add_admin()?;
         }

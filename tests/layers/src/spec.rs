@@ -60,6 +60,15 @@ impl Spec {
         Self { has_redis: true, ..self }
     }
 
+    /// One node, and so one replica of each shard. The shard operations of [`Cluster`](crate::Cluster) need three.
+    pub fn single_node(self) -> Self {
+        self.pool(json!({"replicas": 1, "replication": {"data": 1}}))
+    }
+
+    pub(crate) fn is_single_node(&self) -> bool {
+        self.objects.get(&("StoragePool".to_owned(), "main".to_owned())).is_some_and(|pool| pool["replicas"] == 1)
+    }
+
     /// Requires TLS and a login, and adds the user [`ADMIN`](crate::ADMIN).
     pub fn secured(self) -> Self {
         Self { is_secured: true, ..self }.cluster(json!({"tls": {"mode": "Generated"}, "auth": {"required": true}}))

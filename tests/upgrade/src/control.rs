@@ -54,9 +54,14 @@ impl Control {
 
     /// Starts the supervisor from the site's manifests, and waits until the shards have settled.
     pub fn up(&self) -> Result<()> {
-        let mut up = self.command(&["local", "up", "--address", &self.site.address.to_string(), "-f"]);
-        stdout_of(up.arg(self.site.manifests()))?;
+        self.start_supervisor()?;
         self.settled_shards().map(drop)
+    }
+
+    /// Starts the supervisor from the site's manifests, and waits until the cluster is ready.
+    pub fn start_supervisor(&self) -> Result<()> {
+        let mut up = self.command(&["local", "up", "--address", &self.site.address.to_string(), "-f"]);
+        stdout_of(up.arg(self.site.manifests())).map(drop)
     }
 
     /// Ends a failed test: prints the end of each log, and stops the cluster.

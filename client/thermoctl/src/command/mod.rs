@@ -29,6 +29,7 @@ mod progress;
 mod put;
 mod reference;
 mod scan;
+mod scrub;
 mod shards;
 mod simulate;
 mod stats;
@@ -77,6 +78,7 @@ async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) 
         AnyCommand::Expire(arguments) => expire::run(context, &arguments).await,
         AnyCommand::Watch(arguments) => Box::pin(watch::run(context, &arguments)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,
+        AnyCommand::Scrub(arguments) => Box::pin(scrub::run(context, &arguments)).await,
         AnyCommand::Backup(arguments) => Box::pin(backup::backup(context, &arguments)).await,
         AnyCommand::Restore(arguments) => Box::pin(backup::restore(context, &arguments)).await,
     }

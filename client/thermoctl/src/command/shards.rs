@@ -100,7 +100,20 @@ fn view(told: &[(NodeEndpoint, NodeStatus)], known: &[(u64, &str)]) -> Vec<Shard
     // The cluster's own first, then by key.
     shards.sort_by_key(|shard| (shard.shard != 0, shard.start.clone()));
     let failures = failures(told);
-    shards.into_iter().map(|shard| ShardView::of(shard, &names, &reached, &failures)).collect()
+    let view = |shard: &ShardStatus| {
+        let mut view = ShardView::of(shard, &names, &reached, &failures);
+        view.problems.extend(damage(told, shard.shard));
+        view
+    };
+    shards.into_iter().map(view).collect()
+}
+
+/// The damaged replicas of a shard, in words.
+fn damage(told: &[(NodeEndpoint, NodeStatus)], shard: u64) -> impl Iterator<Item = String> {
+    told.iter().flat_map(move |(node, status)| {
+        let damaged = status.shards.iter().filter(move |own| own.shard == shard && !own.damage.is_empty());
+        damaged.map(|own| format!("the replica on {} is damaged: {}", node.name, own.damage))
+    })
 }
 
 /// Why replicas do not run, by their numbers.

@@ -12,6 +12,7 @@ const IN_POD: &str = "\
 These thermoctl commands run in one of the cluster's pods:
   kubectl thermocline heat                 show the hottest keys and ranges
   kubectl thermocline explain KEY          show which tiers hold a key, and why
+  kubectl thermocline scrub                verify all SST files, and report damage
   kubectl thermocline get KEY | put KEY VALUE | del KEY | scan | tiers | shards | move | moves | bench | top | stats
   kubectl thermocline import - < FILE      and export - > FILE";
 

@@ -25,6 +25,7 @@ mod lines;
 #[cfg(test)]
 mod peers_test;
 mod publishing;
+mod repair;
 mod routes;
 mod routing;
 mod rtt;
@@ -61,6 +62,7 @@ pub use figures::{Figures, Named, SplitKey};
 pub(crate) use fitness::FitnessService;
 pub use lines::Lines;
 pub(crate) use lines::RedisPeer;
+pub(crate) use repair::RepairService;
 pub use routing::Router;
 pub use rtt::RoundTrips;
 pub use service::{ReplicasService, only_for};
@@ -133,6 +135,7 @@ pub struct Cluster {
     pub figures: Arc<Figures>,
     /// The recent changes of its replicas.
     pub(crate) journal: Arc<Journal>,
+    wire: Wire,
     logs: Arc<LogStore>,
     integrity: integrity::Integrity,
     seeds: Vec<String>,
@@ -195,7 +198,7 @@ impl Cluster {
         };
         let host = Host::open(place, wire.clone()).await?;
         host.limit_logs(log_room);
-        host.drive(Arc::new(wire), rates);
+        host.drive(Arc::new(wire.clone()), rates);
         let directory = Directory::new(Arc::clone(&book), lines.clone());
         let router = Arc::new(Router::new(Arc::clone(&host), Arc::clone(&book), directory.clone()));
         Ok(Arc::new(Self {
@@ -210,6 +213,7 @@ impl Cluster {
             copies,
             figures: Arc::default(),
             journal,
+            wire,
             logs,
             integrity,
             seeds: settings.seeds.clone(),

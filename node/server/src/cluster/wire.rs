@@ -14,6 +14,7 @@ use thermocline_shard::command::{Freeze, Thaw};
 use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{AskError, Asks, FrozenShard, SendRates};
 use thermocline_shard::machine::Snapshot;
+use thermocline_shard::operation::Outcome;
 use thermocline_shard::raft::{Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
 use thermocline_shard::{NodeId, RangeError, ReplicaId, Role, ShardId};
 use tonic::{Code, Response, Status};
@@ -185,6 +186,10 @@ impl Transport for Wire {
         let sent = sending.send(vote, meta, snapshot).await;
         let vote = sent.map_err(|error| TransportError::Unreachable { to, reason: crate::telemetry::chain(&error) })?;
         Ok(SnapshotResponse { vote })
+    }
+
+    async fn outcomes(&self, from: ReplicaId, member: Member, index: u64, within: Duration) -> Option<Vec<Outcome>> {
+        tokio::time::timeout(within, super::repair::outcomes(&self.lines, member.node, from, index)).await.ok()?
     }
 
     fn may_have_arrived(&self, to: ReplicaId) -> bool {

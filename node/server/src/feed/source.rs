@@ -66,7 +66,10 @@ impl Feed {
                 let cursor = Cursor::new(source.span.clone(), position);
                 FeedPage { complete_after_us: Some(0), ..page_of(&cursor, Vec::new()) }
             }
-            FeedStep::Snapshot => self.snapshot(&source, poll).await?,
+            FeedStep::Snapshot => {
+                let page = self.snapshot(&source, poll).await;
+                page.map_err(|status| self.cluster.resumable(&source.span.start, status))?
+            }
             FeedStep::Changes | FeedStep::History => self.changes(&source, poll).await?,
         };
         Ok(FeedPage { shard_end: source.shard_end, ..page })

@@ -7,7 +7,7 @@ use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 use super::redis::RedisMetrics;
 use super::{
     ACCEPT_ERRORS, ArchiveMetrics, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, Definition, ExpiryMetrics,
-    IO_SATURATION, LAST_BACKUP, SecurityMetrics, WatchMetrics,
+    IO_SATURATION, LAST_BACKUP, ScrubMetrics, SecurityMetrics, WatchMetrics,
 };
 
 /// The instruments of all listeners and devices.
@@ -20,6 +20,7 @@ pub(crate) struct ResourceMetrics {
     pub(crate) watch: WatchMetrics,
     pub(crate) archive: ArchiveMetrics,
     pub(crate) expiry: ExpiryMetrics,
+    pub(crate) scrub: ScrubMetrics,
     pub(crate) last_backup: IntGauge,
     open: IntGaugeVec,
     limit: IntGaugeVec,
@@ -49,6 +50,7 @@ impl ResourceMetrics {
             watch: WatchMetrics::new()?,
             archive: ArchiveMetrics::new()?,
             expiry: ExpiryMetrics::new()?,
+            scrub: ScrubMetrics::new()?,
             last_backup: IntGauge::with_opts(options(&LAST_BACKUP))?,
             open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
             limit: IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?,
@@ -80,6 +82,7 @@ impl ResourceMetrics {
             .chain(self.security.collect())
             .chain(self.redis.collect())
             .chain(self.expiry.collect())
+            .chain(self.scrub.collect())
             .chain(self.watch.collect())
             .chain(self.archive.collect())
             .collect()

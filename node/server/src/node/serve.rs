@@ -11,6 +11,7 @@ use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
 use thermocline_proto::replica::v1::fitness_reports_server::FitnessReportsServer;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeersServer;
+use thermocline_proto::replica::v1::repair_server::RepairServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
@@ -19,6 +20,7 @@ use thermocline_proto::v1::backups_server::BackupsServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
 use thermocline_proto::v1::records_server::RecordsServer;
+use thermocline_proto::v1::scrub_server::ScrubServer;
 use thermocline_proto::v1::security_server::SecurityServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
 use thermocline_proto::v1::transfer_server::TransferServer;
@@ -35,10 +37,11 @@ use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
-use crate::cluster::{FeaturesService, FitnessService, ReplicasService, only_for};
+use crate::cluster::{FeaturesService, FitnessService, RepairService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
 use crate::redis::PeersService;
+use crate::scrub::Scrubber;
 use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
@@ -113,8 +116,14 @@ impl Node {
                 .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES)
         });
         let archive = self.start_archive(archive, store.clone())?;
+        let scrub = facade.cluster.clone().map(|cluster| {
+            let scrubber = Scrubber::new(cluster, facade.metrics.resources.scrub.clone());
+            scrubber.run(&mut self.background, &self.accepting);
+            ScrubServer::from_arc(scrubber)
+        });
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
+            let routes = scrub.iter().cloned().fold(routes, Routes::add_service);
             let routes = archive.iter().cloned().fold(routes, Routes::add_service);
             backups.iter().cloned().fold(routes, Routes::add_service)
         };
@@ -169,12 +178,14 @@ impl Node {
             let redis = InterceptedService::new(redis, only_ours.clone());
             let fitness = FitnessReportsServer::new(FitnessService(Arc::clone(cluster)));
             let fitness = InterceptedService::new(fitness, only_ours.clone());
+            let repair = RepairServer::new(RepairService(Arc::clone(cluster)));
+            let repair = InterceptedService::new(repair, only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
             let routes =
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
-            let routes = routes.add_service(fitness);
+            let routes = routes.add_service(fitness).add_service(repair);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }
 

@@ -137,6 +137,7 @@ fn failed_write(status: Status) -> Failure {
         Code::ResourceExhausted if reason.contains(TIERS_FULL) || reason.contains(UNDER_RESERVE) => {
             Failure::Full(reason)
         }
+        Code::DataLoss => Failure::Final(reason),
         Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted => Failure::Final(reason),
         _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
     }

@@ -4,6 +4,9 @@
 //! after a pause, UNAVAILABLE is a read to resume, FAILED_PRECONDITION needs a person or another node, DATA_LOSS and
 //! INTERNAL need a person.
 
+use std::error::Error as _;
+use std::sync::Arc;
+
 use thermocline_engine::EngineError;
 use tonic::{Code, Status};
 
@@ -16,7 +19,21 @@ pub fn of_engine(error: &EngineError) -> Status {
     if matches!(code, Code::Internal | Code::DataLoss) {
         tracing::error!(error = %chain(error), "the storage engine failed a request");
     }
-    Status::new(code, chain(error))
+    let mut status = Status::new(code, chain(error));
+    if matches!(error, EngineError::Corrupt { .. }) {
+        status.set_source(Arc::new(Unreadable));
+    }
+    status
+}
+
+/// The source of a status for data that this node's engine cannot read. A source does not cross the network.
+#[derive(Debug, thiserror::Error)]
+#[error("the data is unreadable on this node")]
+struct Unreadable;
+
+/// Whether a status reports data that this node's engine cannot read.
+pub(crate) fn is_unreadable(status: &Status) -> bool {
+    status.source().is_some_and(|source| source.is::<Unreadable>())
 }
 
 fn engine_code(error: &EngineError) -> Code {

@@ -71,7 +71,9 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
         let mut sent = BTreeMap::new();
         for resident in all {
             let (replica, view) = (resident.replica().id(), resident.view());
-            if !resident.replica().leads() || resident.replica().role() == Role::Witness {
+            // The view of a halted replica is outdated.
+            let is_whole = resident.replica().replaced().whole().is_some();
+            if !resident.replica().leads() || resident.replica().role() == Role::Witness || !is_whole {
                 progress.remove(&replica);
                 since.remove(&replica);
                 continue;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Host, Residence, chain};
+use super::{Host, Residence, Resident, chain};
 use crate::machine::ShardStore;
 use crate::{Consensus, Replica, ReplicaId};
 
@@ -73,6 +73,12 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             (resident.replica().id(), residence)
         });
         failed.chain(ended).collect()
+    }
+
+    /// Stops a replica and starts it again, so that it replays its log from the last entry that is in the store.
+    #[doc(hidden)]
+    pub async fn reopen(&self, resident: &Resident<S, C::Replica>) {
+        self.open_anew(resident.replica().id(), Residence::of(resident.shard(), resident.replica().role())).await;
     }
 
     async fn open_anew(&self, replica: ReplicaId, residence: Residence) {

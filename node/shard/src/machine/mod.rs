@@ -15,6 +15,7 @@ mod records;
 mod snapshot;
 mod splitting;
 mod store;
+mod unreadable;
 mod writing;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use store::{Exported, ExportedData, RangeOf, ShardStore, StoredRecord};
 use self::recording::Recording;
 use self::writing::Batch;
 use crate::command::{Command, DecodeError, Load, Split};
+use crate::damage::{Damage, EntryOutcomes};
 use crate::job::{JobChange, JobKind, Jobs};
 use crate::ledger::{Ledger, LedgerState};
 use crate::operation;
@@ -183,6 +185,11 @@ pub struct Machine<S> {
     released: u64,
     /// A snapshot was installed by half: there is no data, and nothing is applied until one is installed wholly.
     awaits_snapshot: bool,
+    damage: Arc<Damage>,
+    /// No other member stores data, so a write whose records cannot be read is refused.
+    is_only_copy: bool,
+    /// Such a write was refused since the last sync.
+    has_refused: bool,
 }
 
 impl<S: ShardStore> Machine<S> {
@@ -218,6 +225,9 @@ impl<S: ShardStore> Machine<S> {
             recording: Recording::default(),
             released: 0,
             awaits_snapshot,
+            damage: Arc::default(),
+            is_only_copy: false,
+            has_refused: false,
         })
     }
 
@@ -303,6 +313,8 @@ impl<S: ShardStore> Machine<S> {
                     let outcomes = self.operate(entry, operations, &mut batch, &mut applied)?;
                     if step.election.leader == replica {
                         self.published.keep_outcomes(index, outcomes);
+                    } else {
+                        self.damage.keep(index, EntryOutcomes::Operations(outcomes));
                     }
                     Applied::Writes(Vec::new())
                 }
@@ -316,6 +328,7 @@ impl<S: ShardStore> Machine<S> {
             batch.applied = Some(step.applied);
         }
         self.write(batch, &mut applied)?;
+        self.sync_refusals()?;
         Ok(applied)
     }
 

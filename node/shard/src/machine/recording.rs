@@ -43,7 +43,7 @@ impl<S: ShardStore> Machine<S> {
         *stored = None;
         let done = work(self)?;
         // The neighbour of a frozen shard may already write to its keys.
-        if self.jobs.frozen().is_none() {
+        if self.jobs.frozen().is_none() && !self.damage.is_halted() {
             *stored = self.recording.recorder.as_ref().and_then(Recorder::head).cloned();
         }
         Ok(done)

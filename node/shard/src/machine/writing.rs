@@ -106,6 +106,10 @@ impl<S: ShardStore> Machine<S> {
         let Some(version) = descriptor.version(index, number) else {
             return known(Answer::VersionsExhausted);
         };
+        if self.refuses_write(write) {
+            // Its sender tries again, and the leader then names the cause.
+            return known(Answer::Frozen);
+        }
         let Some(request) = write.request else {
             return Judged::Apply(version);
         };

@@ -40,7 +40,8 @@ pub use network::{Network, Peer, Transport, TransportError};
 pub use pace::Pace;
 pub use replaced::Replaced;
 pub use replica::{
-    HashError, ProposeError, RaftReplica, ReadIndexError, RefusalError, ReplicaPlace, SnapshotError, StartError,
+    HashError, ProposeError, RaftReplica, ReadIndexError, RebuildError, RefusalError, ReplicaPlace, SnapshotError,
+    StartError,
 };
 pub use state_machine::{News, NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 pub use types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote};

@@ -26,6 +26,7 @@ use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::fitness::Fitness;
 use crate::machine::{ShardStore, Snapshot};
+use crate::operation::Outcome;
 use crate::{ReplicaId, Role};
 
 type Rpc = RPCError<TypeConfig>;
@@ -109,6 +110,17 @@ pub trait Transport: Clone + Send + Sync + 'static {
         snapshot: Snapshot,
     ) -> impl Future<Output = Result<SnapshotResponse<TypeConfig>, TransportError>> + Send;
 
+    /// Requests the outcomes of a committed entry that this replica could not apply. By default there are none.
+    fn outcomes(
+        &self,
+        _from: ReplicaId,
+        _member: Member,
+        _index: u64,
+        _within: Duration,
+    ) -> impl Future<Output = Option<Vec<Outcome>>> + Send {
+        std::future::ready(None)
+    }
+
     /// Whether all of a snapshot that is sent to a replica may be there already.
     fn may_have_arrived(&self, _: ReplicaId) -> bool {
         true
@@ -139,6 +151,11 @@ impl Copying {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
         self.to.lock().insert(replica, (number, from));
         number
+    }
+
+    /// As [`begin`](Self::begin), until the guard is dropped.
+    pub(super) fn track(self: &Arc<Self>, to: ReplicaId, from: u64) -> Sent {
+        Sent { copying: Arc::clone(self), number: self.begin(to, from), to }
     }
 
     /// One has ended. The next one to the same replica may have begun.
@@ -348,10 +365,8 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             let received = std::io::Error::other("a received snapshot cannot be forwarded");
             return Err(unreachable(received).into());
         };
-        let copying = Arc::clone(&self.copying);
         // What it gets is newer, but openraft sends it entries from here on.
-        let number = copying.begin(self.to, from);
-        let _ends = Sent { copying, number, to: self.to };
+        let _ends = self.copying.track(self.to, from);
         let sent = async {
             // Of now, not of when openraft asked: the receiver is told what it really gets.
             let (meta, taken) = source.take_now().await.map_err(unreachable)?;
@@ -369,7 +384,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
 }
 
 /// A snapshot that is being sent: until it was, or nobody waits for it any more.
-struct Sent {
+pub(super) struct Sent {
     copying: Arc<Copying>,
     number: u64,
     to: ReplicaId,

@@ -10,6 +10,7 @@ mod letting_go;
 mod pulse;
 mod quorum_loss;
 mod reading;
+mod rebuilding;
 mod rest;
 mod standing;
 mod succession;
@@ -48,6 +49,7 @@ use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 use super::types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::command::Command;
+use crate::damage::Damage;
 use crate::fitness::Cause;
 use crate::ledger::Ledger;
 use crate::machine::{Applied, Hashes, ShardStore, Snapshot};
@@ -57,6 +59,8 @@ use acknowledged::Acknowledged;
 pub use errors::{HashError, ProposeError, ReadIndexError, RefusalError, SnapshotError, StartError};
 use pulse::Pulse;
 use reading::Reader;
+pub use rebuilding::RebuildError;
+use rebuilding::{OutcomeSource, outcome_source};
 use succession::Succession;
 use watchdog::watch_over;
 
@@ -121,6 +125,8 @@ pub struct RaftReplica<S: ShardStore> {
     confirmed: Confirmed,
     awaited: Awaited,
     replaced: Arc<Replaced>,
+    damage: Arc<Damage>,
+    outcome_source: OutcomeSource,
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
     leisure: Arc<Leisure>,
@@ -140,6 +146,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let machine = ReplicaStateMachine::open(store, replica, role, staging, news)?.recording(logs.journal())?;
         let (view, hashes, synced) = (machine.view(), machine.hashes(), machine.synced());
         let (replaced, ledger) = (machine.replaced(), machine.ledger());
+        let (damage, outcome_source) = (machine.damage(), outcome_source(transport.clone()));
         let may_lead = role == Role::Data && !view.borrow().awaits_snapshot;
         let config = config(pace, may_lead).map_err(|error| StartError::Config(error.into()))?;
         // One that began the group has a log of its own.
@@ -209,6 +216,8 @@ impl<S: ShardStore> RaftReplica<S> {
             confirmed,
             awaited,
             replaced,
+            damage,
+            outcome_source,
             copying,
             leisure,
             succession,
@@ -430,13 +439,14 @@ impl<S: ShardStore> RaftReplica<S> {
     /// When this one has stopped, or needs a snapshot and has what is before the entries.
     pub async fn on_append_entries(
         &self,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RefusalError> {
+        request.leader_commit.take_if(|_| self.damage.is_frozen());
         let has_failed = self.succession.fitness.has(Cause::DiskFailed);
         let waiting = has_failed.then(|| self.waiting_appends.try_acquire()).transpose();
         let _waiting = waiting.map_err(|_| RefusalError::Stopped(RaftError::Fatal(Fatal::Stopped)))?;
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
-        if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start) {
+        if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || self.has_full_frozen_log()) {
             return self.without_entries(request).await;
         }
         if !request.entries.is_empty() {
@@ -506,7 +516,7 @@ impl<S: ShardStore> RaftReplica<S> {
         &self,
         request: TransferLeaderRequest<TypeConfig>,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RefusalError> {
-        if self.awaits_snapshot() {
+        if self.awaits_snapshot() || self.damage.is_halted() {
             return Err(RefusalError::AwaitsSnapshot { replica: self.replica });
         }
         let answer = self.raft.handle_transfer_leader(request).await;

@@ -17,6 +17,7 @@ use super::types::{
     LeaderId, LogId, Member, Membership, MembershipError, Payload, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::command::Split;
+use crate::damage::{Damage, EntryOutcomes};
 use crate::feed::Journal;
 use crate::job::Jobs;
 use crate::ledger::Ledger;
@@ -40,6 +41,7 @@ pub struct ReplicaStateMachine<S: ShardStore> {
     view: watch::Sender<Arc<ShardView>>,
     news: NewsSender,
     replaced: Arc<Replaced>,
+    damage: Arc<Damage>,
 }
 
 /// What a replica's log has said so far, for those who route and decide.
@@ -116,10 +118,16 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         staging: PathBuf,
         news: NewsSender,
     ) -> Result<Self, MachineError> {
-        let machine = Machine::open(replica, role, Arc::clone(&store))?;
+        let mut machine = Machine::open(replica, role, Arc::clone(&store))?;
         let view = watch::Sender::new(Arc::new(ShardView::of(&machine)));
         let source = Source { store, replica, role, staging, synced: Arc::default() };
-        Ok(Self { machine: Some(machine), source, view, news, replaced: Arc::default() })
+        machine.set_only_copy(has_one_copy(source.position()?.1.membership()));
+        let damage = Arc::clone(machine.damage());
+        Ok(Self { machine: Some(machine), source, view, news, replaced: Arc::default(), damage })
+    }
+
+    pub(super) fn damage(&self) -> Arc<Damage> {
+        Arc::clone(&self.damage)
     }
 
     /// Has it record its changes from now on.
@@ -193,26 +201,62 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         Ok(done)
     }
 
+    /// Applies entries. Returns `None` once one of them has needed an unreadable record: the store then stays before that entry.
+    async fn apply_steps(&mut self, steps: Vec<Step>) -> io::Result<Option<Vec<Applied>>> {
+        if self.damage.is_halted() {
+            return Ok(None);
+        }
+        let (source, replaced) = (self.source.clone(), Arc::clone(&self.replaced));
+        let applied = self.with_machine(move |machine| {
+            let error = match machine.apply(steps, &source) {
+                Ok(applied) => return Ok(Some(applied)),
+                Err(error) => error,
+            };
+            let Some(reason) = error.unreadable().map(ToString::to_string) else { return Err(error) };
+            // openraft counts the skipped entries as applied, so its read barriers prove nothing any more.
+            replaced.begin();
+            machine.damage().set_halted(true);
+            tracing::error!(replica = source.replica.0, reason, "a replica cannot apply its log, and has halted");
+            machine.damage().note_failure(reason);
+            machine.rewind().map(|()| None)
+        });
+        applied.await
+    }
+
     async fn apply_batch(&mut self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut steps = Vec::with_capacity(batch.len());
         let mut responders = Vec::with_capacity(batch.len());
         for (entry, responder) in batch {
+            if let (Payload::Membership(membership), Some(machine)) = (&entry.payload, &mut self.machine) {
+                machine.set_only_copy(has_one_copy(membership));
+            }
+            responders.push((entry.log_id.index, responder));
             steps.push(step(entry.log_id, entry.payload));
-            responders.push(responder);
         }
-        let source = self.source.clone();
-        let applied = self.with_machine(move |machine| machine.apply(steps, &source)).await?;
+        let Some(applied) = self.apply_steps(steps).await? else {
+            // A split or a merge before the unreadable record may be in the store.
+            self.publish(true, true);
+            let waiting = responders.into_iter().filter_map(|(_, responder)| responder);
+            waiting.for_each(|responder| ApplyResponder::send(responder, Applied::Nothing));
+            return Ok(());
+        };
         if applied.iter().any(|one| !matches!(one, Applied::Writes(_))) {
             let split = applied.iter().any(|one| matches!(one, Applied::Split { .. }));
             self.publish(split, applied.iter().any(|one| matches!(one, Applied::Absorbed(_))));
         }
-        for (responder, applied) in responders.into_iter().zip(applied) {
-            if let Some(responder) = responder {
-                ApplyResponder::send(responder, applied);
+        for ((index, responder), applied) in responders.into_iter().zip(applied) {
+            match (responder, applied) {
+                (Some(responder), applied) => ApplyResponder::send(responder, applied),
+                (None, Applied::Writes(answers)) => self.damage.keep(index, EntryOutcomes::Writes(answers)),
+                (None, _) => {}
             }
         }
         Ok(())
     }
+}
+
+fn has_one_copy(membership: &Membership) -> bool {
+    membership.nodes().filter(|(_, member)| member.role == Role::Data).count() == 1
 }
 
 /// The entry that a log begins with, which openraft writes itself where a group is initialised. That of a group that splits off
@@ -336,6 +380,11 @@ impl<S: ShardStore> RaftStateMachine<TypeConfig> for ReplicaStateMachine<S> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some(next) = entries.next().await {
             let next = next?;
+            // A batch is applied under one membership.
+            if matches!(next.0.payload, Payload::Membership(_)) && !batch.is_empty() {
+                self.apply_batch(std::mem::take(&mut batch)).await?;
+                bytes = 0;
+            }
             if let Payload::Normal(command) = &next.0.payload {
                 bytes += command.0.len();
             }
@@ -355,6 +404,7 @@ impl<S: ShardStore> RaftStateMachine<TypeConfig> for ReplicaStateMachine<S> {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData<S>) -> io::Result<()> {
         let (expected, folder) = (meta.clone(), self.source.folder(meta));
         self.replaced.begin();
+        let replaced = Arc::clone(&self.replaced);
         let installed = self.with_machine(move |machine| {
             let (found, snapshot) = match data {
                 SnapshotData::Taken(snapshot) => (None, *snapshot),
@@ -370,6 +420,10 @@ impl<S: ShardStore> RaftStateMachine<TypeConfig> for ReplicaStateMachine<S> {
                 return Err(MachineError::SnapshotMoved { replica: machine.replica() });
             }
             let installed = machine.install(&snapshot)?;
+            machine.set_only_copy(has_one_copy(expected.last_membership.membership()));
+            if machine.damage().set_halted(false) {
+                replaced.done();
+            }
             machine.record_gap(expected.last_log_id.map_or(0, |id| id.index));
             Ok(installed)
         });

@@ -5,6 +5,7 @@
 mod archive;
 #[cfg(feature = "authority")]
 mod authority;
+mod damage;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;

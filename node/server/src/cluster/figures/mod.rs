@@ -167,7 +167,11 @@ impl Figures {
         if resident.replica().group().leads() {
             let stale = middle.as_ref().is_none_or(|(_, then)| then.abs_diff(bytes) > then / MIDDLE_AGAIN);
             if bytes >= LEAST_PARTED_BYTES && stale {
-                middle = engine.middle_key(&range)?.map(|key| (key, bytes));
+                middle = match engine.middle_key(&range) {
+                    // A shard with a lost range still has a size.
+                    Err(EngineError::Corrupt { .. }) => middle,
+                    found => found?.map(|key| (key, bytes)),
+                };
             }
             let usage = self.usage(resident.shard());
             let halves_bytes = middle.as_ref().map(|(key, _)| key.clone());

@@ -17,6 +17,7 @@ use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardDescriptor, ShardId
 use tonic::Status;
 
 use crate::cluster::{Cluster, ClusterError, Copies, SplitKey};
+use crate::scrub;
 use crate::service::limits;
 use crate::telemetry::chain;
 
@@ -361,6 +362,10 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
     let (reads, writes) = figures.rates(resident.shard());
     let size = descriptor.map(|known| figures.size(resident.replica().id(), &known.range)).unwrap_or_default();
     let bytes = tiers.iter().zip(&size.size.tier_bytes);
+    let lost_ranges = scrub::lost_by(resident, &cluster.host.store().lost_ranges());
+    let damage = scrub::damage_of(resident, &lost_ranges);
+    let mut needs_snapshot = resident.needing_snapshots(&group);
+    needs_snapshot.extend(damage.is_some().then_some(group.replica));
     v1::ShardStatus {
         shard: resident.shard().0,
         epoch: descriptor.map_or(0, |known| known.epoch.0),
@@ -383,10 +388,12 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
             String::new()
         },
         members_changed_at: group.members_changed_at,
-        needs_snapshot: resident.needing_snapshots(&group).into_iter().map(|replica| replica.0).collect(),
+        needs_snapshot: needs_snapshot.into_iter().map(|replica| replica.0).collect(),
         unreachable: group.unreachable().map(|replica| replica.0).collect(),
         bytes: bytes.map(|(tier, bytes)| v1::TierBytes { tier: (*tier).to_owned(), bytes: *bytes }).collect(),
         records: size.size.records,
+        damage: damage.unwrap_or_default(),
+        lost_ranges,
         reads_per_second: tenths(reads),
         writes_per_second: tenths(writes),
         split_keys: size.split_keys.into_iter().map(split_key).collect(),

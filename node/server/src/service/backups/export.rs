@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, RangeSnapshot, RecordType, TieredRecord};
@@ -9,14 +10,17 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::{api_type, is_expired};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{BackupsService, blocking, unavailable};
+use crate::cluster::Cluster;
 use crate::service::kv::visibility::STUBS_PER_FETCH;
 use crate::store::Store;
 
 const MESSAGE_BYTES: usize = 2 << 20;
+const FAILOVER: Duration = Duration::from_secs(5);
 
 type Item = Result<v1::ExportShardResponse, Status>;
 
@@ -39,23 +43,38 @@ impl BackupsService {
         let (before, host) = (epoch(), Arc::clone(&self.cluster.host));
         let reading = resident.begin_read(&range, Consistency::Leader).await.map_err(unavailable)?;
         let now_ms = reading.clock_ms().max(host.now_millis());
-        let export = blocking(move || Export::begin(host.store(), range, now_ms)).await?;
+        let export = match blocking(move || Export::begin(host.store(), range, now_ms)).await {
+            Ok(export) => export,
+            Err(status) => return Err(after_failover(&self.cluster, resident, status).await),
+        };
         reading.confirm().map_err(unavailable)?;
         // The confirmation does not cover a replica that has split off.
         if epoch() != before {
             return Err(Status::unavailable("the shard was split or merged while its snapshot was taken"));
         }
         let (sender, receiver) = mpsc::channel(1);
-        let store = Arc::clone(&self.store);
+        let (store, cluster, resident) = (Arc::clone(&self.store), Arc::clone(&self.cluster), Arc::clone(resident));
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             if let Err(status) = export.send(&store, &sender).await {
                 // This fails only if the caller is gone.
-                let _ = sender.send(Err(status)).await;
+                let _ = sender.send(Err(after_failover(&cluster, &resident, status).await)).await;
             }
             drop(permit);
         }));
         Ok(ReceiverStream::new(receiver))
     }
+}
+
+/// Has the caller export a shard again if an intact replica can take over. It does so at once, so this waits for the new leader.
+async fn after_failover(cluster: &Cluster, resident: &Resident<Engine>, status: Status) -> Status {
+    if !cluster.fails_over(resident, &status) {
+        return status;
+    }
+    let deadline = Instant::now() + FAILOVER;
+    while resident.replica().leads() && Instant::now() < deadline {
+        tokio::time::sleep(FAILOVER / 100).await;
+    }
+    Status::unavailable(status.message())
 }
 
 impl Export {

@@ -71,9 +71,12 @@ impl<S: ShardStore> Machine<S> {
             let outcome = match operation.kind {
                 Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
                 Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
-                _ => self
-                    .operate_one(operation, self.version(index, number), batch, &mut steps)
-                    .map_err(|source| MachineError::Store { replica, source })?,
+                _ => match self.operate_one(operation, self.version(index, number), batch, &mut steps) {
+                    Ok(outcome) => outcome,
+                    // Its sender tries again, and the leader then names the cause.
+                    Err(error) if self.refuses(&error) => blocked(Obstacle::Locked),
+                    Err(source) => return Err(MachineError::Store { replica, source }),
+                },
             };
             if let Outcome::Reply(reply) = &outcome {
                 replied += reply.len();

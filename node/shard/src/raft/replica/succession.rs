@@ -183,12 +183,16 @@ impl<S: ShardStore> RaftReplica<S> {
         if self.is_withdrawn() {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: self.group().leader });
         }
-        tokio::select! {
+        if self.damage.is_halted() {
+            return Err(ProposeError::NotLeader { replica: self.replica, leader: None });
+        }
+        let response = tokio::select! {
             biased;
             written = self.raft.client_write(command) => written.map_err(|error| self.refused(error)),
             () = self.withdrawal() => {
                 Err(ProposeError::stopped(self.replica, io::Error::other("a disk of its node has failed")))
             }
-        }
+        }?;
+        if self.damage.is_halted() { Box::pin(self.with_outcomes(response)).await } else { Ok(response) }
     }
 }

@@ -40,10 +40,10 @@ pub struct Presentation {
     pub archive: Archive,
 }
 
-/// Sends the records from `position` on, and returns their number.
+/// Sends the records from `position` on, and returns their number. If a read fails, `position` is moved past those that were sent.
 pub async fn scan(
     plane: &DataPlane,
-    position: Position,
+    position: &mut Position,
     confirm: Confirm,
     presentation: Presentation,
     sink: &Sink,
@@ -52,7 +52,7 @@ pub async fn scan(
     let until = sink.snapshot_deadline();
     let mut snapshot = OwnedSnapshot::new(plane.engine.clone());
     let mut reader = Box::new(Reader {
-        position,
+        position: position.clone(),
         presentation,
         has_skipped: false,
         confirm: Some(confirm),
@@ -79,7 +79,7 @@ pub async fn scan(
         let stepped = step.await.map_err(|error| not_started(&error))?;
         let outcome;
         (snapshot, (outcome, reader)) = stepped.map_err(|error| status::of_engine(&error))?;
-        match outcome? {
+        match outcome.inspect_err(|_| position.clone_from(&reader.position))? {
             Step::Done => return Ok(reader.sent),
             Step::Paused => {}
             Step::NeedsMemory(bytes) => reader.reserved = Some(sink.reserve(bytes).await?),

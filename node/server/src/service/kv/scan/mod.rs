@@ -31,9 +31,9 @@ pub(super) async fn start(
     let deadline = deadline::of(request.metadata());
     let request = request.into_inner();
     respond(plane.scans.clone(), deadline, timer, move |sink| async move {
-        let position = check(&plane, &request)?;
+        let mut position = check(&plane, &request)?;
         let _slot = sink.open()?;
-        local::scan(&plane, position, Box::new(|| Ok(0)), local::Presentation::default(), &sink).await.map(drop)
+        local::scan(&plane, &mut position, Box::new(|| Ok(0)), local::Presentation::default(), &sink).await.map(drop)
     })
     .await
 }

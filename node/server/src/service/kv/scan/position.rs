@@ -63,6 +63,16 @@ impl Position {
         self.move_to(if self.reverse { Some(part.start()) } else { part.end() }, records);
     }
 
+    /// Moves past the records that an interrupted scan [`within`](Self::within) a part has returned.
+    pub fn follow(&mut self, part: &Self) {
+        self.limit = part.limit;
+        if !self.reverse {
+            self.keys = self.keys.from_key(part.keys.start());
+        } else if let Some(end) = part.keys.end() {
+            self.keys = self.keys.until_key(end);
+        }
+    }
+
     fn move_to(&mut self, boundary: Option<&[u8]>, records: u64) {
         self.limit = self.limit.map(|limit| limit.saturating_sub(records));
         let rest = boundary.filter(|boundary| !boundary.is_empty()).and_then(|boundary| {

@@ -120,7 +120,9 @@ impl ShardPlane {
             Source::Remote(leader) => return Box::pin(self.forward_part(call, attempts, leader, keys)).await,
         };
         let mut held = self.local.requests.answer_bytes();
-        let (mut results, special) = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held).await?;
+        let read = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held).await;
+        let (mut results, special) =
+            read.map_err(|status| self.unless_readable_elsewhere(status, attempts.keys.start()))?;
         if !special.is_empty() {
             let size_of = |results: &[v1::GetResponse]| { call.size }.add(results);
             let before = size_of(&results)?;

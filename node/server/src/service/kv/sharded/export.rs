@@ -1,5 +1,7 @@
 //! Starts an export on the leader of its first shard: from a snapshot here, or relayed from another node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use thermocline_engine::{Engine, KeyRange};
@@ -51,7 +53,11 @@ impl ShardPlane {
         }
         loop {
             let status = match self.start_export(&routed, &keys, request.omit_elements, deadline).await {
-                Ok(Started::Local(pages)) => return Ok(exporter.stream(*pages, self.archive.clone(), next_key(&keys))),
+                Ok(Started::Local(pages)) => {
+                    let (cluster, end) = (Arc::clone(&self.cluster), next_key(&keys));
+                    let failed = move |status| cluster.resumable(keys.start(), status);
+                    return Ok(exporter.stream(*pages, self.archive.clone(), end, failed));
+                }
                 Ok(Started::Relayed(responses, lease)) => return Ok(exporter.relay(*responses, lease)),
                 Err(status) => status,
             };

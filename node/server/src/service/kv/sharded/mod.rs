@@ -16,6 +16,7 @@ mod peers;
 mod read;
 mod scan;
 mod streams;
+mod unreadable;
 mod write;
 mod write_many;
 

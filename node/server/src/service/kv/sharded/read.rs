@@ -71,7 +71,7 @@ impl ShardPlane {
                 let (engine, asked) = (self.local.engine.clone(), key.clone());
                 let read = self.local.requests.run(key.len(), attempts.deadline, move || engine.get(&asked)).await;
                 let read = read.map_err(|error| status::of_admission(&error))?;
-                read.map_err(|error| status::of_engine(&error))?
+                read.map_err(|error| self.unless_readable_elsewhere(status::of_engine(&error), key))?
             }
         };
         let special = attributes_of(record.as_ref());
@@ -89,7 +89,7 @@ impl ShardPlane {
     pub(super) async fn source(&self, attempts: &Attempts<'_>, consistency: Consistency) -> Result<Source, Status> {
         let (keys, key) = (attempts.keys, attempts.keys.start());
         let Place::Here(resident, _) = self.place(attempts.routed, keys)? else { return Ok(Source::Remote(None)) };
-        if consistency == Consistency::Leader
+        if (consistency == Consistency::Leader || resident.replica().damage().defers_reads())
             && let Some(leader) = resident.replica().leader_node().filter(|node| *node != self.cluster.host.node())
         {
             return Ok(Source::Remote(Some(leader)));

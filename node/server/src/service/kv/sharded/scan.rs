@@ -66,11 +66,11 @@ fn visible(position: Position, routed: &Routed) -> Result<Position, Rejection> {
 }
 
 impl Call {
-    async fn in_one_shard(&self, position: Position) -> Result<(), Status> {
+    async fn in_one_shard(&self, mut position: Position) -> Result<(), Status> {
         let keys = position.keys().clone();
         let attempts = Attempts::new(&self.routed, &keys, Access::Read, self.sink.deadline());
         if let Source::Local(resident, reading) = self.plane.scan_source(&attempts, self.consistency).await? {
-            return self.read_local(&resident, reading, position).await.map(drop);
+            return self.read_local(&resident, reading, &mut position).await.map(drop);
         }
         let route = self.plane.locate(keys.start(), self.sink.deadline()).await;
         let status = Status::unavailable("this node is not the shard's leader; send the scan to the leader");
@@ -107,7 +107,8 @@ impl Call {
         loop {
             let outcome = match self.plane.scan_source(&attempts, self.consistency).await {
                 Ok(Source::Local(resident, reading)) => {
-                    self.read_local(&resident, reading, position.within(part.clone())).await
+                    let mut rest = position.within(part.clone());
+                    self.read_local(&resident, reading, &mut rest).await.inspect_err(|_| position.follow(&rest))
                 }
                 Ok(Source::Remote(leader)) => Box::pin(self.relay(&mut attempts, leader, position)).await.map(|()| 0),
                 Err(status) => Err(status),
@@ -133,19 +134,20 @@ impl Call {
         }
     }
 
-    /// Returns the number of records. An error has the `Misrouted` trailer only if none was sent.
+    /// Returns the number of records. After an error with the `Misrouted` trailer, the scan can resume from `position`.
     async fn read_local(
         &self,
         resident: &Resident<Engine>,
         reading: Reading<Engine>,
-        position: Position,
+        position: &mut Position,
     ) -> Result<u64, Status> {
         let (plane, start) = (Arc::clone(&self.plane), position.keys().start().to_vec());
         plane.count_read(&self.routed, resident, std::iter::once(start.as_slice()));
         let presentation =
             local::Presentation { clock_ms: plane.filter(&reading).clock_ms, archive: plane.archive.clone() };
         let confirm = Box::new(move || plane.confirm(&reading, &start));
-        local::scan(&self.plane.local, position, confirm, presentation, &self.sink).await
+        let scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink).await;
+        scanned.map_err(|status| self.plane.unless_readable_elsewhere(status, position.keys().start()))
     }
 
     /// Relays a part from another node, and advances the position with each chunk.

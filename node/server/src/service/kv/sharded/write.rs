@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 use super::attempts::{Access, Attempts};
 use super::forward::within;
 use super::read::hull;
+use super::unreadable::Reads;
 use super::{Place, Routed, ShardPlane, misrouted};
 use crate::byte_bound::HeldBytes;
 use crate::cluster::Named;
@@ -163,6 +164,8 @@ impl ShardPlane {
     async fn write_local(&self, attempts: &Attempts<'_>, parts: Parts) -> Result<Local, Status> {
         let (routed, keys, deadline) = (attempts.routed, attempts.keys, attempts.deadline);
         let Place::Here(resident, epoch) = self.place(routed, keys)? else { return Ok(Local::NotLeader(None)) };
+        let conditions = || Reads::Keys(parts.conditions.iter().map(|condition| condition.key().clone()).collect());
+        self.screen(attempts, &resident, conditions).await?;
         let (write, begun) = self.begin_write(&resident, (routed, epoch), keys, parts)?;
         if let Some(delay) = begun.delay {
             throttle::wait(&self.local.engine, delay, deadline).await?;

@@ -159,6 +159,10 @@ impl ShardPlane {
             Place::Here(resident, epoch) if resident.replica().leads() => (resident, epoch),
             Place::Here(..) | Place::Elsewhere => return Ok(Placed::Elsewhere(write)),
         };
+        // Screening waits for storage.
+        if !write.conditions.is_empty() && resident.replica().damage().screens_writes() {
+            return Ok(Placed::Elsewhere(write));
+        }
         let parts = parse(write.conditions, write.mutations)?;
         for (number, (key, _)) in parts.mutations.iter().enumerate() {
             limits::named(format_args!("mutations[{number}].key"), |name| routed.key(name, key))?;

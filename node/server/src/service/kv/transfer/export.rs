@@ -44,9 +44,15 @@ impl Exporter {
         Ok(Self { scans, stop, slot })
     }
 
-    /// Streams the pages of a local snapshot. `end` is the `next_key` after the last one.
-    pub(in crate::service::kv) fn stream(self, pages: Pages, archive: Archive, end: Bytes) -> Responses {
-        self.spawn(move |sink| async move { sink.send_pages(pages, &archive, end).await })
+    /// Streams the pages of a local snapshot. `end` is the `next_key` after the last one. `failed` makes the client's error.
+    pub(in crate::service::kv) fn stream(
+        self,
+        pages: Pages,
+        archive: Archive,
+        end: Bytes,
+        failed: impl FnOnce(Status) -> Status + Send + 'static,
+    ) -> Responses {
+        self.spawn(move |sink| async move { sink.send_pages(pages, &archive, end).await.map_err(failed) })
     }
 
     /// Relays the stream of another node. `connection` is held as long as the stream.

@@ -75,7 +75,7 @@ impl TransferService {
                 // The store of a former replica has collections and expiry times, but no clock to judge them by.
                 let snapshot = plane.engine.hold_snapshot().map_err(|error| status::of_engine(&error))?;
                 let pages = Pages::new(snapshot.confine(KeyRange::all()), keys, 0, request.omit_elements);
-                Ok(exporter.stream(pages, Archive::default(), request.end))
+                Ok(exporter.stream(pages, Archive::default(), request.end, std::convert::identity))
             }
         }
     }

@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::super::attempts::Attempts;
 use super::super::read::Source;
+use super::super::unreadable::Reads;
 use super::super::{Place, ShardPlane};
 use super::Call;
 use super::key_page::KeyPage;
@@ -57,6 +58,9 @@ impl ShardPlane {
             Place::Elsewhere => return Ok(Served::Elsewhere(None)),
         };
         operation.epoch = epoch.0;
+        if let Some(kind) = &operation.kind {
+            self.screen(attempts, &resident, || Reads::of(kind)).await?;
+        }
         let held = match operation.kind.as_ref().and_then(operation::put_bytes) {
             Some(put_bytes) => Some(self.admit(attempts, operation.encoded_len(), put_bytes).await?),
             None => None,
@@ -171,7 +175,8 @@ impl ShardPlane {
             Call::Operation(_) => Err(EngineError::Invalid("an operation is not a read".to_owned())),
         };
         let admitted = Box::pin(self.local.requests.run(OVERHEAD_BYTES, attempts.deadline, read)).await;
-        admitted.map_err(|error| status::of_admission(&error))?.map_err(|error| status::of_engine(&error))
+        let read = admitted.map_err(|error| status::of_admission(&error))?;
+        read.map_err(|error| self.unless_readable_elsewhere(status::of_engine(&error), attempts.keys.start()))
     }
 }
 

@@ -1,0 +1,114 @@
+//! `thermocline.replica.v1.Repair`, and who can stand in for a damaged replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thermocline_engine::Engine;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::replica::v1::repair_client::RepairClient;
+use thermocline_proto::replica::v1::repair_server::Repair;
+use thermocline_shard::fitness::Cause;
+use thermocline_shard::host::Resident;
+use thermocline_shard::operation::Outcome;
+use thermocline_shard::{NodeId, ReplicaId, Role};
+use tonic::{Request, Response, Status};
+
+use super::lane::Lane;
+use super::{Cluster, Lines};
+use crate::service::status::is_unreadable;
+use crate::telemetry::chain;
+
+/// A follower that has not responded for this long is not waited for.
+const SILENCE: Duration = Duration::from_secs(5);
+
+pub(crate) struct RepairService(pub(crate) Arc<Cluster>);
+
+impl RepairService {
+    fn resident(&self, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
+        let found = self.0.host.resident(ReplicaId(replica));
+        found.ok_or_else(|| Status::not_found(format!("replica {replica} is not on this node")))
+    }
+}
+
+#[tonic::async_trait]
+impl Repair for RepairService {
+    async fn rebuild_replica(
+        &self,
+        request: Request<wire::RebuildReplicaRequest>,
+    ) -> Result<Response<wire::RebuildReplicaResponse>, Status> {
+        let wire::RebuildReplicaRequest { leader, replica } = request.into_inner();
+        let leader = self.resident(leader)?;
+        let rebuilt = leader.replica().rebuild(&self.0.wire, ReplicaId(replica)).await;
+        rebuilt.map_err(|error| Status::unavailable(chain(&error)))?;
+        Ok(Response::new(wire::RebuildReplicaResponse {}))
+    }
+
+    async fn get_outcomes(
+        &self,
+        request: Request<wire::GetOutcomesRequest>,
+    ) -> Result<Response<wire::GetOutcomesResponse>, Status> {
+        let wire::GetOutcomesRequest { replica, index } = request.into_inner();
+        let outcomes = self.resident(replica)?.replica().on_outcomes(index).await;
+        let outcomes = outcomes.ok_or_else(|| Status::not_found(format!("no outcomes of entry {index} are kept")))?;
+        let outcomes = outcomes.into_iter().map(|kind| wire::Outcome { kind: Some(kind) }).collect();
+        Ok(Response::new(wire::GetOutcomesResponse { outcomes }))
+    }
+}
+
+/// The client of [`Repair::get_outcomes`].
+pub(super) async fn outcomes(lines: &Lines, node: NodeId, replica: ReplicaId, index: u64) -> Option<Vec<Outcome>> {
+    let mut client = RepairClient::new(lines.peer_channel(node, Lane::Data).ok()?);
+    let response = client.get_outcomes(wire::GetOutcomesRequest { replica: replica.0, index }).await.ok()?;
+    response.into_inner().outcomes.into_iter().map(|outcome| outcome.kind).collect()
+}
+
+impl Cluster {
+    /// Another data voter of a replica's shard that runs, and is not known to be damaged. For a follower, that must be the leader.
+    pub(crate) fn intact_peer(&self, resident: &Resident<Engine>) -> Option<(ReplicaId, NodeId)> {
+        let (replica, group) = (resident.replica(), resident.replica().group());
+        let candidates = if group.leads() {
+            let mut followers = group.other_data_voters(group.replica);
+            followers.retain(|other| group.answered_within(SILENCE, *other));
+            followers
+        } else {
+            group.living_leader(replica.heard_ago()).into_iter().collect()
+        };
+        candidates.into_iter().find_map(|other| {
+            let member = group.members.get(&other).filter(|member| member.role == Role::Data)?;
+            let cause = self.host.fitness().of_peer(member.node, other);
+            (!matches!(cause, Some(Cause::Damaged | Cause::DiskFailed))).then_some((other, member.node))
+        })
+    }
+
+    /// Judges a replica's failure to serve a request. If it could not read its data, it becomes unfit to lead. Returns whether
+    /// another replica can serve the request instead.
+    pub(crate) fn fails_over(&self, resident: &Resident<Engine>, status: &Status) -> bool {
+        if !is_unreadable(status) {
+            return false;
+        }
+        let replica = resident.replica();
+        replica.damage().note_failure(status.message().to_owned());
+        self.host.fitness().report_damaged(replica.id(), status.message());
+        // A replica that knows no leader is in an election, perhaps the one that this has caused.
+        self.intact_peer(resident).is_some() || replica.group().leader.is_none()
+    }
+
+    /// The error for a stream of a key's shard: UNAVAILABLE, which has its client resume, if it [fails over](Self::fails_over).
+    pub(crate) fn resumable(&self, key: &[u8], status: Status) -> Status {
+        let fails_over = self.host.owner(key).is_some_and(|resident| self.fails_over(&resident, &status));
+        if fails_over { Status::unavailable(status.message()) } else { status }
+    }
+
+    /// Has a leader replace the data of a follower here with a snapshot.
+    pub(crate) async fn rebuild(
+        &self,
+        resident: &Resident<Engine>,
+        (leader, node): (ReplicaId, NodeId),
+    ) -> Result<(), Status> {
+        let channel =
+            self.lines.peer_channel(node, Lane::Data).map_err(|error| Status::unavailable(error.to_string()))?;
+        let _hold = resident.replica().damage().hold_commit();
+        let request = wire::RebuildReplicaRequest { leader: leader.0, replica: resident.replica().id().0 };
+        RepairClient::new(channel).rebuild_replica(request).await.map(drop)
+    }
+}

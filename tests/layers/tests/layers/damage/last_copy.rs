@@ -1,0 +1,101 @@
+//! No intact replica can be reached.
+
+use anyhow::{Context, Result, ensure};
+use layers::{Cluster, Spec, eventually};
+use thermocline_client::{Authenticated, KeyRange};
+use thermocline_proto::v1::{self, kv_client::KvClient};
+use tonic::Code;
+
+use super::{
+    KEYS, VALUE_BYTES, append, await_healing, check_all, fill, flip, get, key, move_to, plain_client, scrub, value,
+    write_if_exists,
+};
+
+/// Waits until a key is reported as lost with its range, and returns the lost keys near it. All others must be right.
+async fn lost_around(client: &mut KvClient<Authenticated>, number: usize) -> Result<Vec<usize>> {
+    eventually("the error names the lost range", async || {
+        let status = get(client, number).await.err().context("the key is readable")?;
+        ensure!(status.code() == Code::DataLoss && status.message().contains("key range [key/"), "{status}");
+        Ok(())
+    })
+    .await?;
+    let mut lost = Vec::new();
+    for near in (number - 50..number + 50).chain([0, KEYS - 1]) {
+        match get(client, near).await {
+            Ok(found) => assert_eq!(found, Some(value(near))),
+            Err(status) if status.code() == Code::DataLoss => lost.push(near),
+            Err(status) => return Err(status.into()),
+        }
+    }
+    ensure!(lost.len() < 40, "one block has cost {lost:?}");
+    Ok(lost)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result<()> {
+    let (cluster, node) = (Cluster::start(Spec::default().single_node().redis())?, "main-0");
+    let (client, mut plain) = (cluster.client().await?, plain_client(&cluster, node)?);
+    fill(&client).await?;
+    move_to(&cluster, "warm")?;
+
+    // Apply is the first to read these blocks: for a plain write, and for an operation.
+    let files = flip(&cluster, node, "warm", 400)?;
+    assert_eq!(write_if_exists(&mut plain, 400).await.unwrap_err().code(), Code::DataLoss);
+    assert!(write_if_exists(&mut plain, 100).await?);
+    let lost = lost_around(&mut plain, 400).await?;
+    eventually("the file is gone", async || Ok(ensure!(!files[0].exists()))).await?;
+    flip(&cluster, node, "warm", 900)?;
+    let refusal = append(&cluster, node, 900).await.unwrap_err().to_string();
+    assert!(refusal.contains("unreadable data") && !refusal.contains("unknown"), "{refusal}");
+    assert_eq!(append(&cluster, node, 200).await?, VALUE_BYTES + 1);
+    lost_around(&mut plain, 900).await?;
+
+    move_to(&cluster, "cold")?;
+    cluster.kill(node)?;
+    assert_eq!(lost_around(&mut plain, 400).await?, lost);
+    client.put(key(400), value(400)).await?;
+    assert_eq!(get(&mut plain, 400).await?, Some(value(400)));
+    assert!(client.get("kez/400").await?.is_none());
+
+    let repository = format!("file://{}/repository", cluster.directory().display());
+    assert!(cluster.run(&["backup", &repository]).is_err(), "a backup must not lack records in silence");
+    assert!(cluster.run(&["shards"])?.to_string().contains("key range [key/"));
+    assert_eq!(cluster.metric(node, "thermocline_replicas_damaged")?, 1.0);
+    let (code, report) = scrub(&cluster, &["--rebuild-timeout", "0s"])?;
+    let shard = &report["nodes"][0]["shards"][1];
+    assert_eq!((code, &shard["state"]), (Some(1), &"damaged".into()), "{report}");
+
+    for range in shard["lostRanges"].as_array().context("no ranges")? {
+        let bound = |name: &str| range[name].as_str().map(str::to_owned).context("no bound");
+        client.delete_range(&KeyRange::new(bound("start")?, bound("end")?)?).await?;
+    }
+    await_healing(&cluster, &files)?;
+    assert_eq!(get(&mut plain, 900).await?, None);
+    cluster.run(&["backup", &repository])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> Result<()> {
+    let cluster = Cluster::start(Spec::default())?;
+    fill(&cluster.client().await?).await?;
+    move_to(&cluster, "warm")?;
+    let shard = cluster.shard_of("key/")?;
+    let (mut plain, follower) = (plain_client(&cluster, &shard.leader)?, cluster.pid(shard.follower()?)?);
+    cluster.pause(shard.follower()?)?;
+
+    let files = flip(&cluster, &shard.leader, "warm", 400)?;
+    lost_around(&mut plain, 400).await?;
+    assert_eq!(write_if_exists(&mut plain, 400).await.unwrap_err().code(), Code::DataLoss);
+    assert!(write_if_exists(&mut plain, 100).await?);
+    let put = v1::PutRequest { key: "kez/put".into(), value: "written".into(), ..Default::default() };
+    plain.put(put).await?;
+
+    thermocline_faults::signal(follower, thermocline_faults::Signal::CONT)?;
+    await_healing(&cluster, &files)?;
+    cluster.transfer_leadership("key/", &shard.leader)?;
+    let client = cluster.client().await?;
+    check_all(&client, None).await?;
+    assert!(client.get("kez/400").await?.is_none() && client.get("kez/put").await?.is_some());
+    cluster.finish()
+}

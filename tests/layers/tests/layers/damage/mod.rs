@@ -1,0 +1,122 @@
+//! Flipped bytes in SST files: what clients see, and how the nodes heal.
+
+mod last_copy;
+mod rebuild;
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use layers::{Cluster, until};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use serde_json::Value;
+use thermocline_client::{Authenticated, Batch, Client, ScanOptions};
+use thermocline_proto::v1::{self, kv_client::KvClient};
+use tonic::Status;
+
+const KEYS: usize = 1500;
+const VALUE_BYTES: usize = 1000;
+
+fn key(number: usize) -> String {
+    format!("key/{number:05}")
+}
+
+/// It does not compress, so a file has it as it is.
+fn value(number: usize) -> Bytes {
+    let mut value = vec![0_u8; VALUE_BYTES];
+    ChaCha8Rng::seed_from_u64(number as u64).fill(&mut value[..]);
+    value.into()
+}
+
+async fn fill(client: &Client) -> Result<()> {
+    for first in (0..KEYS).step_by(250) {
+        let batch = (first..first + 250).fold(Batch::new(), |batch, number| batch.put(key(number), value(number)));
+        client.write(batch).await?;
+    }
+    Ok(())
+}
+
+fn move_to(cluster: &Cluster, tier: &str) -> Result<()> {
+    cluster.run(&["move", "--prefix", "key/", "--to", tier]).map(drop)
+}
+
+/// Flips one byte of a key's value, in each file of a node's tier that has it. Returns those files.
+fn flip(cluster: &Cluster, node: &str, tier: &str, number: usize) -> Result<Vec<PathBuf>> {
+    let (directory, value) = (cluster.node_directory(node).join("tiers").join(tier).join("data"), value(number));
+    until("a file has the value", || {
+        let mut flipped = Vec::new();
+        for entry in fs::read_dir(&directory)? {
+            let path = entry?.path();
+            let content = fs::read(&path).unwrap_or_default();
+            if let Some(offset) = content.windows(32).position(|window| *window == value[500..532]) {
+                File::options().write(true).open(&path)?.write_all_at(&[!content[offset]], offset as u64)?;
+                flipped.push(path);
+            }
+        }
+        ensure!(!flipped.is_empty(), "no file in {} has {}", directory.display(), key(number));
+        Ok(flipped)
+    })
+}
+
+/// The exit code and the report of `thermoctl scrub`.
+fn scrub(cluster: &Cluster, options: &[&str]) -> Result<(Option<i32>, Value)> {
+    let output = cluster.thermoctl(&[&["scrub"], options].concat()).output()?;
+    let report = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+    Ok((output.status.code(), report))
+}
+
+/// Waits until the files are deleted, and no node knows of any damage.
+fn await_healing(cluster: &Cluster, files: &[PathBuf]) -> Result<()> {
+    until("the damage is gone", || {
+        ensure!(files.iter().all(|file| !file.exists()), "one of {files:?} still exists");
+        let (code, report) = scrub(cluster, &["--status"])?;
+        ensure!(code == Some(0), "{report}");
+        Ok(())
+    })
+}
+
+/// A generated client. It sends each request once, without a route or a request id.
+fn plain_client(cluster: &Cluster, node: &str) -> Result<KvClient<Authenticated>> {
+    Ok(KvClient::new(cluster.channel(cluster.kv(node)?)?))
+}
+
+async fn get(client: &mut KvClient<Authenticated>, number: usize) -> Result<Option<Bytes>, Status> {
+    let response = client.get(v1::GetRequest { key: key(number).into(), ..Default::default() }).await?.into_inner();
+    Ok(response.record.map(|record| record.value))
+}
+
+/// Writes another key if this one exists. Returns whether it did.
+async fn write_if_exists(client: &mut KvClient<Authenticated>, number: usize) -> Result<bool, Status> {
+    let exists = v1::condition::Expected::Exists(true);
+    let put =
+        v1::mutation::Kind::Put(v1::mutation::Put { key: format!("kez/{number}").into(), value: "written".into() });
+    let request = v1::WriteRequest {
+        conditions: vec![v1::Condition { key: key(number).into(), expected: Some(exists) }],
+        mutations: vec![v1::Mutation { kind: Some(put) }],
+        ..Default::default()
+    };
+    Ok(client.write(request).await?.into_inner().condition_failed.is_none())
+}
+
+/// Appends a byte to a value with Redis, and returns the new length.
+async fn append(cluster: &Cluster, node: &str, number: usize) -> Result<usize> {
+    let client = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?;
+    tokio::task::block_in_place(|| {
+        Ok(redis::cmd("APPEND").arg(key(number)).arg("!").query(&mut client.get_connection()?)?)
+    })
+}
+
+/// A scan finds every key with its value, of which `appended` has one more byte.
+async fn check_all(client: &Client, appended: Option<usize>) -> Result<()> {
+    let records: Vec<_> = client.scan(ScanOptions::prefix("key/")).into_stream().try_collect().await?;
+    ensure!(records.len() == KEYS, "{} records", records.len());
+    for (number, record) in records.iter().enumerate() {
+        let suffix: &[u8] = if appended == Some(number) { b"!" } else { b"" };
+        ensure!(record.key == key(number) && record.value == [&value(number)[..], suffix].concat(), "{}", key(number));
+    }
+    Ok(())
+}
