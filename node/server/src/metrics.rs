@@ -189,7 +189,7 @@ definitions! {
     SCRUB_BYTES = Counter "thermocline_scrub_read_bytes_total" [] "Bytes of SST files that the scrub has read.";
     SCRUB_LAST_PASS = Gauge "thermocline_scrub_last_pass_timestamp_seconds" [] "Unix time at which the scrub last completed a pass over all SST files, or 0.";
     CORRUPT_FILES = Counter "thermocline_corrupt_files_total" [] "SST files in which the scrub has found bad blocks, repaired or not.";
-    DAMAGED_FILES = Gauge "thermocline_files_damaged" [] "SST files whose bad blocks the node could not remove.";
+    DAMAGED_FILES = Gauge "thermocline_files_damaged" [] "SST files that the node could not verify, or whose bad blocks it could not remove.";
     DAMAGED_REPLICAS = Gauge "thermocline_replicas_damaged" [] "Data replicas that have lost records to a corrupt block, or cannot apply their log because of one.";
     REPLICA_REBUILDS = Counter "thermocline_replica_rebuilds_total" [] "Damaged replicas on this node that were rebuilt from their leader.";
     LAST_BACKUP = Gauge "thermocline_backup_last_success_timestamp_seconds" [] "Start time of the cluster's last complete backup that this node knows of, or 0.";

@@ -59,6 +59,8 @@ pub struct FileDamage {
     pub lost: Vec<KeyRange>,
     /// Why the file is still damaged. `None` if the damage is gone.
     pub remains: Option<String>,
+    /// Whether it will remain for good: RocksDB cannot read the file, and no block of it can be given up.
+    pub is_beyond_repair: bool,
 }
 
 /// What the scrub remembers while a store is open.

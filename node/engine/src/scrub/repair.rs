@@ -48,8 +48,8 @@ impl Inner {
             return Ok(None);
         }
         let tier = file.tier.map_or("meta", |tier| self.tiers[tier].name()).to_owned();
-        let mut damage =
-            FileDamage { file: file.clone(), tier, found: describe(&findings.bad), lost: Vec::new(), remains: None };
+        let (found, lost) = (describe(&findings.bad), Vec::new());
+        let mut damage = FileDamage { file: file.clone(), tier, found, lost, remains: None, is_beyond_repair: false };
         damage.remains = self.remove_damage(findings, &mut damage, &mut quarantined).err().map(|error| chain(&error));
         if damage.remains.is_none() {
             quarantined.retain(|(number, _)| *number != file.number);
@@ -75,6 +75,7 @@ impl Inner {
         let (Some(tier), Some(range), Some(checksums), Some(properties)) =
             (file.tier, &file.range, findings.checksums, &findings.properties)
         else {
+            damage.is_beyond_repair = is_needed;
             return Err(failure);
         };
         // A bad metadata block costs all keys of the file, so only a failed read of it justifies that.

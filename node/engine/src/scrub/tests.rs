@@ -214,3 +214,13 @@ fn a_file_that_a_checkpoint_shares_keeps_its_corrupt_block_and_is_quarantined_on
     assert_eq!(scrub(&engine, &file).unwrap().remains, None);
     assert_eq!(engine.lost_ranges().len(), 1);
 }
+
+#[test]
+fn a_truncated_file_is_beyond_repair() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    let file = write(&engine, 1, 0);
+    File::options().write(true).open(&file.path).unwrap().set_len(file.bytes / 2).unwrap();
+    let damage = scrub(&engine, &file).unwrap();
+    assert!(damage.is_beyond_repair && damage.remains.is_some(), "{damage:?}");
+}

@@ -56,7 +56,15 @@ impl Integrity {
 }
 
 impl Cluster {
-    /// The corruption that was found in the Raft log or the replicas' metadata.
+    /// Reports corruption that only the node's replacement repairs.
+    pub(crate) fn report_state_damage(&self, damage: String) {
+        self.integrity.damage.get_or_init(|| {
+            tracing::error!(damage, "the node's state is corrupt; the node must be replaced");
+            damage
+        });
+    }
+
+    /// The corruption that was found in the Raft log, the replicas' metadata, or an SST file that is beyond repair.
     pub(crate) fn state_damage(&self) -> Option<&str> {
         self.integrity.damage.get().map(String::as_str)
     }
@@ -89,8 +97,7 @@ pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
             };
             corrupt_compactions = now;
             let Some(damage) = damage else { continue };
-            tracing::error!(damage, "the node's state is corrupt; the node must be replaced");
-            cluster.integrity.damage.get_or_init(|| damage);
+            cluster.report_state_damage(damage);
         }
         cluster.hand_over(TRANSFER_TIMEOUT).await;
     }

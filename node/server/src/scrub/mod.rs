@@ -93,24 +93,25 @@ impl Scrubber {
             !cancel.is_cancelled()
         };
         let path = file.path.display().to_string();
-        let damaged = match self.engine().scrub_file(file, &mut pace) {
-            Err(EngineError::Cancelled) => return,
-            Ok(None) => None,
-            Ok(Some(damage)) => Some(self.describe(path, damage)),
-            Err(error) => {
-                let found = "it could not be verified".to_owned();
-                Some(v1::DamagedFile { path, found, remains: chain(&error), ..v1::DamagedFile::default() })
-            }
-        };
+        let scrubbed = self.engine().scrub_file(file, &mut pace);
         let mut findings = self.findings.lock();
-        match damaged {
-            None => findings.keep_remaining(|number| number != file.number),
-            Some(damaged) => {
-                let v1::DamagedFile { path, found, remains, .. } = damaged.clone();
-                if findings.record(file.number, damaged) {
-                    self.metrics.corrupt_files.inc();
-                    tracing::error!(file = path, found, remains, "an SST file is damaged; check its disk");
+        match scrubbed {
+            Err(EngineError::Cancelled) => {}
+            Ok(None) => findings.keep_remaining(|number| number != file.number),
+            Ok(Some(damage)) => {
+                if damage.is_beyond_repair {
+                    self.cluster.report_state_damage(format!("{path} is beyond repair: {}", damage.found));
                 }
+                let (found, remains) = (damage.found.clone(), damage.remains.clone());
+                if findings.record(file.number, self.describe(path.clone(), damage)) {
+                    self.metrics.corrupt_files.inc();
+                    tracing::error!(file = path, found, remains, "an SST file has bad blocks; check its disk");
+                }
+            }
+            Err(error) => {
+                let (found, remains) = ("it could not be verified".to_owned(), chain(&error));
+                tracing::warn!(error = remains, "cannot verify an SST file; retrying");
+                findings.record(file.number, v1::DamagedFile { path, found, remains, ..v1::DamagedFile::default() });
             }
         }
         self.metrics.damaged_files.set(findings.remaining().count() as i64);
