@@ -7,6 +7,8 @@ tests:
     input_series:
       - {series: 'thermocline_replicas_leaderless{namespace="a",cluster="demo",node="main-0"}', values: '0x60'}
       - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-0"}', values: '0x47 4x12'}
+      - {series: 'thermocline_node_unfit{namespace="a",cluster="demo",node="main-0",cause="disk_failed"}', values: '0x60'}
+      - {series: 'thermocline_node_unfit{namespace="a",cluster="demo",node="main-0",cause="disk_full"}', values: '0x60'}
       - {series: 'thermocline_tier_under_reserve{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0x60'}
       - {series: 'thermocline_tier_damaged{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0x60'}
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="wanted",pod="one"}', values: '3x60'}
@@ -29,6 +31,8 @@ tests:
     alert_rule_test:
       - &quiet {eval_time: 50m, alertname: ThermoclineShardWithoutLeader, exp_alerts: []}
       - {<<: *quiet, alertname: ThermoclineShardSingleCopy}
+      - {<<: *quiet, alertname: ThermoclineDiskFailed}
+      - {<<: *quiet, alertname: ThermoclineDiskFull}
       - {<<: *quiet, alertname: ThermoclineWritesRefused}
       - {<<: *quiet, alertname: ThermoclineTiersFull}
       - {<<: *quiet, alertname: ThermoclineTierDamaged}
@@ -50,6 +54,9 @@ tests:
       - {series: 'thermocline_replicas_leaderless{namespace="a",cluster="demo",node="main-0"}', values: '2x60'}
       - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-0"}', values: '2x60'}
       - {series: 'thermocline_shards_single_copy{namespace="a",cluster="demo",node="main-1"}', values: '1x60'}
+      - {series: 'thermocline_node_unfit{namespace="a",cluster="demo",node="main-0",cause="disk_full"}', values: '1x60'}
+      - {series: 'thermocline_node_unfit{namespace="a",cluster="demo",node="main-1",cause="disk_full"}', values: '1x60'}
+      - {series: 'thermocline_node_unfit{namespace="a",cluster="demo",node="main-2",cause="disk_failed"}', values: '1x60'}
       - {series: 'thermocline_tier_under_reserve{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
       - {series: 'thermocline_tier_damaged{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '1x60'}
       - {series: 'thermocline_corrupt_files_total{namespace="a",cluster="demo",node="main-0"}', values: '0x20 1x40'}
@@ -80,6 +87,16 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: critical}
             exp_annotations: {summary: 'a/demo: 3 shards have only one current copy of their data', runbook_url: docs/runbooks.md#thermoclineshardsinglecopy}
+      - eval_time: 50m
+        alertname: ThermoclineDiskFailed
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-2, severity: critical}
+            exp_annotations: {summary: 'a/main-2: a disk hangs or returns errors, so the node is not ready', runbook_url: docs/runbooks.md#thermoclinediskfailed}
+      - eval_time: 50m
+        alertname: ThermoclineDiskFull
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-1, severity: critical}
+            exp_annotations: {summary: 'a/main-1: the device of the log is full, or a quota is used up', runbook_url: docs/runbooks.md#thermoclinediskfull}
       - eval_time: 50m
         alertname: ThermoclineWritesRefused
         exp_alerts:

@@ -20,6 +20,22 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} shards have only one current copy of their data'
           runbook_url: docs/runbooks.md#thermoclineshardsinglecopy
 
+      - alert: ThermoclineDiskFailed
+        expr: max by (namespace, cluster, node) (thermocline_node_unfit{cause="disk_failed"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: a disk hangs or returns errors, so the node is not ready'
+          runbook_url: docs/runbooks.md#thermoclinediskfailed
+
+      - alert: ThermoclineDiskFull
+        expr: max by (namespace, cluster, node) (thermocline_node_unfit{cause=~"disk_full|tier_full"}) == 1 unless on (namespace, cluster, node) thermocline_tier_under_reserve == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the device of the log is full, or a quota is used up'
+          runbook_url: docs/runbooks.md#thermoclinediskfull
+
       - alert: ThermoclineWritesRefused
         expr: max by (namespace, cluster, node, tier) (thermocline_tier_under_reserve) == 1
         for: 1m

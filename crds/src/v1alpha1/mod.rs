@@ -43,7 +43,10 @@ pub use pool_extensions::{Archive, Layer, PoolExtensions};
 pub use storage_cluster::{
     DeletionPolicy, Durability, Listeners, StorageCluster, StorageClusterSpec, StorageClusterStatus, ValidatedCluster,
 };
-pub use storage_node::{NodeState, NodeTierStatus, StorageNode, StorageNodeSpec, StorageNodeStatus, ValidatedNode};
+pub use storage_node::{
+    NodeHealthStatus, NodeState, NodeTierStatus, NodeUnfitness, StorageNode, StorageNodeSpec, StorageNodeStatus,
+    ValidatedNode,
+};
 pub use storage_pool::{
     Evenly, PoolTier, Replication, ResourceLimits, Resources, Spread, StoragePool, StoragePoolSpec, StoragePoolStatus,
     ValidatedPool, ValidatedPoolTier, ValidatedReplication,

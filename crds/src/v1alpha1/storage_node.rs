@@ -68,6 +68,32 @@ pub enum NodeState {
     Draining,
 }
 
+/// Health of the node, as the node reports it.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct NodeHealthStatus {
+    /// One of Serving, ReadOnly, NotServing and Draining.
+    pub state: String,
+    /// Why the node does not serve fully.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Causes for which the node gives leadership to healthier replicas, the worst first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfit: Vec<NodeUnfitness>,
+}
+
+/// A cause for which the node should not lead.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct NodeUnfitness {
+    /// One of disk_failed, disk_full, clock, damaged and tier_full.
+    pub cause: String,
+    /// The device, clock or replica, and what is wrong with it.
+    pub message: String,
+}
+
 /// Usage of one tier on the node.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
@@ -95,6 +121,9 @@ pub struct StorageNodeStatus {
     /// Lifecycle state of the node.
     #[serde(default)]
     pub state: NodeState,
+    /// Health of the node. Absent while the node does not respond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<NodeHealthStatus>,
     /// Endpoint (`address:port`) of the node's key-value service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kv_address: Option<String>,

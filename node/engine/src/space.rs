@@ -149,6 +149,11 @@ impl Space {
         }
     }
 
+    /// The names of the watched devices.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.devices.iter().map(|device| device.name.as_str())
+    }
+
     /// The watched directories.
     pub(crate) fn directories(&self) -> impl Iterator<Item = &Path> {
         self.devices.iter().map(|device| device.path.as_path())

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thermocline_engine::classify::Policy;
-use thermocline_engine::{Engine, EngineStats};
+use thermocline_engine::{Engine, EngineStats, LsmStats};
 use thermocline_proto::v1;
 use thermocline_shard::Upkeep;
+use thermocline_shard::fitness::Cause;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -73,9 +74,22 @@ pub enum FacadeError {
     Ended(#[from] tokio::task::JoinError),
 }
 
+/// The figures whose reading touches the devices.
+#[derive(Debug)]
+pub(crate) struct StorageFigures {
+    stats: EngineStats,
+    lsm: Vec<LsmStats>,
+    disk_usage: Vec<Option<f64>>,
+}
+
 impl Facade {
-    /// How storage is: the store, and the logs of the replicas.
+    /// How storage is: the store, the logs of the replicas, and their devices.
     pub fn storage_health(&self) -> NodeHealth {
+        self.store_health().with_disks(self.health.fitness())
+    }
+
+    /// What the store and the logs of the replicas say of themselves. Does no I/O.
+    pub(crate) fn store_health(&self) -> NodeHealth {
         let logs = self.cluster.as_ref().and_then(|cluster| cluster.log_failure());
         logs.map_or_else(|| self.engine.health().into(), |failure| NodeHealth::without_logs(&failure))
     }
@@ -85,16 +99,28 @@ impl Facade {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// The metrics as text. On a blocking thread: the engine asks its files for some of them.
+    /// While a device hangs these are the last ones that could be read, so that the node can still say what is wrong.
+    pub(crate) async fn storage_figures(&self) -> Result<Arc<StorageFigures>, FacadeError> {
+        let (engine, folders) = (self.engine.clone(), self.tier_folders.clone());
+        let read = move || StorageFigures {
+            stats: engine.stats(),
+            lsm: engine.lsm_stats(),
+            disk_usage: folders.iter().map(|folder| space_of(folder).map(|space| space.used_ratio())).collect(),
+        };
+        Ok(self.metrics.storage.get(read).await?)
+    }
+
+    /// The metrics as text.
     pub async fn metrics_text(self: &Arc<Self>) -> Result<String, FacadeError> {
-        let facade = Arc::clone(self);
+        let (facade, storage) = (Arc::clone(self), self.storage_figures().await?);
         let text = tokio::task::spawn_blocking(move || {
-            let facts = facade.facts();
+            let facts = facade.facts(&storage);
             let budget = memory::divide(facts.load.memory_limit_bytes, facade.cluster.is_some());
             let features = Feature::SUPPORTED.iter().map(|feature| (feature.name(), facade.has_enabled(*feature)));
             let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
             let client_writes = facade.client_writes(&facts.stats);
-            let activity = snapshot::render_activity(&facade.metrics, client_writes, &facade.engine.lsm_stats())?;
+            let activity = snapshot::render_activity(&facade.metrics, client_writes, &storage.lsm)?;
+            let activity = activity + &snapshot::render_fitness(facade.health.fitness())?;
             let residents = facade.cluster.iter().flat_map(|cluster| cluster.host.all());
             let locks = snapshot::render_locks(residents.map(|resident| resident.ledger().locks()).sum())?;
             Ok::<_, prometheus::Error>(text + &activity + &locks + &snapshot::render_features(features)?)
@@ -104,8 +130,8 @@ impl Facade {
 
     /// The state as the Status stream tells it.
     pub async fn status(self: &Arc<Self>) -> Result<v1::NodeStatus, FacadeError> {
-        let facade = Arc::clone(self);
-        let status = tokio::task::spawn_blocking(move || facade.read_status());
+        let (facade, storage) = (Arc::clone(self), self.storage_figures().await?);
+        let status = tokio::task::spawn_blocking(move || facade.read_status(&storage.stats));
         Ok(status.await?)
     }
 
@@ -119,9 +145,9 @@ impl Facade {
         self.cluster.as_ref().is_none_or(|cluster| cluster.book.require(feature).is_ok())
     }
 
-    fn read_status(&self) -> v1::NodeStatus {
+    fn read_status(&self, stats: &EngineStats) -> v1::NodeStatus {
         let health = self.health.now();
-        let stats = self.engine.stats();
+        let unfitness = |(cause, reason): (Cause, String)| v1::Unfitness { cause: cause.label().to_owned(), reason };
         let uptime = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let cluster = self.cluster.as_deref();
         let tiers: Vec<&str> = stats.tiers.iter().map(|tier| tier.name.as_str()).collect();
@@ -141,12 +167,13 @@ impl Facade {
             version: crate::VERSION.to_owned(),
             health: health.message().into(),
             health_reason: self.health_reason(&health),
+            unfit: self.health.fitness().causes().into_iter().map(unfitness).collect(),
             uptime_ms: uptime,
             range_start: self.range.start().to_vec().into(),
             range_end: self.range.end().to_vec().into(),
             tiers_generation: self.tiers_generation.load(Ordering::Relaxed),
             load: Some(convert::load(&self.load.borrow())),
-            ..convert::status(&stats, self.policy.lock().paused)
+            ..convert::status(stats, self.policy.lock().paused)
         }
     }
 
@@ -162,18 +189,14 @@ impl Facade {
         health.reason().to_owned()
     }
 
-    fn facts(&self) -> Facts {
+    fn facts(&self, storage: &StorageFigures) -> Facts {
         let shards = self.cluster.as_deref().map(|cluster| shard_statuses(cluster, &[])).unwrap_or_default();
         Facts {
             replicas: ReplicaFigures::of(&shards),
             uptime: self.started.elapsed(),
             health: self.health.now(),
-            stats: self.engine.stats(),
-            disk_usage: self
-                .tier_folders
-                .iter()
-                .map(|folder| space_of(folder).map(|space| space.used_ratio()))
-                .collect(),
+            stats: storage.stats.clone(),
+            disk_usage: storage.disk_usage.clone(),
             load: *self.load.borrow(),
             pools: vec![("requests", self.requests.state()), ("scans", self.scans.state())],
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use thermocline_engine::Health;
 use thermocline_engine::log::StorageFailure;
 use thermocline_proto::{UNDER_RESERVE, v1};
+use thermocline_shard::fitness::{Cause, Fitness};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
@@ -20,6 +21,10 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 /// The names under which gRPC health is told; the empty one is the whole server.
 const SERVICES: [&str; 3] = ["", "thermocline.v1.Kv", "thermocline.v1.Admin"];
 
+/// How a store that has stopped comes back.
+const RECOVERY: &str =
+    "the process will restart the node once its devices work; replace the node if a disk stays faulty";
+
 /// Whether the node serves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeHealth {
@@ -30,9 +35,9 @@ pub enum NodeHealth {
         /// Which, and what to do.
         reason: String,
     },
-    /// A write to storage failed: reads, until the node is restarted.
+    /// A device hangs or fails, or a write to storage failed. Other replicas serve in its place where they can.
     NotServing {
-        /// The first failure.
+        /// The fault.
         reason: String,
     },
     /// It was asked to stop.
@@ -42,7 +47,17 @@ pub enum NodeHealth {
 impl NodeHealth {
     /// The logs of the replicas failed, which then neither vote nor write.
     pub fn without_logs(failure: &StorageFailure) -> Self {
-        Self::NotServing { reason: format!("the Raft log store failed: {}; restart the node", chain(failure)) }
+        Self::NotServing { reason: format!("the Raft log store failed: {}; {RECOVERY}", chain(failure)) }
+    }
+
+    /// Adds what the probes of the devices have found to the health of the stores.
+    pub(crate) fn with_disks(self, fitness: &Fitness) -> Self {
+        match (self, fitness.reason(Cause::DiskFailed), fitness.reason(Cause::DiskFull)) {
+            (stopped @ Self::NotServing { .. }, ..) => stopped,
+            (_, Some(reason), _) => Self::NotServing { reason },
+            (Self::Serving, None, Some(reason)) => Self::ReadOnly { reason },
+            (health, ..) => health,
+        }
     }
 
     /// Every state as a label.
@@ -97,7 +112,7 @@ impl From<Health> for NodeHealth {
                 ),
             },
             Health::Failed { reason } => {
-                Self::NotServing { reason: format!("a write to storage failed: {reason}; restart the node") }
+                Self::NotServing { reason: format!("a write to storage failed: {reason}; {RECOVERY}") }
             }
         }
     }
@@ -107,12 +122,23 @@ impl From<Health> for NodeHealth {
 #[derive(Debug, Clone)]
 pub struct HealthBoard {
     state: watch::Sender<NodeHealth>,
+    fitness: Fitness,
 }
 
 impl HealthBoard {
     /// A board that begins with this health.
     pub fn new(health: NodeHealth) -> Self {
-        Self { state: watch::Sender::new(health) }
+        Self { state: watch::Sender::new(health), fitness: Fitness::default() }
+    }
+
+    /// Shares the fitness that the node's replicas act on.
+    pub(crate) fn with_fitness(self, fitness: Fitness) -> Self {
+        Self { fitness, ..self }
+    }
+
+    /// What is wrong with the node's disks, clock and replicas.
+    pub(crate) const fn fitness(&self) -> &Fitness {
+        &self.fitness
     }
 
     /// The health now.
@@ -143,7 +169,7 @@ impl HealthBoard {
             return;
         }
         match &health {
-            NodeHealth::NotServing { reason } => tracing::error!(reason, "the node no longer accepts writes"),
+            NodeHealth::NotServing { reason } => tracing::error!(reason, "the node is not ready"),
             NodeHealth::ReadOnly { reason } => tracing::warn!(reason, "the node is read-only"),
             NodeHealth::Serving | NodeHealth::Draining => {
                 tracing::info!(health = health.label(), "the node's health changed");

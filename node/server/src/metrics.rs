@@ -73,6 +73,7 @@ definitions! {
     BUILD = Gauge "thermocline_build_info" ["version"] "Always 1. The label is the version of the node.";
     UPTIME = Gauge "thermocline_uptime_seconds" [] "Time since the node started serving.";
     HEALTH = Gauge "thermocline_health" ["state"] "1 for the node's current state (serving, read_only, not_serving or draining), 0 for the others. Alert on not_serving.";
+    UNFIT = Gauge "thermocline_node_unfit" ["cause"] "1 while the node gives leadership to healthier replicas for this cause: disk_failed, disk_full, clock, damaged or tier_full.";
 
     REQUESTS = Counter "thermocline_requests_total" ["rpc", "code"] "Completed data plane requests, by RPC and gRPC status code.";
     REQUEST_DURATION = Histogram "thermocline_request_duration_seconds" ["rpc"] "Latency of data plane requests, including the time in the admission queue.";

@@ -31,6 +31,7 @@ use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
 use crate::cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
 use crate::config::{Configuration, Settings};
+use crate::disks::DiskWatch;
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
 use crate::identity::{self, IdentityError, Owner};
@@ -43,9 +44,6 @@ use crate::system::{LoadSampler, Roots, SaturationSampler};
 
 use descriptors::ConnectionLimits;
 use listener::Bound;
-
-/// Between two looks at the logs of the replicas.
-const LOOK: Duration = Duration::from_millis(500);
 
 const SATURATION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -114,6 +112,7 @@ pub enum Stopped {
 /// A node that serves.
 pub struct Node {
     facade: Arc<Facade>,
+    disks: DiskWatch,
     addresses: Addresses,
     moves: Arc<MoveBoard>,
     security: Option<Arc<Security>>,
@@ -181,10 +180,11 @@ impl Node {
         let sampler = LoadSampler::new(Roots::default(), &folders, memory_limit);
         let (loads, load) =
             watch::channel(crate::system::Load { memory_limit_bytes: budget.limit, ..crate::system::Load::default() });
+        let fitness = cluster.as_ref().map(|cluster| cluster.host.fitness().clone()).unwrap_or_default();
         let facade = Arc::new(Facade {
             node: settings.node.clone(),
             range: settings.range.clone(),
-            health: HealthBoard::new(engine.health().into()),
+            health: HealthBoard::new(engine.health().into()).with_fitness(fitness),
             engine,
             upkeep: cluster.as_ref().map(|cluster| cluster.host.upkeep().clone()).unwrap_or_default(),
             cluster,
@@ -198,8 +198,13 @@ impl Node {
             policy: Mutex::new(settings.engine_options(budget.engine).policy),
             changes: watch::Sender::new(0),
         });
+        // A first reading, for the case that a device hangs before anybody asks.
+        drop(facade.storage_figures().await);
+        let disks = DiskWatch::start(&facade)
+            .map_err(|error| NodeError::Ended { listener: "the disk probes", reason: error.to_string() })?;
         let mut node = Self {
             facade,
+            disks,
             addresses,
             moves,
             security,
@@ -244,17 +249,17 @@ impl Node {
 
     /// Waits for what only a new start mends: a listener that ended by itself, or logs of replicas that failed.
     pub async fn failed(&mut self) -> NodeError {
-        let facade = Arc::clone(&self.facade);
+        let (facade, disks) = (Arc::clone(&self.facade), self.disks.disks());
         tokio::select! {
             error = ended(&mut self.servers) => error,
             Some(error) = OptionFuture::from(facade.cluster.as_deref().map(Cluster::fenced)) => error.into(),
-            failure = logs_failed(&facade) => NodeError::Logs(failure),
+            failure = recovery::logs_failed(&facade, disks) => NodeError::Logs(failure),
         }
     }
 
     /// Waits until storage has failed in a way that a restart repairs.
     pub(crate) fn restart_due(&self) -> impl Future<Output = ()> + use<> {
-        recovery::restart_due(Arc::clone(&self.facade))
+        recovery::restart_due(Arc::clone(&self.facade), self.disks.disks())
     }
 
     /// Drains and closes; nothing acknowledged is lost, whether or not all of it ends in time.
@@ -311,15 +316,6 @@ async fn ended(servers: &mut JoinSet<Result<(), NodeError>>) -> NodeError {
         Some(Err(error)) => error.into(),
         Some(Ok(Ok(()))) => NodeError::Ended { listener: "a listener", reason: "no shutdown was requested".to_owned() },
         None => std::future::pending().await,
-    }
-}
-
-async fn logs_failed(facade: &Facade) -> Arc<StorageFailure> {
-    loop {
-        if let Some(failure) = facade.cluster.as_ref().and_then(|cluster| cluster.log_failure()) {
-            return failure;
-        }
-        tokio::time::sleep(LOOK).await;
     }
 }
 

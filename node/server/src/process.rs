@@ -34,6 +34,9 @@ const LAST_CALLS: Duration = Duration::from_secs(2);
 /// The grace period before a restart. It is short, because the node accepts no writes meanwhile.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 
+/// A hung disk holds up to two blocking threads per replica, and the runtime stops if none is left. Threads start only when needed.
+const REPLICA_THREADS: usize = 4096;
+
 /// What follows after the node has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
@@ -76,7 +79,7 @@ enum ProcessError {
     Telemetry(#[from] TelemetryError),
     #[error(transparent)]
     OpenFiles(#[from] LimitTooLow),
-    #[error("cannot restart after storage ran out of file descriptors or space")]
+    #[error("cannot restart after a storage failure")]
     Restart(#[source] std::io::Error),
     #[error("cannot start the runtime")]
     Runtime(#[source] std::io::Error),
@@ -143,7 +146,7 @@ impl ProcessError {
 
 /// Runs until the process is asked to stop or fails; prints what went wrong, once.
 ///
-/// If storage fails for lack of file descriptors or space, the process executes its program again with the same arguments.
+/// If storage fails and its cause passes, the process executes its program again with the same arguments.
 pub fn run(args: &Args) -> Exit {
     try_run(args).inspect_err(print).map_or_else(|error| error.exit(), |()| Exit::Stopped)
 }
@@ -176,7 +179,7 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
-        .max_blocking_threads(limits.requests.running + limits.scans.running + 64)
+        .max_blocking_threads(limits.requests.running + limits.scans.running + 64 + REPLICA_THREADS)
         .build()
         .map_err(ProcessError::Runtime)?;
     let is_replicated = configuration.settings.shards.is_some() && !crate::layers::is_selected(&configuration);
@@ -255,7 +258,7 @@ async fn serve(configuration: Configuration, args: &Args, limits: RequestLimits)
 
 /// Stops a node whose storage has failed. A signal meanwhile cancels the restart.
 async fn stop_for_restart(node: AnyNode, signals: &mut StopSignals) -> Next {
-    tracing::warn!("storage ran out of file descriptors or space; restarting to reopen it");
+    tracing::warn!("the cause of the storage failure has passed; restarting to reopen the store");
     tokio::select! {
         stopped = node.stop(RESTART_GRACE) => {
             if let Err(error) = stopped {

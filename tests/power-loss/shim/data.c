@@ -109,6 +109,10 @@ static void end_change(const struct descriptor *watch)
         if (!watched((descriptor_), &watch_) || watch_.kind != KIND_FILE)                                                             \
             return (call);                                                                                                            \
         struct change change_ = {(position_), (length_)};                                                                             \
+        if (device_fails(&watch_)) {                                                                                                  \
+            errno = EIO;                                                                                                              \
+            return -1;                                                                                                                \
+        }                                                                                                                             \
         if (out_of_space(&watch_)) {                                                                                                  \
             errno = ENOSPC;                                                                                                           \
             return -1;                                                                                                                \
@@ -175,7 +179,7 @@ EXPORT ssize_t pwritev(int descriptor, const struct iovec *parts, int count, off
 #define FROM(descriptor_)                                                                                                             \
     do {                                                                                                                              \
         struct descriptor source_;                                                                                                    \
-        if (watched((descriptor_), &source_) && has_mark((descriptor_), &source_, ".unreadable")) {                                   \
+        if (watched((descriptor_), &source_) && (device_fails(&source_) || has_mark((descriptor_), &source_, ".unreadable"))) {       \
             errno = EIO;                                                                                                              \
             return -1;                                                                                                                \
         }                                                                                                                             \

@@ -1,8 +1,10 @@
 /*
- * Injected faults: slow devices, full devices and files that cannot be read or synced, by path prefix.
+ * Injected faults: slow, hung, failing and full devices, and files that cannot be read or synced, by path prefix.
  *
  * THERMOCLINE_THROTTLE       "prefix=bytes_per_second,..."; 0 is unlimited
  * THERMOCLINE_THROTTLE_RATES a file of little-endian u64, one per prefix in that order, that overrides the rates while the program runs
+ * THERMOCLINE_DEVICE_STATES  a file of bytes, one per prefix in that order: while it is 1, reads, writes and syncs below the prefix block,
+ *                            and while it is 2 they fail with EIO
  * THERMOCLINE_NOSPACE_FLAG   "prefix=flag_path,..."; while the flag exists, writes below the prefix fail with ENOSPC
  * THERMOCLINE_MARKS          "prefix=on,..."; below the prefix, while a file PATH.unreadable exists, reads of the file PATH fail with EIO,
  *                            and while PATH.unsyncable exists syncs of the file or folder PATH do
@@ -27,6 +29,8 @@ static struct device {
 } devices[MAXIMUM_FAULTS];
 static int device_count;
 static const _Atomic uint64_t *rates; /* shared with whoever controls the test */
+static const _Atomic uint8_t *states; /* likewise */
+enum { STATE_HUNG = 1, STATE_FAILING = 2 };
 
 static struct {
     char prefix[PATH_MAX];
@@ -51,6 +55,21 @@ static const char *next_pair(const char *list, char prefix[PATH_MAX], char value
     if (!realpath(given, prefix))
         die("the prefix of a fault in the environment cannot be resolved", errno);
     return list + end + (list[end] == ',');
+}
+
+static const void *map_states(const char *path)
+{
+    struct stat status;
+    int file = raw_openat(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0);
+    if (file < 0 || raw_fstat(file, &status) != 0)
+        die("the file named by THERMOCLINE_DEVICE_STATES cannot be opened", errno);
+    if (status.st_size < device_count)
+        die("the file named by THERMOCLINE_DEVICE_STATES is shorter than its prefixes need", 0);
+    void *page = mmap(NULL, (size_t)device_count, PROT_READ, MAP_SHARED, file, 0);
+    if (page == MAP_FAILED)
+        die("the file named by THERMOCLINE_DEVICE_STATES cannot be mapped", errno);
+    raw_close(file);
+    return page;
 }
 
 void faults_configure(void)
@@ -81,6 +100,9 @@ void faults_configure(void)
         rates = page;
         raw_close(file);
     }
+    path = getenv("THERMOCLINE_DEVICE_STATES");
+    if (path && device_count)
+        states = map_states(path);
     list = getenv("THERMOCLINE_NOSPACE_FLAG");
     while (list && *list) {
         if (full_count == MAXIMUM_FAULTS)
@@ -145,6 +167,21 @@ bool out_of_space(const struct descriptor *descriptor)
     bool is = index >= 0 && syscall(SYS_faccessat, AT_FDCWD, full[index].flag, F_OK) == 0;
     errno = saved;
     return is;
+}
+
+/* Waits while the device hangs, and then says whether it fails. Holds no lock. */
+bool device_fails(const struct descriptor *descriptor)
+{
+    int index = descriptor->scope.throttle, saved = errno;
+    if (index < 0 || !states)
+        return false;
+    uint8_t state;
+    while ((state = atomic_load(&states[index])) == STATE_HUNG) {
+        struct timespec slice = {0, (long)SLICE};
+        nanosleep(&slice, NULL);
+    }
+    errno = saved;
+    return state == STATE_FAILING;
 }
 
 static uint64_t now(void)

@@ -112,7 +112,7 @@ static int sync_with(int descriptor, long call)
         if (!watched(descriptor, &watch_now))
             return (int)syscall(call, descriptor);
     }
-    if (has_mark(descriptor, &watch_now, ".unsyncable")) {
+    if (device_fails(&watch_now) || has_mark(descriptor, &watch_now, ".unsyncable")) {
         errno = EIO;
         return -1;
     }

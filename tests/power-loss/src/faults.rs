@@ -1,4 +1,4 @@
-//! Slow devices, full devices and unreadable files, switched while the tested process runs. Works with and without recorded power loss.
+//! Slow, hung, failing and full devices and unreadable files, switched while the tested process runs. Works with and without recorded power loss.
 
 use std::{
     fs::{self, File},
@@ -43,7 +43,13 @@ const UNREADABLE: &str = ".unreadable";
 /// ... and beside a file or folder whose syncs do.
 const UNSYNCABLE: &str = ".unsyncable";
 
-/// Folders whose device can be slowed down or filled up at any moment, and whose files can become unreadable. At most 16.
+/// The file with one byte for each device, and its values.
+const STATES: &str = "device-states";
+const WORKING: u8 = 0;
+const HUNG: u8 = 1;
+const FAILING: u8 = 2;
+
+/// Folders whose device can slow down, hang, fail or fill up at any moment, and whose files can become unreadable. At most 16.
 ///
 /// A slow device serves its reads, writes and syncs one after the other at the given rate; reads that the page cache would have
 /// answered wait too. `mmap` is not slowed. A full one refuses writes and reservations with `ENOSPC`; all else goes on.
@@ -70,6 +76,9 @@ impl DeviceFaults {
         let rates = control.join("throttle-rates");
         let written = fs::create_dir_all(control).and_then(|()| fs::write(&rates, vec![0; prefixes.len() * 8]));
         written.map_err(|source| FaultError::Control { path: rates.clone(), source })?;
+        let states = control.join(STATES);
+        let written = fs::write(&states, vec![WORKING; prefixes.len()]);
+        written.map_err(|source| FaultError::Control { path: states, source })?;
         Ok(Self { rates, prefixes: prefixes.to_vec(), control: control.to_owned() })
     }
 
@@ -88,6 +97,7 @@ impl DeviceFaults {
         };
         command.env("THERMOCLINE_THROTTLE", list(&|_| "0".to_owned()));
         command.env("THERMOCLINE_THROTTLE_RATES", &self.rates);
+        command.env("THERMOCLINE_DEVICE_STATES", self.control.join(STATES));
         command.env("THERMOCLINE_NOSPACE_FLAG", list(&|index| self.flag(index).display().to_string()));
         command.env("THERMOCLINE_MARKS", list(&|_| "on".to_owned()));
         preload(command, SHIM_LIBRARY)
@@ -102,6 +112,28 @@ impl DeviceFaults {
         let offset = self.index(prefix)? as u64 * 8;
         let written = File::options().write(true).open(&self.rates).and_then(|file| file.write_all_at(&rate, offset));
         written.map_err(|source| FaultError::Control { path: self.rates.clone(), source })
+    }
+
+    /// Blocks every read, write and sync below `prefix`, or lets the device work again. Opening and listing files go on.
+    ///
+    /// # Errors
+    /// An unknown prefix, or a switch that cannot be written.
+    pub fn hang(&self, prefix: &Path, hangs: bool) -> Result<(), FaultError> {
+        self.set_state(prefix, if hangs { HUNG } else { WORKING })
+    }
+
+    /// Fails every read, write and sync below `prefix` with `EIO`, or lets the device work again.
+    ///
+    /// # Errors
+    /// An unknown prefix, or a switch that cannot be written.
+    pub fn fail(&self, prefix: &Path, fails: bool) -> Result<(), FaultError> {
+        self.set_state(prefix, if fails { FAILING } else { WORKING })
+    }
+
+    fn set_state(&self, prefix: &Path, state: u8) -> Result<(), FaultError> {
+        let (path, offset) = (self.control.join(STATES), self.index(prefix)? as u64);
+        let written = File::options().write(true).open(&path).and_then(|file| file.write_all_at(&[state], offset));
+        written.map_err(|source| FaultError::Control { path, source })
     }
 
     /// Fills the device of `prefix` up, or gives its space back.

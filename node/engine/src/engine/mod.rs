@@ -7,6 +7,7 @@ mod api;
 mod audit;
 mod background;
 mod checkpoint;
+mod devices;
 mod lost;
 mod metadata_check;
 mod open;

@@ -4,6 +4,7 @@
 //! writer ends only when the queue is closed, empty and no place is reserved, so an accepted request is always answered.
 
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -17,6 +18,8 @@ pub(super) struct Queue<T> {
     // A place became free, or closed.
     freed: Condvar,
     limits: QueueLimits,
+    // Runs every wait for a place.
+    waiter: OnceLock<fn(&mut dyn FnMut())>,
 }
 
 /// How much may wait, and how much is taken at once.
@@ -53,7 +56,18 @@ impl<T> Queue<T> {
     /// An empty queue.
     pub(super) fn new(limits: QueueLimits) -> Self {
         let state = State { items: VecDeque::new(), places: 0, bytes: 0, due: false, closed: false };
-        Self { state: Mutex::new(state), filled: Condvar::new(), freed: Condvar::new(), limits }
+        Self {
+            state: Mutex::new(state),
+            filled: Condvar::new(),
+            freed: Condvar::new(),
+            limits,
+            waiter: OnceLock::new(),
+        }
+    }
+
+    /// Only the first call has an effect.
+    pub(super) fn wait_with(&self, waiter: fn(&mut dyn FnMut())) {
+        self.waiter.get_or_init(|| waiter);
     }
 
     /// Waits for a place for `bytes`; `None` when the queue is closed.
@@ -72,7 +86,11 @@ impl<T> Queue<T> {
             // Nobody else may wait for what takes the places.
             state.due = true;
             self.filled.notify_one();
-            self.freed.wait(&mut state);
+            let mut wait = || self.freed.wait(&mut state);
+            match self.waiter.get() {
+                Some(waiter) => waiter(&mut wait),
+                None => wait(),
+            }
         }
     }
 
@@ -231,6 +249,24 @@ mod tests {
             assert_eq!(queue.take(0, Duration::ZERO), Some(vec![2]));
             waiting.join().unwrap();
         }
+    }
+
+    #[test]
+    fn only_a_wait_for_a_place_runs_inside_the_waiter() {
+        static HAS_WAITED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+        let has_waited = || HAS_WAITED.load(std::sync::atomic::Ordering::SeqCst);
+        let queue = queue(1, 10, 10);
+        queue.wait_with(|wait| {
+            HAS_WAITED.store(true, std::sync::atomic::Ordering::SeqCst);
+            wait();
+        });
+        queue.reserve(1).unwrap().fill_quietly(1);
+        assert!(!has_waited());
+        thread::scope(|scope| {
+            scope.spawn(|| queue.reserve(1).unwrap().fill(2));
+            assert_eq!(queue.take(0, Duration::ZERO), Some(vec![1]));
+        });
+        assert!(has_waited());
     }
 
     #[test]

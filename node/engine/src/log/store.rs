@@ -380,6 +380,20 @@ impl LogStore {
         self.group(group)?.state.lock().states.get(&key).cloned()
     }
 
+    /// Runs each wait for room in the writer's queue inside `waiter`. The queue stays full while the device hangs, so an async
+    /// caller uses this to hand its other tasks to another thread. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn wait_with(&self, waiter: fn(&mut dyn FnMut())) {
+        self.shared.queue.wait_with(waiter);
+    }
+
+    /// The directory of its files.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn directory(&self) -> PathBuf {
+        self.folder.join("db")
+    }
+
     /// The groups there are, in ascending order.
     pub fn groups(&self) -> Vec<u64> {
         let groups = self.shared.groups.read();

@@ -37,7 +37,7 @@ mod window;
 mod wire;
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,6 +76,8 @@ const META_REPLICA: ReplicaId = ReplicaId(1);
 const FIRST_REPLICA: ReplicaId = ReplicaId(2);
 const FIRST_SHARD: ShardId = ShardId(1);
 const FIRST_FREE: u64 = 16;
+/// Client writes stop this far above the log store's reserve, which leaves room for elections.
+const LOG_RESERVE_MARGIN: u64 = 8 << 20;
 /// What snapshots take together, unless a job says less.
 const SNAPSHOT_BYTES_PER_SECOND: u64 = 100 << 20;
 
@@ -185,6 +187,7 @@ impl Cluster {
             let opened = tokio::task::spawn_blocking(move || LogStore::open(folder, options));
             Arc::new(opened.await.map_err(|_| LogError::Closed)??)
         };
+        logs.wait_with(|wait| thermocline_shard::offload::blocking(wait));
         let wall = Arc::clone(&clock);
         let place = HostPlace {
             node: book.me(),
@@ -249,6 +252,11 @@ impl Cluster {
     /// Why the logs of the replicas take nothing more: none of them can vote or write until the node is started again.
     pub fn log_failure(&self) -> Option<Arc<StorageFailure>> {
         self.logs.failure()
+    }
+
+    /// The directory of the Raft logs, and the free space under which the node counts as full.
+    pub(crate) fn log_device(&self) -> (PathBuf, u64) {
+        (self.logs.directory(), LogOptions::default().reserve_bytes + LOG_RESERVE_MARGIN)
     }
 
     /// Whether the meta group began on this node.

@@ -56,6 +56,7 @@ impl Rpc {
 #[derive(Debug)]
 pub struct NodeMetrics {
     pub(crate) resources: ResourceMetrics,
+    pub(crate) storage: crate::last_known::LastKnown<crate::facade::StorageFigures>,
     pub(super) mobile: MobileMetrics,
     ended: IntCounterVec,
     duration: HistogramVec,
@@ -68,6 +69,7 @@ impl NodeMetrics {
     pub fn new() -> Result<Arc<Self>, prometheus::Error> {
         let metrics = Self {
             resources: ResourceMetrics::new()?,
+            storage: crate::last_known::LastKnown::default(),
             mobile: MobileMetrics::new()?,
             ended: IntCounterVec::new(options(&REQUESTS), REQUESTS.labels)?,
             duration: HistogramVec::new(

@@ -8,6 +8,7 @@ use thermocline_engine::{
     Backlog, EngineStats, LATENCY_LIMITS, LatencySummary, LsmStats, MoveReason, MoveTotal, TierReport,
 };
 use thermocline_node_config::MemoryBudget;
+use thermocline_shard::fitness::{Cause, Fitness};
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
 use crate::admission::AdmissionState;
@@ -89,6 +90,15 @@ pub(crate) fn render_features<'a>(
     let mut out = Families::default();
     for (name, is_enabled) in features {
         out.set(&table::FEATURE_ENABLED, &[name], flag(is_enabled));
+    }
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
+/// Each cause of unfitness and whether the node has it, in the same format.
+pub(crate) fn render_fitness(fitness: &Fitness) -> Result<String, prometheus::Error> {
+    let (mut out, causes) = (Families::default(), fitness.causes());
+    for cause in Cause::ALL {
+        out.set(&table::UNFIT, &[cause.label()], flag(causes.iter().any(|(has, _)| has == cause)));
     }
     TextEncoder::new().encode_to_string(&out.families)
 }

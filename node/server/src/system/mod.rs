@@ -5,6 +5,7 @@
 pub(crate) mod allocator;
 mod block_devices;
 mod cgroup;
+mod deep_queue;
 mod device;
 mod disk_statistics;
 mod load;
@@ -14,6 +15,7 @@ mod queueing;
 mod saturation;
 
 pub use cgroup::{ControlGroup, CpuLimit};
+pub(crate) use deep_queue::DeepQueue;
 pub use device::{DeviceNumber, FileSystemSpace, device_of, space_of};
 pub use disk_statistics::busy_milliseconds;
 pub use load::{Load, LoadSampler, Roots};

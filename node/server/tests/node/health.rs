@@ -87,7 +87,7 @@ async fn a_node_whose_storage_failed_is_not_ready_takes_no_write_and_has_lost_no
     assert!(told.health_reason.contains("a write to storage failed"), "{}", told.health_reason);
     assert_eq!(value(&mut kv, "key").await.unwrap(), b"value", "reads go on");
 
-    // It does not heal by itself: what was in memory is in the log alone until the store is opened again.
+    // It does not heal at once: what was in memory is in the log alone until the store is opened again.
     std::fs::rename(&away, &hot).unwrap();
     assert!(kv.put(put("key", "other")).await.is_err());
     node.signal(rustix::process::Signal::TERM);

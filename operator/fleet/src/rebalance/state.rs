@@ -303,7 +303,8 @@ fn node(pool: &str, heard: &Heard, known: &Known, now: Moment) -> Node {
         zone: status.zone.as_str().into(),
         pool: pool.into(),
         availability,
-        read_only: status.health() != v1::Health::Serving,
+        // A node with a full slower tier would refuse leadership, and has no room for more replicas.
+        read_only: status.health() != v1::Health::Serving || status.unfit.iter().any(|why| why.cause == "tier_full"),
         tiers: tiers(status),
         load: NodeLoad {
             cpu_cores: cores(&load),

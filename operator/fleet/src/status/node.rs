@@ -2,7 +2,7 @@
 
 use thermocline_crds::condition::ConditionType;
 use thermocline_crds::reasons::Reason;
-use thermocline_crds::v1alpha1::{NodeState, NodeTierStatus, StorageNode};
+use thermocline_crds::v1alpha1::{NodeHealthStatus, NodeState, NodeTierStatus, NodeUnfitness, StorageNode};
 use thermocline_proto::v1;
 
 use super::{Said, View, count, said};
@@ -38,6 +38,7 @@ impl View<'_> {
             let Reach { kv, admin, http } = desired.run_as_seen(observed).reach();
             (status.kv_address, status.admin_address, status.http_address) = (Some(kv), Some(admin), Some(http));
         }
+        status.health = said_by_node.and_then(node_health);
         status.restarts = observed.map(|seen| i64::from(seen.restarts));
         if let Some(said_by_node) = said_by_node {
             status.version = Some(said_by_node.version.clone());
@@ -109,6 +110,26 @@ fn given_away(told: Option<&v1::NodeStatus>) -> String {
 /// Whether it takes writes too.
 pub(crate) fn serves_whole(told: &v1::NodeStatus) -> bool {
     told.health() == v1::Health::Serving
+}
+
+fn node_health(told: &v1::NodeStatus) -> Option<NodeHealthStatus> {
+    let state = match told.health() {
+        v1::Health::Serving => "Serving",
+        v1::Health::ReadOnly => "ReadOnly",
+        v1::Health::NotServing => "NotServing",
+        v1::Health::Draining => "Draining",
+        v1::Health::Unspecified => return None,
+    };
+    let unfitness = |told: &v1::Unfitness| {
+        let mut unfitness = NodeUnfitness::default();
+        (unfitness.cause, unfitness.message) = (told.cause.clone(), told.reason.clone());
+        unfitness
+    };
+    let mut health = NodeHealthStatus::default();
+    health.state = state.to_owned();
+    health.message = Some(told.health_reason.clone()).filter(|reason| !reason.is_empty());
+    health.unfit = told.unfit.iter().map(unfitness).collect();
+    Some(health)
 }
 
 fn node_tier(tier: &v1::TierStatus) -> NodeTierStatus {

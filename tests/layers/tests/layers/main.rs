@@ -16,6 +16,7 @@ mod lost_state;
 mod mobile;
 mod pools;
 mod redis_port;
+mod sick_disk;
 mod structures;
 mod transfer;
 mod watch;

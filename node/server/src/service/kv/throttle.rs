@@ -63,7 +63,7 @@ pub(super) fn has_room(engine: &Engine) -> Result<(), Status> {
             Err(Status::failed_precondition(format!("tier {tier} is corrupt and accepts no more writes: {reason}")))
         }
         Health::Failed { reason } => Err(Status::failed_precondition(format!(
-            "the node must be restarted after an earlier storage failure: {reason}"
+            "the node accepts no writes until it has restarted after a storage failure: {reason}"
         ))),
     }
 }

@@ -120,7 +120,8 @@ impl ShardPlane {
             Source::Remote(leader) => return Box::pin(self.forward_part(call, attempts, leader, keys)).await,
         };
         let mut held = self.local.requests.answer_bytes();
-        let read = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held).await;
+        let read = self.local.read_groups(keys.to_vec(), call.size, call.deadline, &mut held);
+        let read = self.unless_withdrawn(&resident, attempts.keys.start(), read).await;
         let (mut results, special) =
             read.map_err(|status| self.unless_readable_elsewhere(status, attempts.keys.start()))?;
         if !special.is_empty() {

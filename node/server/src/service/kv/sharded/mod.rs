@@ -15,6 +15,7 @@ mod misrouted;
 mod peers;
 mod read;
 mod scan;
+mod sickness;
 mod streams;
 mod unreadable;
 mod write;

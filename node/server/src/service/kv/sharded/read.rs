@@ -41,7 +41,9 @@ impl ShardPlane {
         let mut attempts = Attempts::new(&routed, &keys, Access::Read, deadline);
         loop {
             let outcome = match self.source(&attempts, consistency).await {
-                Ok(Source::Local(resident, reading)) => self.get_local(&attempts, &resident, &reading, &key).await,
+                Ok(Source::Local(resident, reading)) => {
+                    self.unless_withdrawn(&resident, &key, self.get_local(&attempts, &resident, &reading, &key)).await
+                }
                 Ok(Source::Remote(leader)) => {
                     let key = key.clone();
                     let send = move |mut kv: KvClient<_>, header, timeout| async move {

@@ -146,7 +146,11 @@ impl Call {
         let presentation =
             local::Presentation { clock_ms: plane.filter(&reading).clock_ms, archive: plane.archive.clone() };
         let confirm = Box::new(move || plane.confirm(&reading, &start));
-        let scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink).await;
+        let scanned = tokio::select! {
+            biased;
+            scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink) => scanned,
+            () = resident.replica().withdrawal() => Err(super::sickness::withdrawn()),
+        };
         scanned.map_err(|status| self.plane.unless_readable_elsewhere(status, position.keys().start()))
     }
 

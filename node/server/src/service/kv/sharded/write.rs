@@ -168,7 +168,8 @@ impl ShardPlane {
         self.screen(attempts, &resident, conditions).await?;
         let (write, begun) = self.begin_write(&resident, (routed, epoch), keys, parts)?;
         if let Some(delay) = begun.delay {
-            throttle::wait(&self.local.engine, delay, deadline).await?;
+            let room = throttle::wait(&self.local.engine, delay, deadline);
+            Box::pin(self.while_leading(&resident, keys.start(), room)).await?;
         }
         let answered = match deadline {
             None => resident.write(write).await,
@@ -202,11 +203,15 @@ impl ShardPlane {
         keys: &KeyRange,
         parts: Parts,
     ) -> Result<(Write, Begun), Status> {
-        throttle::has_room(&self.local.engine)?;
+        // A follower forwards the write to its leader, whatever the state of its own disks.
+        let leads = resident.replica().leads();
+        if leads {
+            self.has_room()?;
+        }
         limits::fits_memory(parts.memory(), self.enforced_memory)?;
         let holding = self.hold(parts.memory())?;
-        // A follower forwards the write to its leader. The cluster's own records are few, and a full cluster needs them to recover.
-        let is_throttled = resident.replica().leads() && resident.shard() != ShardId::META;
+        // The cluster's own records are few, and a full cluster needs them to recover.
+        let is_throttled = leads && resident.shard() != ShardId::META;
         let delay = if is_throttled { throttle::charge(&self.local.engine, parts.put_bytes())? } else { None };
         self.local.requests.value_sizes().saw(parts.largest_value());
         let Parts { mutations, conditions, .. } = parts;

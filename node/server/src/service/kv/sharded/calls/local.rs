@@ -62,7 +62,10 @@ impl ShardPlane {
             self.screen(attempts, &resident, || Reads::of(kind)).await?;
         }
         let held = match operation.kind.as_ref().and_then(operation::put_bytes) {
-            Some(put_bytes) => Some(self.admit(attempts, operation.encoded_len(), put_bytes).await?),
+            Some(put_bytes) => {
+                let admitted = self.admit(attempts, operation.encoded_len(), put_bytes);
+                Some(self.while_leading(&resident, key, admitted).await?)
+            }
             None => None,
         };
         let late = |_| Status::deadline_exceeded("the write did not reach a quorum in time; it may still take effect");
@@ -82,7 +85,7 @@ impl ShardPlane {
 
     /// Reserves a write's memory and waits for the write throttle.
     async fn admit(&self, attempts: &Attempts<'_>, bytes: usize, put_bytes: usize) -> Result<HeldBytes, Status> {
-        throttle::has_room(&self.local.engine)?;
+        self.has_room()?;
         limits::fits_memory(bytes, self.enforced_memory)?;
         let held = self.hold(bytes + OVERHEAD_BYTES)?;
         if let Some(delay) = throttle::charge(&self.local.engine, put_bytes as u64)? {
@@ -120,7 +123,8 @@ impl ShardPlane {
                 Source::Remote(leader) => return Ok(Served::Elsewhere(leader)),
             };
             let now_ms = reading.clock_ms().max(if has_ticked { 0 } else { self.cluster.host.now_millis() });
-            let (mut outcome, hidden_until_ms) = self.read_at(attempts, &resident, call, now_ms).await?;
+            let read = self.read_at(attempts, &resident, call, now_ms);
+            let (mut outcome, hidden_until_ms) = self.unless_withdrawn(&resident, key, read).await?;
             let staleness_ms = self.confirm(&reading, key)?;
             if hidden_until_ms <= reading.clock_ms() || matches!(consistency, Consistency::Stale(_)) {
                 if let Outcome::Page(page) = &mut outcome {
