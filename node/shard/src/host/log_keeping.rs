@@ -100,8 +100,8 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             let mut followers = watch.look(&resident, &group, log, bounds);
             for follower in &mut followers {
                 let node = group.members.get(&follower.replica).map(|member| member.node);
-                // Writes are not slowed for a follower whose disk has failed, even if it still takes some entries.
-                if node.and_then(|node| host.fitness.of_peer(node, follower.replica)) == Some(Cause::DiskFailed) {
+                // Writes are not slowed for a follower whose disk is full or has failed, even if it still takes some entries.
+                if node.and_then(|node| host.fitness.of_peer(node, follower.replica)) >= Some(Cause::DiskFull) {
                     (follower.stalled, follower.silent) = (Duration::MAX, Duration::MAX);
                 }
             }

@@ -59,6 +59,11 @@ impl ReplicaLog {
         self.state(StateKey::Vote).map(decode_vote).transpose()
     }
 
+    /// Whether the device is above its reserve.
+    pub(super) fn has_room(&self) -> bool {
+        self.logs.has_room()
+    }
+
     /// Whether openraft is waiting for a large append that is not overdue.
     pub(super) fn is_appending_large(&self, pace: Pace) -> bool {
         self.large_append.lock().is_some_and(|(since, bytes)| since.elapsed() < pace.longest_append(bytes))

@@ -442,9 +442,14 @@ impl<S: ShardStore> RaftReplica<S> {
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RefusalError> {
         request.leader_commit.take_if(|_| self.damage.is_frozen());
+        let refused = || RefusalError::Stopped(RaftError::Fatal(Fatal::Stopped));
+        // A new leader's blank entry is still tried, because its reads wait for that.
+        if self.is_log_full() && payload_bytes(&request.entries) > 0 {
+            return Err(refused());
+        }
         let has_failed = self.succession.fitness.has(Cause::DiskFailed);
         let waiting = has_failed.then(|| self.waiting_appends.try_acquire()).transpose();
-        let _waiting = waiting.map_err(|_| RefusalError::Stopped(RaftError::Fatal(Fatal::Stopped)))?;
+        let _waiting = waiting.map_err(|_| refused())?;
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || self.has_full_frozen_log()) {
             return self.without_entries(request).await;

@@ -83,3 +83,24 @@ async fn a_leader_whose_log_hangs_is_replaced_and_lets_no_request_wait() {
     assert_eq!(group.hash(ONE), group.hash(TWO));
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_whose_logs_are_all_full_keeps_serving_reads() {
+    let group = group_without_elections().await;
+    let fill_up = |replica| {
+        group.fill_up(replica, true);
+        group.fitness(replica).report(Cause::DiskFull, "the log is full");
+    };
+    [TWO, WITNESS].into_iter().for_each(fill_up);
+    let (leader, before) = (group.replica(ONE), group.appends());
+    let write = tokio::spawn(async move { leader.propose(&put("waits for room")).await });
+    group.until("the followers have refused the entry", async || (group.appends() > before + 4).then_some(())).await;
+    fill_up(ONE);
+    assert!(group.replica(ONE).propose(&put("refused")).await.is_err());
+
+    group.replica(ONE).read_barrier().await.unwrap();
+    assert!([ONE, TWO, WITNESS].iter().all(|replica| !group.replica(*replica).group().failed));
+    [ONE, TWO, WITNESS].into_iter().for_each(|replica| group.fill_up(replica, false));
+    write.await.unwrap().unwrap();
+    group.stop().await;
+}

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use layers::{NODES, eventually, until};
+use thermocline_client::Client;
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 use thermocline_proto::v1::kv_client::KvClient;
@@ -74,6 +75,13 @@ async fn check_reports(fixture: &Fixture, node: &str, disk: Disk, fault: Fault) 
     .await
 }
 
+/// Writes more than the queue before the log's writer holds, so that appends block their threads. The outcomes do not matter.
+async fn fill_log_queue(client: Client) {
+    for _ in 0..32 {
+        drop(client.put("g/large", vec![7; 1 << 20]).await);
+    }
+}
+
 /// Breaks a disk of the node that leads most shards, and repairs it. Returns how long it took until every client was served again.
 async fn survive(disk: Disk, fault: Fault) -> Result<Duration> {
     let fixture = Fixture::start().await?;
@@ -82,9 +90,14 @@ async fn survive(disk: Disk, fault: Fault) -> Result<Duration> {
     let (pid, id) = (fixture.cluster.pid(victim)?, fixture.status(victim).await?.node_id);
     let others: Vec<_> = NODES.into_iter().filter(|node| *node != victim).collect();
 
+    let client = fixture.cluster.client().await?;
+
     fixture.set(victim, disk, fault, true)?;
     let broken = Instant::now();
     clients.start();
+    if (disk, fault) == (Disk::RaftLog, Fault::Hang) {
+        tokio::spawn(fill_log_queue(client.clone()));
+    }
     let leaders = eventually("the other nodes lead every shard", async || {
         let leaders = fixture.leaders(&others).await?;
         ensure!(leaders.len() > SHARDS.len(), "they lead only {leaders:?}");
@@ -119,7 +132,6 @@ async fn survive(disk: Disk, fault: Fault) -> Result<Duration> {
         Ok(())
     })
     .await?;
-    let client = fixture.cluster.client().await?;
     for key in acknowledged {
         let record = client.get(key.clone()).await?;
         ensure!(record.is_some_and(|record| record.value == key), "the acknowledged write of {key} is lost");

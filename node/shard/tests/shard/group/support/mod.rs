@@ -408,6 +408,11 @@ impl Group {
         Stall(disk)
     }
 
+    /// Puts the device of a replica's log under its reserve, or gives it room again.
+    pub fn fill_up(&self, replica: ReplicaId, is_full: bool) {
+        self.places[&replica].logs.set_reserve(if is_full { u64::MAX } else { 0 });
+    }
+
     /// The last index in a replica's log, durable or not.
     pub fn last_index(&self, replica: ReplicaId) -> Option<u64> {
         self.places[&replica].logs.last_index(replica.0)
