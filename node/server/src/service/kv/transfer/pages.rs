@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{EngineError, KeyRange, RangeSnapshot, Record, RecordType, ScanOptions};
-use thermocline_proto::v1;
+use thermocline_proto::{device_marker, v1};
 use thermocline_shard::operation::is_expired;
 use thermocline_structures::portable::{Element, Head};
 
@@ -52,16 +52,18 @@ pub(in crate::service::kv) struct Pages {
     /// Records that had expired by this time are left out.
     clock_ms: u64,
     omit_elements: bool,
+    hides_markers: bool,
 }
 
 impl Pages {
-    pub(in crate::service::kv) const fn new(
+    pub(in crate::service::kv) fn new(
         snapshot: RangeSnapshot,
         keys: KeyRange,
         clock_ms: u64,
         omit_elements: bool,
     ) -> Self {
-        Self { snapshot, rest: Some(keys), unfinished: None, clock_ms, omit_elements }
+        let hides_markers = !keys.end().is_some_and(|end| device_marker::is_marker_range(keys.start(), end));
+        Self { snapshot, rest: Some(keys), unfinished: None, clock_ms, omit_elements, hides_markers }
     }
 
     /// Whether the last page ended inside a collection.
@@ -97,7 +99,8 @@ impl Pages {
     fn add(&self, key: Bytes, record: Record, page: &mut Page) -> Result<Option<Unfinished>, EngineError> {
         page.count(&key, &record);
         let attributes = record.value.attributes();
-        if is_expired(attributes.expires_at_ms, self.clock_ms) {
+        if is_expired(attributes.expires_at_ms, self.clock_ms) || (self.hides_markers && device_marker::is_marker(&key))
+        {
             return Ok(None);
         }
         let typed = v1::TypedRecord { key, expires_at_ms: attributes.expires_at_ms, ..v1::TypedRecord::default() };
