@@ -41,6 +41,9 @@ tests:
       - {<<: *quiet, alertname: ThermoclineNodesMissing}
       - {<<: *quiet, alertname: ThermoclineStoreNotReady}
       - {<<: *quiet, alertname: ThermoclineReplicaFailed}
+      - {<<: *quiet, alertname: ThermoclineClockOutlier}
+      - {<<: *quiet, alertname: ThermoclineClockInDoubt}
+      - {<<: *quiet, alertname: ThermoclineShardClockAhead}
       - {<<: *quiet, alertname: ThermoclineDiskFillsUp}
       - {<<: *quiet, alertname: ThermoclineWritersHeldUp}
       - {<<: *quiet, alertname: ThermoclineOverloaded}
@@ -66,6 +69,12 @@ tests:
       - {series: 'thermocline_cluster_nodes{namespace="a",cluster="demo",state="serving",pod="one"}', values: '2x60'}
       - {series: 'thermocline_cluster_ready{namespace="a",cluster="demo"}', values: '0x60'}
       - {series: 'thermocline_replicas_failed{namespace="a",cluster="demo",node="main-0"}', values: '1x60'}
+      - {series: 'thermocline_clock_state{namespace="a",cluster="demo",node="main-0",state="outlier"}', values: '1x60'}
+      - {series: 'thermocline_clock_state{namespace="a",cluster="demo",node="main-1",state="outlier"}', values: '0x60'}
+      - {series: 'thermocline_clock_state{namespace="a",cluster="demo",node="main-1",state="in_doubt"}', values: '1x60'}
+      - {series: 'thermocline_clock_state{namespace="a",cluster="demo",node="main-2",state="in_doubt"}', values: '0x47 1x12'}
+      - {series: 'thermocline_replicas_clock_ahead{namespace="a",cluster="demo",node="main-0"}', values: '2x60'}
+      - {series: 'thermocline_replicas_clock_ahead{namespace="a",cluster="demo",node="main-1"}', values: '0x60'}
       - {series: 'thermocline_disk_usage_ratio{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0.76+0.002x60'}
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+30x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '0+60x60'}
@@ -137,6 +146,21 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
             exp_annotations: {summary: 'a/main-0: 1 replicas have failed, so their shards are under-replicated', runbook_url: docs/runbooks.md#thermoclinereplicafailed}
+      - eval_time: 50m
+        alertname: ThermoclineClockOutlier
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, severity: warning}
+            exp_annotations: {summary: 'a/main-0: the wall clock disagrees with the other nodes', runbook_url: docs/runbooks.md#thermoclineclockoutlier}
+      - eval_time: 50m
+        alertname: ThermoclineClockInDoubt
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-1, severity: warning}
+            exp_annotations: {summary: 'a/main-1: no majority confirms the wall clock, so records may expire late', runbook_url: docs/runbooks.md#thermoclineclockindoubt}
+      - eval_time: 50m
+        alertname: ThermoclineShardClockAhead
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: critical}
+            exp_annotations: {summary: 'a/demo: 2 replicas have a shard clock in the future, so their records do not expire', runbook_url: docs/runbooks.md#thermoclineshardclockahead}
       - eval_time: 50m
         alertname: ThermoclineDiskFillsUp
         exp_alerts:

@@ -98,6 +98,30 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.node }}: {{ $value }} replicas have failed, so their shards are under-replicated'
           runbook_url: docs/runbooks.md#thermoclinereplicafailed
 
+      - alert: ThermoclineClockOutlier
+        expr: max by (namespace, cluster, node) (thermocline_clock_state{state="outlier"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the wall clock disagrees with the other nodes'
+          runbook_url: docs/runbooks.md#thermoclineclockoutlier
+
+      - alert: ThermoclineClockInDoubt
+        expr: max by (namespace, cluster, node) (thermocline_clock_state{state="in_doubt"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: no majority confirms the wall clock, so records may expire late'
+          runbook_url: docs/runbooks.md#thermoclineclockindoubt
+
+      - alert: ThermoclineShardClockAhead
+        expr: sum by (namespace, cluster) (thermocline_replicas_clock_ahead) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} replicas have a shard clock in the future, so their records do not expire'
+          runbook_url: docs/runbooks.md#thermoclineshardclockahead
+
       - alert: ThermoclineDiskFillsUp
         # Over 75 % full, and full within 24 hours at the growth rate of the last 6 hours.
         expr: thermocline_disk_usage_ratio > 0.75 and predict_linear(thermocline_disk_usage_ratio[6h], 24 * 3600) > 1

@@ -5,6 +5,7 @@
 
 mod authority;
 mod backup;
+mod clocks;
 mod expire;
 mod scrub;
 mod watch;
@@ -13,6 +14,7 @@ use clap::{Args, Parser, Subcommand};
 
 pub use self::authority::{AuthorityArguments, AuthorityCommand, VersionedKey};
 pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments};
+pub use self::clocks::{ClocksArguments, ClocksCommand, ResetArguments};
 pub use self::expire::ExpireArguments;
 pub use self::scrub::ScrubArguments;
 pub use self::watch::WatchArguments;
@@ -52,6 +54,8 @@ pub enum AnyCommand {
     Watch(WatchArguments),
     /// Set or remove a record's expiry
     Expire(ExpireArguments),
+    /// Show the nodes' clocks, and the shards whose clock is in the future
+    Clocks(ClocksArguments),
     /// Inspect the Authority layer, and read earlier versions of records
     Authority(AuthorityArguments),
 }

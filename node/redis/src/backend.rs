@@ -90,6 +90,12 @@ pub trait Host: Send + Sync {
     /// Unix time in milliseconds.
     fn now_ms(&self) -> u64;
 
+    /// The code to run for a program that the front end evaluates itself, and the time to run it at. A host that is unsure of the time
+    /// rewrites the program's deadlines.
+    fn timed(&self, code: Bytes) -> (Bytes, u64) {
+        (code, self.now_ms())
+    }
+
     /// The values for `INFO` and `CONFIG GET`.
     fn status(&self) -> HostStatus;
 

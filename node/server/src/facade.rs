@@ -123,6 +123,7 @@ impl Facade {
             let activity = activity + &snapshot::render_fitness(facade.health.fitness())?;
             let residents = facade.cluster.iter().flat_map(|cluster| cluster.host.all());
             let locks = snapshot::render_locks(residents.map(|resident| resident.ledger().locks()).sum())?;
+            let text = text + &crate::metrics::clock::render(facade.cluster.as_deref())?;
             Ok::<_, prometheus::Error>(text + &activity + &locks + &snapshot::render_features(features)?)
         });
         Ok(text.await??)

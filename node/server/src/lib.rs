@@ -14,6 +14,7 @@ pub mod admission;
 mod archive;
 pub mod args;
 pub mod byte_bound;
+mod clock;
 pub mod cluster;
 pub mod config;
 mod disks;

@@ -4,6 +4,7 @@
 //! whose number has no bound. Calls are counted as they happen ([`NodeMetrics`]); what the engine counts itself is read
 //! when somebody asks ([`snapshot`]).
 
+pub(crate) mod clock;
 mod expiry;
 mod feed;
 mod mobile;
@@ -183,6 +184,9 @@ definitions! {
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";
     CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate expires, or 0 if it has none.";
+    CLOCK_STATE = Gauge "thermocline_clock_state" ["state"] "1 for the state of the node's wall clock (trusted, outlier or in_doubt), 0 for the others. An outlier uses the time of its peers and transfers leadership.";
+    CLOCK_OFFSET = Gauge "thermocline_clock_offset_seconds" [] "How far the node's wall clock is ahead of the time that the node uses. Negative if it is behind, and 0 within the tolerance of 2 seconds.";
+    REPLICAS_CLOCK_AHEAD = Gauge "thermocline_replicas_clock_ahead" [] "Data replicas on the node whose shard's clock is in the future. Nothing expires in these shards until they are reset.";
     SWEEP_SCANNED = Counter "thermocline_sweep_scanned_records_total" [] "Records that the expiry sweeper has read in the shards that this node leads.";
     SWEEP_EXPIRED = Counter "thermocline_sweep_expired_records_total" [] "Expired records whose deletion the sweeper has committed. A record that was rewritten in the meantime counts too, but stays.";
     SWEEP_ORPHANED = Counter "thermocline_sweep_orphaned_elements_total" [] "Elements of deleted or expired Redis collections whose deletion the sweeper has committed.";

@@ -10,6 +10,8 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+#[doc(hidden)]
+pub mod clock;
 pub mod command;
 #[doc(hidden)]
 pub mod damage;

@@ -12,6 +12,7 @@
 mod args;
 mod collection;
 mod command;
+mod deadlines;
 mod error;
 mod execute;
 mod glob;
@@ -31,6 +32,8 @@ mod transaction;
 mod wire;
 
 pub use command::{Command, commands, lookup};
+#[doc(hidden)]
+pub use deadlines::{DeadlineRules, sets_expiry};
 pub use error::wrong_type;
 pub use execute::run;
 pub use glob::{glob_matches, glob_prefix};

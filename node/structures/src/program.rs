@@ -50,8 +50,12 @@ impl Program {
     pub fn push_reply(&mut self, reply: &Reply) {
         let mut encoded = Vec::new();
         reply.encode(self.protocol, &mut encoded);
+        self.push_encoded_reply(&encoded);
+    }
+
+    pub(crate) fn push_encoded_reply(&mut self, encoded: &[u8]) {
         self.code.push(REPLY);
-        put_bytes(&mut self.code, &encoded);
+        put_bytes(&mut self.code, encoded);
     }
 
     /// Makes the whole program conditional on the version of `key`, or on its absence. Ignores an invalid key.

@@ -4,6 +4,7 @@ mod authority;
 mod auxiliary;
 mod backup;
 mod bench;
+mod clocks;
 mod columns;
 mod completion;
 mod del;
@@ -76,6 +77,7 @@ async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) 
         AnyCommand::Base(command) => Box::pin(dispatch_base(context, *command, added)).await,
         AnyCommand::Authority(arguments) => Box::pin(authority::run(context, &arguments)).await,
         AnyCommand::Expire(arguments) => expire::run(context, &arguments).await,
+        AnyCommand::Clocks(arguments) => Box::pin(clocks::run(context, &arguments)).await,
         AnyCommand::Watch(arguments) => Box::pin(watch::run(context, &arguments)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,
         AnyCommand::Scrub(arguments) => Box::pin(scrub::run(context, &arguments)).await,

@@ -280,6 +280,7 @@ impl Book {
             wire::Member { replica: *replica, node: *node, role: wire::Role::from(role).into() }
         };
         wire::GreetResponse {
+            clock: None,
             node: kept.node,
             cluster: kept.cluster.clone(),
             nodes: kept.nodes.values().map(message).collect(),

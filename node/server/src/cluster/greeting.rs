@@ -1,5 +1,5 @@
 //! Finding the other nodes: each tells who and where it is and is told of those that are known, now and then, so that every
-//! node hears of every other and of where the meta group is.
+//! node hears of every other and of where the meta group is. The responses also carry the nodes' clocks.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use thermocline_proto::replica::v1 as wire;
+use thermocline_shard::clock::Peers;
 use thermocline_shard::{NodeId, ShardId};
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +17,7 @@ use super::{Cluster, NodeHost};
 
 /// Between two greetings of all nodes.
 const EVERY: Duration = Duration::from_secs(2);
-/// Until a first other node is known.
+/// Until a first other node is known, and a first clock is compared.
 const EAGER: Duration = Duration::from_millis(200);
 /// A node that is silent so long is greeted again the next time.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -29,7 +30,7 @@ pub async fn greet(cluster: Arc<Cluster>, stop: CancellationToken) {
 }
 
 async fn greet_periodically(cluster: &Cluster) {
-    let Cluster { host, book, seeds, .. } = cluster;
+    let Cluster { host, book, seeds, clock, .. } = cluster;
     loop {
         note_meta(host, book);
         let me = book.me().0;
@@ -38,7 +39,20 @@ async fn greet_periodically(cluster: &Cluster) {
         let strangers: Vec<_> = strangers.map(|seed| greet_one(cluster, None, seed)).collect();
         let known: Vec<_> = others.iter().map(|node| greet_known(cluster, NodeId(node.node), &node.peer)).collect();
         join(join_all(known), join_all(strangers)).await;
-        tokio::time::sleep(if others.is_empty() && !seeds.is_empty() { EAGER } else { EVERY }).await;
+        clock.end_round(peers(host, book));
+        let is_eager = (others.is_empty() && !seeds.is_empty()) || !clock.has_time();
+        tokio::time::sleep(if is_eager { EAGER } else { EVERY }).await;
+    }
+}
+
+fn peers(host: &NodeHost, book: &Book) -> Peers {
+    let mut members = host.all().into_iter().flat_map(|resident| resident.replica().group().members.into_values());
+    if members.any(|member| member.node != book.me()) {
+        Peers::Members
+    } else if book.nodes().len() > 1 {
+        Peers::Unrelated
+    } else {
+        Peers::None
     }
 }
 
@@ -105,14 +119,18 @@ fn note_meta(host: &NodeHost, book: &Book) {
 
 /// Greets whoever is at `address`; returns whether `node` answered.
 async fn greet_one(cluster: &Cluster, node: Option<NodeId>, address: &str) -> bool {
-    let Cluster { book, lines, trips, .. } = cluster;
+    let Cluster { book, lines, trips, clock, .. } = cluster;
     let from = book.node(book.me()).as_ref().map(message);
     let Ok(mut client) = lines.peer_at(address) else { return false };
-    let began = tokio::time::Instant::now();
+    let (began, sent) = (tokio::time::Instant::now(), clock.now());
     let answered = tokio::time::timeout(PATIENCE, client.greet(wire::GreetRequest { from })).await;
     match answered {
         Ok(Ok(told)) => {
             let told = told.into_inner();
+            // A seed may be this node's own address.
+            if told.node != book.me().0 {
+                clock.observe(NodeId(told.node), told.clock, sent);
+            }
             // One that lost its disks is another node at the same address: the old one did not answer.
             let node = node.filter(|node| node.0 == told.node);
             if let Some(node) = node {

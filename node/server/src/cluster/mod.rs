@@ -54,6 +54,8 @@ use thermocline_shard::{Epoch, ReplicaId, ShardDescriptor, ShardId};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::TrustedClock;
+
 pub use book::{Book, BookError, NodeEntry};
 pub use copies::{Copied, Copies};
 pub use directory::{Directory, DirectoryError};
@@ -135,6 +137,8 @@ pub struct Cluster {
     pub copies: Arc<Copies>,
     /// What the shards here hold and how they are used.
     pub figures: Arc<Figures>,
+    /// The time by which records expire.
+    pub(crate) clock: Arc<TrustedClock>,
     /// The recent changes of its replicas.
     pub(crate) journal: Arc<Journal>,
     wire: Wire,
@@ -180,7 +184,8 @@ impl Cluster {
         let limit = limit::Limit::new(SNAPSHOT_BYTES_PER_SECOND);
         let copies = Arc::new(Copies::within(budget.snapshots));
         let fitness = Fitness::default();
-        let wire = Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies)).with_fitness(fitness);
+        let wire =
+            Wire::new(lines.clone(), Arc::clone(&rates), limit, Arc::clone(&copies)).with_fitness(fitness.clone());
         let logs = {
             let folder = root.join(integrity::LOG_DIRECTORY);
             let options = LogOptions::within(budget.raft_log, log_room);
@@ -188,7 +193,8 @@ impl Cluster {
             Arc::new(opened.await.map_err(|_| LogError::Closed)??)
         };
         logs.wait_with(|wait| thermocline_shard::offload::blocking(wait));
-        let wall = Arc::clone(&clock);
+        let trusted = Arc::new(TrustedClock::new(Arc::clone(&clock), fitness, book.nodes().len() > 1));
+        let wall = Arc::clone(&trusted);
         let place = HostPlace {
             node: book.me(),
             store: Arc::new(engine.clone()),
@@ -196,7 +202,7 @@ impl Cluster {
             staging: root.join("snapshots"),
             pace: Pace::default(),
             log_bounds: LogBounds::default(),
-            clock: Arc::new(move || u64::try_from(wall.wall().as_millis()).unwrap_or(u64::MAX)),
+            clock: Arc::new(move || wall.time().earliest_ms),
             steady: Arc::new(move || clock.monotonic()),
         };
         let host = Host::open(place, wire.clone()).await?;
@@ -215,6 +221,7 @@ impl Cluster {
             trips: Arc::default(),
             copies,
             figures: Arc::default(),
+            clock: trusted,
             journal,
             wire,
             logs,

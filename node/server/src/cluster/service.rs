@@ -21,6 +21,7 @@ use super::appending;
 use super::arriving;
 use super::book::{Book, entry};
 use super::features::Feature;
+use crate::clock::TrustedClock;
 use crate::telemetry::chain;
 
 /// How long a hash is waited for before whoever asked asks again.
@@ -31,6 +32,7 @@ pub struct ReplicasService {
     host: Arc<NodeHost>,
     engine: Engine,
     book: Arc<Book>,
+    clock: Option<Arc<TrustedClock>>,
     arriving: PathBuf,
     installed: arriving::Installed,
     /// Held while placement hints are followed: they read from slow tiers, so one page at a time.
@@ -43,7 +45,20 @@ impl ReplicasService {
     /// The service over a node's replicas.
     pub fn new(host: Arc<NodeHost>, engine: Engine, book: Arc<Book>) -> Self {
         let arriving = host.arriving();
-        Self { host, engine, book, arriving, installed: arriving::Installed::default(), following: Arc::default() }
+        Self {
+            host,
+            engine,
+            book,
+            clock: None,
+            arriving,
+            installed: arriving::Installed::default(),
+            following: Arc::default(),
+        }
+    }
+
+    /// Reports the node's clock in greetings.
+    pub(crate) fn with_clock(self, clock: Arc<TrustedClock>) -> Self {
+        Self { clock: Some(clock), ..self }
     }
 
     fn resident(&self, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
@@ -353,7 +368,8 @@ impl Replicas for ReplicasService {
                 self.book.note_caller(node, source.ip().to_canonical());
             }
         }
-        Ok(Response::new(self.book.told()))
+        let clock = self.clock.as_ref().map(|clock| clock.report());
+        Ok(Response::new(wire::GreetResponse { clock, ..self.book.told() }))
     }
 }
 

@@ -9,11 +9,12 @@ mod schedule_test;
 mod segment;
 pub(crate) mod survey;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thermocline_engine::{Engine, EngineError, KeyRange};
+use thermocline_engine::{Engine, EngineError, KeyRange, WriteObserver};
 use thermocline_shard::host::{Consistency, ReadError, Resident};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -59,13 +60,21 @@ pub(crate) async fn run(cluster: Arc<Cluster>, store: Arc<Store>, metrics: Expir
         return;
     }
     let sweeper = Sweeper { cluster, store, schedule, metrics };
+    let mut clocks = BTreeMap::new();
     loop {
         sleep(INTERVAL).await;
+        let earlier = std::mem::take(&mut clocks);
         for resident in sweeper.cluster.host.all() {
+            let (replica, clock_ms) = (resident.replica().id(), resident.ledger().clock_ms());
             // A shard without a clock has never had a record with attributes.
-            if resident.ledger().clock_ms() != 0
+            if clock_ms != 0
                 && let Some(descriptor) = resident.descriptor()
             {
+                clocks.insert(replica, clock_ms);
+                // After a reset, the shard's sweeps are still scheduled by its former clock.
+                if earlier.get(&replica).is_some_and(|earlier_ms| *earlier_ms > clock_ms) {
+                    sweeper.schedule.replaced(&descriptor.range);
+                }
                 Box::pin(sweeper.sweep_shard(&resident, &descriptor.range)).await;
             }
         }

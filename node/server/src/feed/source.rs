@@ -117,6 +117,8 @@ impl Feed {
     /// Each page has its own engine snapshot and position, so a slow consumer holds no snapshot.
     async fn snapshot(&self, source: &Source, poll: &Poll) -> Result<FeedPage, Status> {
         let (reading, _) = source.barrier().await?;
+        // The clock of a quiet shard stands still.
+        let now_ms = reading.clock_ms().max(self.cluster.host.now_millis());
         let (engine, tail, span) =
             (Arc::clone(self.cluster.host.store()), Arc::clone(&source.tail), source.span.clone());
         let page_bytes = self.page_bytes;
@@ -128,8 +130,7 @@ impl Feed {
         let (position, page) = read.await.map_err(|error| Status::unavailable(chain(&error)))??;
         reading.confirm().map_err(|error| Status::unavailable(chain(&error)))?;
         let span = page.next.map_or_else(|| source.span.clone(), |next| source.span.until(&next.into()));
-        let live =
-            page.records.into_iter().filter(|record| !is_expired(record.attributes.expires_at_ms, reading.clock_ms()));
+        let live = page.records.into_iter().filter(|record| !is_expired(record.attributes.expires_at_ms, now_ms));
         let put = |TieredRecord { key, value, version, attributes, .. }| FeedChange {
             kind: FeedChangeKind::Put.into(),
             key,

@@ -17,6 +17,7 @@ use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::archive_server::ArchiveServer;
 use thermocline_proto::v1::backups_server::BackupsServer;
+use thermocline_proto::v1::clocks_server::ClocksServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
 use thermocline_proto::v1::records_server::RecordsServer;
@@ -37,6 +38,7 @@ use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
+use crate::clock::ClocksService;
 use crate::cluster::{FeaturesService, FitnessService, RepairService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
@@ -111,6 +113,9 @@ impl Node {
             let sweeping = crate::expiry::run(cluster, store, facade.metrics.resources.expiry.clone());
             self.background.spawn(self.accepting.clone().run_until_cancelled_owned(sweeping).map(drop));
         }
+        let clocks = replicated
+            .clone()
+            .map(|(cluster, store)| ClocksServer::new(ClocksService::new(cluster, store, self.accepting.clone())));
         let backups = replicated.map(|(cluster, store)| {
             BackupsServer::new(BackupsService::new(cluster, store, &facade.metrics, self.accepting.clone()))
                 .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES)
@@ -124,6 +129,7 @@ impl Node {
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
             let routes = scrub.iter().cloned().fold(routes, Routes::add_service);
+            let routes = clocks.iter().cloned().fold(routes, Routes::add_service);
             let routes = archive.iter().cloned().fold(routes, Routes::add_service);
             backups.iter().cloned().fold(routes, Routes::add_service)
         };
@@ -166,7 +172,8 @@ impl Node {
 
         if let (Some(cluster), Some(plane), Some(listener)) = (&facade.cluster, shards, listeners.peer) {
             let service =
-                ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book));
+                ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book))
+                    .with_clock(Arc::clone(&cluster.clock));
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let only_ours = only_for(cluster.id.clone(), cluster.host.node());
             let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());

@@ -7,11 +7,13 @@ mod storage;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thermocline_redis::{Frontend, Host, HostStatus};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
+use crate::clock::deadlines;
 use crate::cluster::Cluster;
 use crate::facade::Facade;
 use crate::memory;
@@ -51,7 +53,16 @@ struct ThisNode {
 
 impl Host for ThisNode {
     fn now_ms(&self) -> u64 {
-        self.cluster.host.now_millis()
+        self.cluster.clock.time().estimate_ms()
+    }
+
+    fn timed(&self, code: Bytes) -> (Bytes, u64) {
+        let time = self.cluster.clock.time();
+        // The shards' leaders check the resulting deadlines against their own clocks.
+        match deadlines::rules(time, 0) {
+            Some(rules) => (rules.apply(code), time.earliest_ms),
+            None => (code, time.earliest_ms),
+        }
     }
 
     fn status(&self) -> HostStatus {

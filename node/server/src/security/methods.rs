@@ -29,7 +29,7 @@ pub(super) fn role(path: &str) -> Role {
             "thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups" | "thermocline.v1.Archive",
             _,
         ) => Role::Admin,
-        ("thermocline.v1.Scrub", _) => Role::Admin,
+        ("thermocline.v1.Scrub" | "thermocline.v1.Clocks", _) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         _ => Role::Member,
     }

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use thermocline_proto::replica::v1 as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::WallClock;
-use super::clock_steps::StepFilter;
 use super::proposer::{Waiter, WriteError};
 use crate::command::{Command, Write, Writes};
 use crate::ledger::Ledger;
@@ -58,20 +56,13 @@ pub(super) struct Entries<R> {
     replica: Arc<R>,
     ledger: Arc<Ledger>,
     wall: WallClock,
-    steps: Mutex<StepFilter>,
     /// The zero of the entries' steady clock.
     began: Instant,
 }
 
 impl<R: Replica> Entries<R> {
     pub(super) fn new(replica: Arc<R>, wall: WallClock) -> Self {
-        Self {
-            ledger: replica.ledger(),
-            replica,
-            steps: Mutex::new(StepFilter::new(wall())),
-            wall,
-            began: Instant::now(),
-        }
+        Self { ledger: replica.ledger(), replica, wall, began: Instant::now() }
     }
 
     /// Returns the number of proposals once they are answered. `bytes` is their size.
@@ -108,8 +99,7 @@ impl<R: Replica> Entries<R> {
             Proposal::Operation(operation, reply) => (*operation, Caller::Operation(reply)),
         });
         let (operations, callers): (Vec<_>, Vec<_>) = operations.unzip();
-        let wall_ms = self.steps.lock().trusted((self.wall)(), at_millis);
-        let entry = wire::Operations { at_millis, wall_ms, operations };
+        let entry = wire::Operations { at_millis, wall_ms: (self.wall)(), operations };
         let index = self.replica.propose_operations(offload::if_large(bytes, || operation::encode(entry))).await;
         let error = match index.map(|index| self.ledger.take_outcomes(index)) {
             Ok(Some(outcomes)) => {

@@ -7,7 +7,6 @@
 //! was let go while the node was away). A replica that fails is stopped for itself: the node and its other replicas go on.
 
 mod ask;
-mod clock_steps;
 mod driver;
 mod entry;
 mod fencing;
@@ -68,7 +67,7 @@ pub struct HostPlace<S> {
     pub pace: Pace,
     /// How long logs may become.
     pub log_bounds: LogBounds,
-    /// Milliseconds since 1970.
+    /// The Unix time in milliseconds by which records expire. Leaders log it unchecked, so it must never be ahead; 0 expires nothing.
     pub clock: WallClock,
     /// How old replicas' states are is told by this.
     pub steady: SteadyClock,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thermocline_engine::KeyRange;
+use thermocline_proto::replica::v1::ClockReset;
 use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
 
@@ -14,7 +15,7 @@ use super::WallClock;
 use super::proposer::{Proposer, Waiter, WriteError};
 use crate::command::{Load, Write};
 use crate::ledger::Ledger;
-use crate::machine::{Answer, Applied, ShardStore};
+use crate::machine::{Answer, Applied, ShardStore, clock_reset};
 use crate::operation::{Obstacle, Operation, Outcome, blocked};
 use crate::raft::{GroupView, ProposeError, RaftReplica, ReadIndexError, ShardView};
 use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
@@ -272,16 +273,27 @@ impl<S: ShardStore> Resident<S> {
         }
         self.replica.propose_encoded(command).await
     }
+
+    /// Sets the shard's clock back from `from_ms` to `to_ms`. Every member must support that command, and the caller must have deleted
+    /// the records that expired by `from_ms`. Internal to Thermocline's crates.
+    ///
+    /// # Errors
+    /// When another replica leads, or this one has stopped.
+    #[doc(hidden)]
+    pub async fn reset_clock(&self, epoch: Epoch, from_ms: u64, to_ms: u64) -> Result<Applied, ProposeError> {
+        self.replica.propose_encoded(clock_reset::encode(ClockReset { epoch: epoch.0, from_ms, to_ms })).await
+    }
 }
 
 impl<S: ShardStore, R: Replica> Reading<S, R> {
     /// Whether what was read since holds.
     ///
     /// # Errors
-    /// When the replica's state was replaced or wiped meanwhile.
+    /// When the replica's state was replaced or wiped meanwhile, or its clock was reset.
     pub fn confirm(&self) -> Result<(), ReadError> {
         let replica = &self.resident.replica;
-        if replica.replaced().whole() == Some(self.state) {
+        // After a reset, the clock of this read would hide live records.
+        if replica.replaced().whole() == Some(self.state) && self.resident.ledger.clock_ms() >= self.clock_ms {
             return Ok(());
         }
         Err(ReadError::Replaced { replica: replica.id() })

@@ -50,7 +50,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// The latest wall time in the shard's log, by which records expire. 0: the shard has never applied an operation.
+    /// The latest wall time in the shard's log since its last reset, by which records expire. 0: the shard has never applied an operation.
     pub fn clock_ms(&self) -> u64 {
         self.published.read().0.header.clock_ms
     }

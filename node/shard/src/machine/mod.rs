@@ -5,6 +5,7 @@
 //! Knows nothing of consensus: whoever applies gives the records that say how far it is, and they are written in the batch.
 
 mod answer;
+pub(crate) mod clock_reset;
 mod hashes;
 mod loading;
 mod memory_store;
@@ -155,6 +156,7 @@ enum Decoded {
     Command(Command),
     Load(Load),
     Operations(wire::Operations),
+    ClockReset(wire::ClockReset),
 }
 
 impl Decoded {
@@ -162,6 +164,7 @@ impl Decoded {
         match Load::decode(&bytes)? {
             Some(load) => Ok(Self::Load(load)),
             None if operation::is_command(&bytes) => operation::decode(bytes).map(Self::Operations),
+            None if clock_reset::is_command(&bytes) => clock_reset::decode(bytes).map(Self::ClockReset),
             None => Command::decode(bytes).map(Self::Command),
         }
     }
@@ -299,7 +302,7 @@ impl<S: ShardStore> Machine<S> {
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
             }
-            let entry = (index, step.election);
+            let (entry, resets_clock) = ((index, step.election), matches!(decoded, Some(Decoded::ClockReset(_))));
             let done = match decoded {
                 Some(Decoded::Command(command)) => {
                     self.apply_command(entry, command, group, &mut batch, &mut applied)?
@@ -318,6 +321,7 @@ impl<S: ShardStore> Machine<S> {
                     }
                     Applied::Writes(Vec::new())
                 }
+                Some(Decoded::ClockReset(reset)) => self.reset_clock(index, reset),
                 Some(Decoded::Operations(_)) | None => Applied::Nothing,
             };
             self.recording.index = index;
@@ -326,6 +330,10 @@ impl<S: ShardStore> Machine<S> {
             }
             applied.push(done);
             batch.applied = Some(step.applied);
+            // Readers must learn of the new clock before the store has a record that the old one would hide.
+            if resets_clock {
+                self.write(std::mem::take(&mut batch), &mut applied)?;
+            }
         }
         self.write(batch, &mut applied)?;
         self.sync_refusals()?;

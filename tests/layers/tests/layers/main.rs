@@ -6,6 +6,7 @@ mod archive;
 #[cfg(feature = "authority")]
 mod authority;
 mod damage;
+mod clocks;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;

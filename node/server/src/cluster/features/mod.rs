@@ -24,11 +24,13 @@ pub enum Feature {
     Restore,
     /// The log command for expiry, range deletes, transactions, Redis commands and archive stubs.
     Operations,
+    /// The log command that sets a shard's clock back.
+    ClockReset,
 }
 
 impl Feature {
     /// The features that this build supports.
-    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore, Self::Operations];
+    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
@@ -37,6 +39,7 @@ impl Feature {
             Self::PlacementHints => "placement-hints",
             Self::Restore => "restore",
             Self::Operations => "operations",
+            Self::ClockReset => "clock-reset",
         }
     }
 }

@@ -16,6 +16,7 @@ use thermocline_shard::raft::{GroupView, ProposeError};
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 use tonic::Status;
 
+use crate::clock::deadlines::{RESET_ADVICE, ahead};
 use crate::cluster::{Cluster, ClusterError, Copies, SplitKey};
 use crate::scrub;
 use crate::service::limits;
@@ -229,6 +230,16 @@ impl<'a> Changing<'a> {
             )));
         }
         may_merge(&left, &other).map_err(refused)?;
+        // The merged shard takes the later clock.
+        let ledgers = [self.descriptor.shard, right].into_iter().filter_map(|shard| self.cluster.host.of_shard(shard));
+        let clock_ms = ledgers.map(|resident| resident.ledger().clock_ms()).max().unwrap_or(0);
+        let time = self.cluster.clock.time();
+        if time.is_before(clock_ms) {
+            let problem = ahead(time, clock_ms);
+            return Err(Status::failed_precondition(format!(
+                "{problem}, so a merge would expire records; {RESET_ADVICE}"
+            )));
+        }
         Ok(JobKind::Merge { right, left_epoch, right_epoch })
     }
 
@@ -243,7 +254,7 @@ impl<'a> Changing<'a> {
                 "job is 0; it must be a non-zero id that no other job of the shard has used",
             ));
         }
-        let begun_at_millis = self.cluster.host.now_millis();
+        let begun_at_millis = self.cluster.clock.time().estimate_ms();
         let job = Job { id, kind, bytes_per_second, paused: false, cancelled: false, cut_over: false, begun_at_millis };
         self.say(JobChange::Begin(job)).await
     }

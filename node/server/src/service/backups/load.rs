@@ -12,6 +12,7 @@ use thermocline_shard::operation::is_expired;
 use tonic::Status;
 
 use super::{unavailable, user_key};
+use crate::clock::deadlines::{RESET_ADVICE, ahead};
 use crate::cluster::{Cluster, Feature};
 use crate::service::kv::throttle;
 use crate::service::limits;
@@ -54,7 +55,15 @@ pub(super) async fn propose(
     throttle::wait(cluster.host.store(), Duration::ZERO, None).await?;
     request.records.retain(|record| descriptor.range.contains(&record.key));
     let records = request.records.len() as u64;
-    let now_ms = cluster.host.now_millis();
+    let (clock_ms, time) = (resident.ledger().clock_ms(), cluster.clock.time());
+    let now_ms = clock_ms.max(time.earliest_ms);
+    let expires_early = |record: &v1::TieredRecord| (time.past_ms + 1..=now_ms).contains(&record.expires_at_ms);
+    if time.is_before(now_ms) && request.records.iter().any(expires_early) {
+        let problem = ahead(time, now_ms);
+        return Err(Status::failed_precondition(format!(
+            "{problem}, so restored records would expire; {RESET_ADVICE}"
+        )));
+    }
     request.records.retain(|record| !is_expired(record.expires_at_ms, now_ms));
     match resident.load(descriptor.epoch, request).await.map_err(unavailable)? {
         Applied::Writes(answers) if matches!(answers[..], [Answer::Written { .. }]) => {

@@ -138,6 +138,27 @@ fn an_expired_record_stays_gone_under_a_leader_with_a_slower_clock() {
 }
 
 #[test]
+fn a_clock_reset_needs_the_same_clock_and_epoch_and_outlasts_a_restart_a_split_and_a_snapshot() {
+    let reset = |epoch, from_ms| crate::machine::clock_reset::encode(wire::ClockReset { epoch, from_ms, to_ms: 1000 });
+    let in_the_future = || {
+        let mut shard = Shard { wall_ms: 9000, ..Shard::begun(MemoryStore::default()) };
+        shard.version_of(Kind::Tick("a".into()));
+        shard
+    };
+    let clock = |shard: &Shard<_>| shard.machine.ledger().clock_ms();
+    let mut shard = in_the_future();
+    for (epoch, from_ms, after) in [(2, 9000, 9000), (1, 8999, 9000), (1, 9000, 1000)] {
+        shard.apply(reset(epoch, from_ms));
+        assert_eq!([clock(&shard), clock(&shard.reopened(LEFT))], [after; 2]);
+    }
+    let split = Split { at: "m".into(), epoch: Epoch(1), right: ShardId(2), replicas: vec![(LEFT, RIGHT)] };
+    shard.apply(Command::Split(split).encode());
+    let mut lagging = in_the_future();
+    lagging.machine.install(&Snapshot::take(&**shard.machine.store(), RIGHT, Role::Data).unwrap()).unwrap();
+    assert_eq!([clock(&shard.reopened(RIGHT)), clock(&lagging), clock(&lagging.reopened(LEFT))], [1000; 3]);
+}
+
+#[test]
 fn a_stub_keeps_its_version_and_never_replaces_a_newer_value() {
     let (_directory, mut shard) = on_disk();
     let first = shard.version_of(put("a", 0));

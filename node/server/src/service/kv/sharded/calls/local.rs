@@ -20,6 +20,7 @@ use super::super::{Place, ShardPlane};
 use super::Call;
 use super::key_page::KeyPage;
 use crate::byte_bound::HeldBytes;
+use crate::clock::deadlines;
 use crate::service::kv::throttle;
 use crate::service::{consistency, limits, status};
 
@@ -58,7 +59,8 @@ impl ShardPlane {
             Place::Elsewhere => return Ok(Served::Elsewhere(None)),
         };
         operation.epoch = epoch.0;
-        if let Some(kind) = &operation.kind {
+        if let Some(kind) = &mut operation.kind {
+            self.protect_expiries(&resident, kind).await?;
             self.screen(attempts, &resident, || Reads::of(kind)).await?;
         }
         let held = match operation.kind.as_ref().and_then(operation::put_bytes) {
@@ -81,6 +83,17 @@ impl ShardPlane {
             Err(error @ WriteError::Busy { .. }) => Err(self.misrouted(Status::unavailable(error.to_string()), key)),
             Err(error @ WriteError::Stopped { .. }) => Err(Status::unavailable(error.to_string())),
         }
+    }
+
+    /// Keeps a wrong or unknown time from expiring the records of a write early.
+    async fn protect_expiries(&self, resident: &Resident<Engine>, kind: &mut Kind) -> Result<(), Status> {
+        let clock = &self.cluster.clock;
+        if !clock.has_time() && deadlines::sets_expiry(kind) {
+            Box::pin(clock.await_time()).await;
+        }
+        // The shard's clock first: a later reading of it could be ahead of the time.
+        let shard_clock_ms = resident.ledger().clock_ms();
+        deadlines::rules(clock.time(), shard_clock_ms).map_or(Ok(()), |rules| deadlines::enforce(&rules, kind))
     }
 
     /// Reserves a write's memory and waits for the write throttle.
@@ -108,7 +121,7 @@ impl ShardPlane {
         }
     }
 
-    /// Reads by this node's clock. If that hides a record which the shard's clock does not, logs the time and reads again, so that
+    /// Reads by this node's trusted clock. If that hides a record which the shard's clock does not, logs the time and reads again, so that
     /// a leader with a slower clock cannot bring the record back.
     async fn read_current(&self, attempts: &Attempts<'_>, call: &Call) -> Result<Served, Status> {
         let key = attempts.keys.start();

@@ -1,0 +1,184 @@
+//! Rewrites the expiry arguments of a program before it runs, for a caller whose clocks disagree.
+//!
+//! The result has only commands that every version knows, so replicas of different builds still compute the same changes.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use crate::program::{Step, decode};
+use crate::{Program, Reply, lookup, parse_integer};
+
+/// What to do with the deadlines of a program. Internal to Thermocline's crates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadlineRules {
+    /// The Unix time from which TTLs count, instead of the time at which the program runs.
+    pub ttl_origin_ms: Option<u64>,
+    /// Absolute deadlines that are errors, and the reason.
+    pub refused: Option<(RangeInclusive<u64>, String)>,
+}
+
+impl DeadlineRules {
+    /// The reason to refuse an absolute deadline.
+    pub fn refusal(&self, at_ms: u64) -> Option<&str> {
+        self.refused.as_ref().filter(|(range, _)| range.contains(&at_ms)).map(|(_, reason)| reason.as_str())
+    }
+
+    /// The program under these rules. A refused command becomes its error reply, and the others still run.
+    pub fn apply(&self, code: Bytes) -> Bytes {
+        let Some(decoded) = decode(&code).filter(|decoded| decoded.steps.iter().any(has_expiry)) else { return code };
+        let mut program = Program::new(decoded.protocol, decoded.seed);
+        decoded.watched.into_iter().for_each(|(key, version)| program.watch(key, version));
+        for step in decoded.steps {
+            match step {
+                Step::Reply(encoded) => program.push_encoded_reply(&encoded),
+                Step::Command(args) => match self.rewrite(args) {
+                    Ok(args) => program.push(&args),
+                    Err(reason) => program.push_reply(&Reply::error(format!("ERR {reason}"))),
+                },
+            }
+        }
+        program.encode()
+    }
+
+    fn rewrite(&self, args: Vec<Bytes>) -> Result<Vec<Bytes>, &str> {
+        let Some(expiry) = Expiry::of(&args) else { return Ok(args) };
+        if !expiry.is_relative {
+            return self.refusal(expiry.millis).map_or(Ok(args), Err);
+        }
+        let Some(origin_ms) = self.ttl_origin_ms else { return Ok(args) };
+        let at = Bytes::from(origin_ms.saturating_add(expiry.millis).to_string());
+        Ok(match (expiry.form, args.as_slice()) {
+            (Form::Setex, [_, key, _, value]) => vec!["set".into(), key.clone(), value.clone(), "pxat".into(), at],
+            (Form::Expire, [_, key, _, flags @ ..]) => [&["pexpireat".into(), key.clone(), at], flags].concat(),
+            (Form::Options { first, unit }, _) => {
+                let (mut rewritten, mut rest) = (Vec::new(), args.iter().enumerate());
+                while let Some((index, arg)) = rest.next() {
+                    // The option may repeat. Its last amount counts.
+                    if index >= first && arg.eq_ignore_ascii_case(unit.as_bytes()) && rest.next().is_some() {
+                        rewritten.extend(["pxat".into(), at.clone()]);
+                    } else {
+                        rewritten.push(arg.clone());
+                    }
+                }
+                rewritten
+            }
+            _ => args,
+        })
+    }
+}
+
+/// Whether a program gives a key an expiry. Internal to Thermocline's crates.
+pub fn sets_expiry(code: &Bytes) -> bool {
+    decode(code).is_some_and(|program| program.steps.iter().any(has_expiry))
+}
+
+fn has_expiry(step: &Step) -> bool {
+    matches!(step, Step::Command(args) if Expiry::of(args).is_some())
+}
+
+/// Where a command has its expiry.
+#[derive(Clone, Copy)]
+enum Form {
+    /// `SETEX key amount value`
+    Setex,
+    /// `EXPIRE key amount flags`
+    Expire,
+    /// After the option `unit`, among the options from the index `first` on.
+    Options { first: usize, unit: &'static str },
+}
+
+struct Expiry {
+    form: Form,
+    is_relative: bool,
+    millis: u64,
+}
+
+impl Expiry {
+    /// `None` also for an amount that is invalid or not positive, which means the same at any time.
+    fn of(args: &[Bytes]) -> Option<Self> {
+        let command = lookup(args.first()?).filter(|command| command.accepts(args.len()))?;
+        let (form, unit, amount) = match command.name {
+            "setex" => (Form::Setex, "ex", args.get(2)?),
+            "psetex" => (Form::Setex, "px", args.get(2)?),
+            "expire" => (Form::Expire, "ex", args.get(2)?),
+            "pexpire" => (Form::Expire, "px", args.get(2)?),
+            "expireat" => (Form::Expire, "exat", args.get(2)?),
+            "pexpireat" => (Form::Expire, "pxat", args.get(2)?),
+            "set" => last_option(args, 3)?,
+            "getex" => last_option(args, 2)?,
+            _ => return None,
+        };
+        let millis = parse_integer(amount)?.checked_mul(if unit.starts_with('p') { 1 } else { 1000 })?;
+        let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0)?;
+        Some(Self { form, is_relative: !unit.ends_with("at"), millis })
+    }
+}
+
+/// `None` if the options mix units, which is a syntax error.
+fn last_option(args: &[Bytes], first: usize) -> Option<(Form, &'static str, &Bytes)> {
+    let (mut options, mut found) = (args.iter().skip(first), None);
+    while let Some(option) = options.next() {
+        let mut units = ["ex", "px", "exat", "pxat"].into_iter();
+        let Some(unit) = units.find(|unit| option.eq_ignore_ascii_case(unit.as_bytes())) else { continue };
+        if found.is_some_and(|(_, earlier, _)| earlier != unit) {
+            return None;
+        }
+        found = Some((Form::Options { first, unit }, unit, options.next()?));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Memory, Protocol, run};
+
+    /// Runs commands at the time 100 s, and returns their replies.
+    fn replies(rules: &DeadlineRules, lines: &[&str]) -> String {
+        let mut program = Program::new(Protocol::Resp2, 1);
+        for line in lines {
+            program.push(&line.split(' ').map(|word| Bytes::from(word.to_owned())).collect::<Vec<_>>());
+        }
+        program.push_reply(&Reply::Status("END"));
+        let Ok(effects) = run(&rules.apply(program.encode()), 100_000, &mut Memory::default());
+        String::from_utf8_lossy(&effects.reply).trim_end().replace("\r\n", " ")
+    }
+
+    #[test]
+    fn every_ttl_counts_from_the_given_origin() {
+        let rules = DeadlineRules { ttl_origin_ms: Some(500_000), refused: None };
+        for line in [
+            "SET ex ex EX 7",
+            "SET ex v XX px 1 GET PX 7000",
+            "SETEX ex 7 v",
+            "PSETEX ex 7000 v",
+            "GETEX ex EX 7",
+            "EXPIRE ex 7 NX",
+            "PEXPIRE ex 7000",
+            "SET ex v EXAT 507",
+        ] {
+            let replies = replies(&rules, &["SET ex v", line, "PEXPIRETIME ex"]);
+            assert!(replies.ends_with(":507000 +END"), "{line}: {replies}");
+        }
+    }
+
+    #[test]
+    fn invalid_and_immediate_expiries_keep_their_meaning() {
+        let none = DeadlineRules { ttl_origin_ms: None, refused: None };
+        let rules = DeadlineRules { ttl_origin_ms: Some(500_000), refused: Some((50_000..=100_000, "no".to_owned())) };
+        for line in ["SET k v EX 0", "SET k v EX 1 PXAT 5", "SET k v EX", "SETEX k x v", "EXPIRE k 0", "EXPIREAT k 9"] {
+            let lines = ["SET k v", line, "EXISTS k"];
+            assert_eq!(replies(&rules, &lines), replies(&none, &lines), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_refused_deadline_fails_its_command_alone() {
+        let rules = DeadlineRules { ttl_origin_ms: None, refused: Some((50_000..=100_000, "no".to_owned())) };
+        for line in ["SET k w EXAT 60", "SET k w PXAT 100000", "GETEX k EXAT 60", "EXPIREAT k 60", "PEXPIREAT k 50000"]
+        {
+            assert_eq!(replies(&rules, &["SET k v", line, "GET k"]), "+OK -ERR no $1 v +END", "{line}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Shards whose clock is in the future, and `thermoctl clocks reset`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::{Result, ensure};
+use layers::{Cluster, Spec, until};
+use serde_json::{Value, json};
+use thermocline_client::{Batch, Expiry, KeyRange};
+
+use super::{
+    Clocks, DAY, HOUR, NODES, YEAR, await_reply, await_state, check_new_expiries, count, fill, redis, restart, tomorrow,
+};
+
+fn await_replicas_ahead(cluster: &Cluster, expected: f64) -> Result<()> {
+    until("the replicas in the future are counted", || {
+        let ahead = NODES.iter().map(|node| cluster.metric(node, "thermocline_replicas_clock_ahead"));
+        let ahead = ahead.sum::<Result<f64>>()?;
+        ensure!(ahead == expected, "{ahead} replicas");
+        Ok(())
+    })
+}
+
+/// The sums of the deleted, shifted and kept records.
+fn totals(report: &Value) -> [u64; 3] {
+    let shards = || report["shards"].as_array().into_iter().flatten();
+    ["deleted", "shifted", "kept"].map(|field| shards().filter_map(|shard| shard["records"][field].as_u64()).sum())
+}
+
+/// Leaves two shards a year ahead, checks what they refuse, and resets them.
+async fn future_and_reset() -> Result<(Clocks, Cluster)> {
+    let (clocks, cluster) = Clocks::start(Spec::default(), YEAR)?;
+    let (client, node) = (cluster.client().await?, NODES[0]);
+    cluster.split("m")?;
+    // Among so many records, the sweeper leaves the expired ones for hours.
+    fill(&client, "k/", 3000, Expiry::Never).await?;
+    for command in ["SET k/1500/gone v EX 3", "SET k/2500/gone v EX 3", "SET session v EX 3600"] {
+        await_reply(&cluster, node, command, "OK")?;
+    }
+    await_reply(&cluster, node, &format!("HSET hash f v; EXPIRE hash {DAY}"), "1")?;
+    await_reply(&cluster, node, &format!("SET licence v EX {YEAR}"), "OK")?;
+    await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
+
+    NODES.iter().try_for_each(|node| clocks.set(node, 0))?;
+    let tomorrow = tomorrow()?;
+    let check_refusals = async || {
+        for command in [format!("SET k/0000 w EXAT {tomorrow}"), format!("EXPIREAT k/0000 {tomorrow}")] {
+            let reply = redis(&cluster, node, &command)?;
+            ensure!(reply.starts_with("ERR") && reply.contains("thermoctl clocks reset"), "{command}: {reply}");
+        }
+        let expiry = Expiry::At(UNIX_EPOCH + Duration::from_secs(tomorrow));
+        for batch in [Batch::new().put("k/0000", "w"), Batch::new().put("k/0000", "w").put("z", "w")] {
+            let error = client.write_expiring(batch, expiry).await.unwrap_err().to_string();
+            ensure!(error.contains("in the future"), "{error}");
+        }
+        await_reply(&cluster, node, "GET k/0000", "v")
+    };
+    check_refusals().await?;
+    await_replicas_ahead(&cluster, 4.0)?;
+    check_refusals().await?;
+    let merge = format!("{:#}", cluster.merge("m").unwrap_err());
+    assert!(merge.contains("a merge would expire records"), "{merge}");
+
+    let reset = |more: &[&str]| until("the nodes agree", || cluster.run(&[&["clocks", "reset"], more].concat()));
+    let plan = reset(&[])?;
+    assert_eq!((totals(&plan), &plan["reset"]), ([2, 0, 3], &json!(false)), "{plan:#}");
+    check_refusals().await?;
+    let done = reset(&["--shift-ttls-up-to", "2d", "--yes"])?;
+    assert_eq!((totals(&done), &done["reset"]), ([2, 2, 1], &json!(true)), "{done:#}");
+    await_replicas_ahead(&cluster, 0.0)?;
+    assert_eq!(reset(&["--yes"])?["shards"], json!([]));
+    for (key, ttl) in [("session", 3600), ("hash", DAY), ("licence", 2 * YEAR)] {
+        let left: i64 = redis(&cluster, node, &format!("TTL {key}"))?.parse()?;
+        assert!(left.abs_diff(ttl) < 600, "{key} has {left} s left");
+    }
+    assert_eq!(redis(&cluster, node, "HGET hash f")?, "v");
+    await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
+    check_new_expiries(&cluster, node)?;
+    Ok((clocks, cluster))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_in_the_future_loses_no_write_and_a_reset_brings_it_back() -> Result<()> {
+    let (_clocks, cluster) = future_and_reset().await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "runs four Migrations and a restart after the reset: make test-faults"]
+async fn expired_records_stay_gone_through_merges_splits_snapshots_and_restarts() -> Result<()> {
+    let (_clocks, cluster) = future_and_reset().await?;
+    let (client, node) = (cluster.client().await?, NODES[0]);
+    cluster.merge("m")?;
+    cluster.split("k/2000")?;
+    cluster.move_shard("k/1500")?;
+    cluster.move_leader("k/1500")?;
+    restart(&cluster, &NODES)?;
+    await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
+    assert_eq!(count(&client).await?, 3003);
+    check_new_expiries(&cluster, node)?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "outlasts the probation of a step: make test-faults"]
+async fn a_step_of_all_clocks_counts_after_a_minute_and_a_restore_waits_for_the_reset() -> Result<()> {
+    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let client = cluster.client().await?;
+    fill(&client, "k/", 100, HOUR).await?;
+    let repository = format!("file://{}/repository", cluster.directory().display());
+    cluster.run(&["backup", &repository])?;
+    NODES.iter().try_for_each(|node| clocks.set(node, YEAR))?;
+    await_state(&cluster, NODES[0], "in_doubt")?;
+    assert_eq!(count(&client).await?, 100);
+    await_reply(&cluster, NODES[0], "EXISTS k/0000", "0")?;
+
+    NODES.iter().try_for_each(|node| clocks.set(node, 0))?;
+    await_replicas_ahead(&cluster, 2.0)?;
+    client.delete_range(&KeyRange::all()).await?;
+    let refusal = format!("{:#}", cluster.run(&["restore", &repository]).unwrap_err());
+    assert!(refusal.contains("restored records would expire"), "{refusal}");
+    until("the nodes agree", || cluster.run(&["clocks", "reset", "--yes"]))?;
+    cluster.run(&["restore", &repository])?;
+    assert_eq!(count(&client).await?, 100);
+    cluster.finish()
+}
