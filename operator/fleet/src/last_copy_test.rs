@@ -109,7 +109,7 @@ fn a_controller_that_never_heard_the_node_names_it_too() {
 fn an_outage_of_many_shards_names_the_first_ones() {
     let (name, mut witness) = node(3, 0, 1);
     let whole = witness.shards.remove(0);
-    let bound = |number: u8| if number % 20 == 0 { Vec::new() } else { vec![number] };
+    let bound = |number: u8| if number.is_multiple_of(20) { Vec::new() } else { vec![number] };
     witness.shards.extend((0..20).map(|number| v1::ShardStatus {
         shard: 100 + u64::from(number),
         epoch: 2,

@@ -18,6 +18,7 @@ fn written(record: TypedRecord) -> String {
 }
 
 /// The typed part of each line and the warnings, or the first error.
+#[allow(clippy::unwrap_in_result)]
 fn read(text: &str) -> Result<(Vec<Option<TypedRecord>>, Vec<String>), String> {
     let (mut reader, mut lines) = (RecordReader::new(text.as_bytes(), FileFormat::Jsonl).unwrap(), Vec::new());
     while let Some(record) = reader.next_record().map_err(|error| error.to_string())? {
