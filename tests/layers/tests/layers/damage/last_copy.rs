@@ -43,7 +43,11 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
     assert_eq!(write_if_exists(&mut plain, 400).await.unwrap_err().code(), Code::DataLoss);
     assert!(write_if_exists(&mut plain, 100).await?);
     let lost = lost_around(&mut plain, 400).await?;
-    eventually("the file is gone", async || Ok(ensure!(!files[0].exists()))).await?;
+    eventually("the file is gone", async || {
+        ensure!(!files[0].exists());
+        Ok(())
+    })
+    .await?;
     flip(&cluster, node, "warm", 900)?;
     let refusal = append(&cluster, node, 900).await.unwrap_err().to_string();
     assert!(refusal.contains("unreadable data") && !refusal.contains("unknown"), "{refusal}");
