@@ -8,6 +8,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 use ring::{hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
 
+use crate::Login;
+
 /// The length of a salt.
 pub const SALT_BYTES: usize = 16;
 const DIGEST_BYTES: usize = 32;
@@ -60,6 +62,14 @@ impl PasswordHash {
     #[must_use]
     pub fn recalls(&self, memo: &PasswordMemo, password: &[u8]) -> bool {
         hmac::verify(&self.memo_key(), password, memo.0.as_ref()).is_ok()
+    }
+
+    /// Identifies an attempt to log in against this hash, without keeping its password. It is fast.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fingerprint(&self, login: &Login) -> Vec<u8> {
+        let message = [&login.user.len().to_be_bytes()[..], login.user.as_bytes(), login.password.as_slice()].concat();
+        hmac::sign(&self.memo_key(), &message).as_ref().to_vec()
     }
 
     fn memo_key(&self) -> hmac::Key {
