@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta, ObjectStore, ObjectStoreExt};
+use thermocline_security::HandshakeError;
 
 use crate::error::{Error, Result, chain};
 use crate::location::{Location, S3Access};
@@ -75,8 +76,11 @@ impl Store {
     where
         Sent: Future<Output = object_store::Result<T>>,
     {
-        let failure = |error| {
-            let (cause, may_pass) = diagnose(&chain(&error));
+        let failure = |error: object_store::Error| {
+            let (cause, may_pass) = match HandshakeError::find(&error) {
+                Some(handshake) => (handshake.to_string(), !handshake.is_about_certificate()),
+                None => diagnose(&chain(&error)),
+            };
             let error = Error::Store { attempt, object: self.url(path), source: std::io::Error::other(cause) };
             if may_pass && self.location.directory().is_none() {
                 Failure::Transient(error)
@@ -100,7 +104,7 @@ fn found<T>(result: object_store::Result<T>) -> object_store::Result<Option<T>> 
 /// Of a response body, only the S3 error code is kept: AWS repeats the access key and the session token there.
 fn diagnose(text: &str) -> (String, bool) {
     let response = text.split_once("status code: ").or_else(|| text.split_once("error response: "));
-    let Some((_, response)) = response else { return (text.to_owned(), !text.contains("invalid peer certificate")) };
+    let Some((_, response)) = response else { return (text.to_owned(), true) };
     let status: u16 = response.get(..3).and_then(|digits| digits.parse().ok()).unwrap_or(500);
     let code = response.split_once("<Code>").map_or("", |(_, rest)| rest);
     let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();

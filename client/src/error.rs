@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use thermocline_security::HandshakeError;
 use tonic::Status;
 
 use crate::{DisplayKey, EndpointsError};
@@ -16,7 +17,7 @@ pub enum Error {
     #[error(transparent)]
     Endpoints(#[from] EndpointsError),
     /// No node told where the keys are.
-    #[error("node {node} at {address} did not report its key ranges; start the node or correct its address")]
+    #[error("{}", silent_text(node, address, source))]
     Silent {
         /// One of them.
         node: String,
@@ -167,6 +168,15 @@ pub enum Error {
 
 fn actual_text(version: Option<u64>) -> String {
     version.map_or_else(|| "its key does not exist".to_owned(), |version| format!("its key has version {version}"))
+}
+
+fn silent_text(node: &str, address: &str, status: &Status) -> String {
+    match HandshakeError::find(status) {
+        Some(failure) => format!("cannot connect to node {node} at {address}: {failure}"),
+        None => {
+            format!("node {node} at {address} did not report its key ranges; start the node or correct its address")
+        }
+    }
 }
 
 fn refusal_text(status: &Status) -> String {

@@ -37,6 +37,8 @@ documented! {
         Encrypted,
         /// All nodes refuse anonymous clients.
         Authenticated,
+        /// Each certificate has only the rights of its role: operator, Active node, edge or validator. Only a secured cluster has it.
+        RolesSeparated,
     }
 }
 
@@ -54,6 +56,8 @@ documented! {
         RollingOut,
         /// A Secret is missing, or its certificate or password is unusable.
         SecretUnusable,
+        /// All nodes and the operator share one certificate, which has the rights of all roles.
+        SharedCertificate,
     }
 }
 

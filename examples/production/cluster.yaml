@@ -8,6 +8,8 @@ metadata:
 spec:
   version: 0.1.0
   tls:
+    # The operator, the Active nodes, edges and validators each get their own certificate. To use your own CA, set mode: Secret and
+    # roleSecrets (docs/operations/security.md).
     mode: Generated
   auth:
     required: true

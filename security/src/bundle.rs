@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::{AccessPolicy, Certificates, TlsError};
+use crate::certificates::Member;
+use crate::{AccessPolicy, Certificates, ClientTls, TlsError};
 
 /// The [`AccessPolicy`].
 pub const ACCESS_FILE: &str = "access.json";
@@ -36,7 +37,7 @@ pub enum BundleError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Bundle {
-    /// Shared by all nodes and the operator.
+    /// Those of the node's role, or those that all members share.
     pub certificates: Certificates,
     /// The users and their rights.
     pub policy: AccessPolicy,
@@ -47,6 +48,14 @@ impl Bundle {
     #[must_use]
     pub const fn new(certificates: Certificates, policy: AccessPolicy) -> Self {
         Self { certificates, policy }
+    }
+
+    /// The settings with which the owner of this bundle dials other members.
+    #[doc(hidden)]
+    pub fn client(&self) -> Result<ClientTls, TlsError> {
+        let name = self.policy.member_name.clone();
+        let (tls, identity) = (self.certificates.client(&name)?, self.certificates.identity(&name));
+        Ok(ClientTls { member: Some(Member { name, identity, requires_roles: self.policy.require_roles }), ..tls })
     }
 
     /// Reads a directory. The policy is read first and must be written last, so the certificates are never older than its generation.

@@ -15,6 +15,8 @@ use tokio_rustls::rustls::server::{NoServerSessionStorage, VerifierBuilderError,
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::extensions::GeneralName;
 
+use crate::{Identity, diagnosis};
+
 const HTTP2: &[u8] = b"h2";
 const PEM_END: &str = "-----END CERTIFICATE-----";
 
@@ -32,17 +34,24 @@ pub enum TlsError {
     #[error("{0:?} is neither a DNS name nor an IP address")]
     Name(String),
     /// The certificate does not identify a member.
-    #[error("the certificate lacks the DNS name {0}")]
+    #[error("the certificate lacks the DNS name {0}; add it to the subject alternative names")]
     MissingName(String),
     /// The certificate is expired, lacks a usage, or does not belong to its key or CA.
-    #[error("cannot use the certificate")]
-    Invalid(#[from] rustls::Error),
+    #[error("{}", diagnosis::unusable(.0))]
+    Invalid(rustls::Error),
     /// The CA certificates are unusable.
     #[error("cannot use the CA certificate")]
     Authority(#[from] VerifierBuilderError),
     /// A certificate cannot be created.
     #[error("cannot issue a certificate")]
     Issue(#[from] rcgen::Error),
+}
+
+// Not `#[from]`, which would also print the error as a source, in the debug notation of rustls.
+impl From<rustls::Error> for TlsError {
+    fn from(error: rustls::Error) -> Self {
+        Self::Invalid(error)
+    }
 }
 
 /// A certificate with its key, and the trusted CAs, all in PEM.
@@ -62,6 +71,16 @@ pub struct Certificates {
 pub struct ClientTls {
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) server_name: ServerName<'static>,
+    /// Set for a node or the operator.
+    pub(crate) member: Option<Member>,
+}
+
+/// The role that a member presents, and how it judges the roles of others.
+#[derive(Clone)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) identity: Option<Identity>,
+    pub(crate) requires_roles: bool,
 }
 
 impl ClientTls {
@@ -74,7 +93,7 @@ impl ClientTls {
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = vec![HTTP2.to_vec()];
-        Ok(Self { config: Arc::new(config), server_name: server_name(name)? })
+        Ok(Self { config: Arc::new(config), server_name: server_name(name)?, member: None })
     }
 }
 
@@ -113,6 +132,13 @@ impl Certificates {
     /// The Unix time at which the certificate expires.
     pub fn expiry(&self) -> Result<Duration, TlsError> {
         expiry(&self.chain)
+    }
+
+    /// The member that the certificate identifies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn identity(&self, member_name: &str) -> Option<Identity> {
+        Identity::of(parse(&self.chain, "certificate").ok()?.first()?, member_name)
     }
 
     /// Each trusted CA certificate, in PEM.
@@ -176,7 +202,7 @@ fn roots(pem: &str) -> Result<Arc<RootCertStore>, TlsError> {
     Ok(Arc::new(roots))
 }
 
-fn parse(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn parse(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(pem)).collect();
     all.ok().filter(|all| !all.is_empty()).ok_or(TlsError::Pem(what))
 }

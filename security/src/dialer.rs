@@ -2,14 +2,16 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -18,7 +20,10 @@ use tonic::{Request, Status};
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::credentials::TlsFiles;
-use crate::{ClientTls, Login, TlsError};
+use crate::{ClientTls, HandshakeError, Identity, Login, MemberRole, TlsError};
+
+/// A server that sends nothing for this long after the handshake is taken to have accepted the client certificate.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A channel whose requests carry a login, if the dialer has one.
 pub type Authenticated = InterceptedService<Channel, Authorization>;
@@ -36,12 +41,22 @@ impl Interceptor for Authorization {
     }
 }
 
+/// The settings that decide a connection's rights. A connection that was opened with other settings must be replaced.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Transport {
+    uses_tls: bool,
+    identity: Option<Identity>,
+}
+
 /// Opens channels to the nodes of one cluster. The default uses plaintext. Clones share their TLS settings.
 #[derive(Clone, Default)]
 pub struct Dialer {
     tls: Arc<RwLock<Option<ClientTls>>>,
     files: Option<Arc<TlsFiles>>,
     authorization: Authorization,
+    /// The roles that a server may have. Empty: any.
+    expected: &'static [MemberRole],
 }
 
 impl Dialer {
@@ -70,6 +85,21 @@ impl Dialer {
         self.tls.read().is_some()
     }
 
+    /// The settings of a new channel.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transport(&self) -> Transport {
+        let tls = self.tls.read();
+        Transport { uses_tls: tls.is_some(), identity: tls.as_ref().and_then(|tls| tls.member.as_ref()?.identity) }
+    }
+
+    /// A clone of a member's dialer that connects only to servers with one of these roles.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expecting(&self, roles: &'static [MemberRole]) -> Self {
+        Self { expected: roles, ..self.clone() }
+    }
+
     /// A channel that connects on first use, without the login. The endpoint has the scheme `http`, also for TLS.
     #[must_use]
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
@@ -88,8 +118,8 @@ impl Dialer {
             let (dialer, tcp, initial) = (dialer.clone(), tcp.clone(), initial.clone());
             async move {
                 let stream = tcp.oneshot(uri).await?.into_inner();
-                let ClientTls { config, server_name } = dialer.current_tls().await.unwrap_or(initial);
-                Ok::<_, BoxError>(TokioIo::new(TlsConnector::from(config).connect(server_name, stream).await?))
+                let tls = dialer.current_tls().await.unwrap_or(initial);
+                Ok::<_, BoxError>(TokioIo::new(dialer.handshake(tls, stream).await?))
             }
         }))
     }
@@ -98,7 +128,8 @@ impl Dialer {
     pub async fn start_tls(&self, stream: TcpStream) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>> {
         let mut tls = self.current_tls().await.ok_or_else(|| io::Error::other("no CA certificate is configured"))?;
         Arc::make_mut(&mut tls.config).alpn_protocols.clear();
-        TlsConnector::from(tls.config).connect(tls.server_name, stream).await
+        let connected = TlsConnector::from(tls.config).connect(tls.server_name, stream).await;
+        connected.map_err(|error| io::Error::new(error.kind(), HandshakeError::of_client(&error)))
     }
 
     /// Adds the login to a channel's requests.
@@ -107,8 +138,34 @@ impl Dialer {
         InterceptedService::new(channel, self.authorization.clone())
     }
 
+    /// Starts TLS for HTTP/2, and checks the server's role.
+    pub(crate) async fn handshake(
+        &self,
+        tls: ClientTls,
+        stream: TcpStream,
+    ) -> Result<TlsStream<TcpStream>, HandshakeError> {
+        let ClientTls { config, server_name, member } = tls;
+        let presents_certificate = config.client_auth_cert_resolver.has_certs();
+        let failed = |error: io::Error| HandshakeError::of_client(&error);
+        let mut stream = TlsConnector::from(config).connect(server_name, stream).await.map_err(failed)?;
+        if let Some(member) = member.filter(|_| !self.expected.is_empty()) {
+            let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            match leaf.and_then(|leaf| Identity::of(leaf, &member.name)) {
+                Some(Identity::Role(role)) if self.expected.contains(&role) => {}
+                Some(Identity::Shared) | None if !member.requires_roles => {}
+                found => return Err(HandshakeError::wrong_role(found, self.expected)),
+            }
+        }
+        // TLS 1.3 rejects a client certificate after the handshake, and HTTP/2 would report only a closed connection. A server that
+        // accepts it sends its settings at once.
+        if presents_certificate && let Ok(Err(error)) = tokio::time::timeout(VERDICT_TIMEOUT, stream.fill_buf()).await {
+            return Err(failed(error));
+        }
+        Ok(stream)
+    }
+
     /// Files that do not load are being replaced, so the last good ones stay in use.
-    async fn current_tls(&self) -> Option<ClientTls> {
+    pub(crate) async fn current_tls(&self) -> Option<ClientTls> {
         if let Some(files) = self.files.clone()
             && let Ok(Ok(tls)) = tokio::task::spawn_blocking(move || files.load()).await
         {

@@ -21,7 +21,7 @@ pub enum Stage {
     Enforce,
 }
 
-/// The content of `access.json`. An omitted field takes its most restrictive value.
+/// The content of `access.json`. An omitted field takes its most restrictive value, except for `requireRoles`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]
@@ -32,6 +32,9 @@ pub struct AccessPolicy {
     pub stage: Stage,
     /// The DNS name in the certificate of nodes and the operator.
     pub member_name: String,
+    /// Whether a member's certificate must name a role. Otherwise one without a role has the rights of all roles.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub require_roles: bool,
     /// Whether the client port accepts requests without TLS.
     pub allow_plaintext: bool,
     /// Whether clients without a password may read and write all keys.

@@ -317,12 +317,19 @@ tests:
       - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="fresh",node="main-0"}', values: '5000000+0x120'}
       - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="renewed",node="main-0"}', values: '3600+60x120'}
       - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="plaintext",node="main-0"}', values: '0+0x120'}
+      - {series: 'thermocline_ca_expiry_timestamp_seconds{namespace="a",cluster="renewed",node="main-0",ca="intermediate"}', values: '90000+60x120'}
+      - {series: 'thermocline_ca_expiry_timestamp_seconds{namespace="a",cluster="renewed",node="main-0",ca="root"}', values: '5000000+0x120'}
+      - {series: 'thermocline_certificate_expiry_timestamp_seconds{namespace="a",cluster="old-root",node="main-0"}', values: '3600+60x120'}
+      - {series: 'thermocline_ca_expiry_timestamp_seconds{namespace="a",cluster="old-root",node="main-0",ca="intermediate"}', values: '0+0x120'}
+      - {series: 'thermocline_ca_expiry_timestamp_seconds{namespace="a",cluster="old-root",node="main-0",ca="root"}', values: '500000+0x120'}
     alert_rule_test:
       - eval_time: 2h
         alertname: ThermoclineCertificateExpires
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
-            exp_annotations: {summary: 'a/demo: the TLS certificate expires within a week', runbook_url: docs/runbooks.md#thermoclinecertificateexpires}
+            exp_annotations: {summary: 'a/demo: a TLS certificate or its CA expires within a week', runbook_url: docs/runbooks.md#thermoclinecertificateexpires}
+          - exp_labels: {namespace: a, cluster: old-root, severity: warning}
+            exp_annotations: {summary: 'a/old-root: a TLS certificate or its CA expires within a week', runbook_url: docs/runbooks.md#thermoclinecertificateexpires}
 
   - interval: 1m
     input_series:

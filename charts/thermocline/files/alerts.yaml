@@ -221,16 +221,21 @@ groups:
           runbook_url: docs/runbooks.md#thermoclinemovesloop
 
       - alert: ThermoclineCertificateExpires
-        # A short-lived certificate that is still being renewed does not count.
+        # A short-lived certificate that is still being renewed does not count, but the CAs above it do.
         expr: |
           min by (namespace, cluster) (
-            (thermocline_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
-            unless changes(thermocline_certificate_expiry_timestamp_seconds[1d]) > 0
+            (
+              (thermocline_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+              unless changes(thermocline_certificate_expiry_timestamp_seconds[1d]) > 0
+            ) or (
+              (thermocline_ca_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+              unless changes(thermocline_ca_expiry_timestamp_seconds[1d]) > 0
+            )
           )
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: the TLS certificate expires within a week'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: a TLS certificate or its CA expires within a week'
           runbook_url: docs/runbooks.md#thermoclinecertificateexpires
 
       - alert: ThermoclineBackupOverdue

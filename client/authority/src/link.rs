@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thermocline_security::{Authenticated, Dialer};
+use thermocline_security::{Authenticated, Dialer, Transport};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::validation::{Invalid, check_address};
@@ -16,8 +16,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 pub struct Link {
     endpoint: Endpoint,
     dialer: Dialer,
-    /// The channel, and whether it uses TLS.
-    open: Mutex<Option<(Channel, bool)>>,
+    /// The channel, and the settings that it was opened with.
+    open: Mutex<Option<(Channel, Transport)>>,
 }
 
 impl Link {
@@ -33,12 +33,12 @@ impl Link {
         Ok(Self { endpoint, dialer: dialer.clone(), open: Mutex::default() })
     }
 
-    /// The channel. It is replaced when a running cluster turns TLS on or off.
+    /// The channel. It is replaced when a running cluster turns TLS on or off, or gives this node a role.
     #[must_use]
     pub fn channel(&self) -> Authenticated {
-        let (mut open, uses_tls) = (self.open.lock(), self.dialer.uses_tls());
-        open.take_if(|(_, used_tls)| *used_tls != uses_tls);
-        let (channel, _) = open.get_or_insert_with(|| (self.dialer.channel(self.endpoint.clone()), uses_tls));
+        let (mut open, transport) = (self.open.lock(), self.dialer.transport());
+        open.take_if(|(_, used)| *used != transport);
+        let (channel, _) = open.get_or_insert_with(|| (self.dialer.channel(self.endpoint.clone()), transport));
         self.dialer.authenticate(channel.clone())
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use thermocline_proto::v1;
+use thermocline_security::HandshakeError;
 use tonic::{Code, Status};
 
 use super::call::with_deadline;
@@ -44,7 +45,7 @@ pub(super) async fn ask_first(
                 silent =
                     Err(Error::Refused { operation: "connect", node: node.name.clone(), source: Box::new(status) });
             }
-            Err(_) if matches!(silent, Err(Error::Refused { .. })) => {}
+            Err(_) if silent.as_ref().is_err_and(concerns_credentials) => {}
             Err(status) => {
                 let (node, address) = (node.name.clone(), node.kv.clone());
                 silent = Err(Error::Silent { node, address, source: Box::new(status) });
@@ -52,4 +53,13 @@ pub(super) async fn ask_first(
         }
     }
     silent
+}
+
+fn concerns_credentials(error: &Error) -> bool {
+    match error {
+        Error::Silent { source, .. } => {
+            HandshakeError::find(&**source).is_some_and(|error| error.is_misconfiguration())
+        }
+        other => matches!(other, Error::Refused { .. }),
+    }
 }

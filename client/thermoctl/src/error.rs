@@ -6,6 +6,7 @@ use thermocline_client::{
     EndpointsError, Error as ClientError, ErrorKind,
     retry::{CallKind, Decision, Failure, decide},
 };
+use thermocline_security::HandshakeError;
 
 use crate::{ExitCode, transfer::TransferError};
 
@@ -127,6 +128,7 @@ fn status_text(status: &tonic::Status) -> String {
 /// What to do where no node answers.
 fn how_to_start(error: &ClientError) -> &'static str {
     match error {
+        ClientError::Silent { source, .. } if is_tls_misconfigured(source) => next_step(source),
         ClientError::Silent { .. } => "; `thermoctl local up -f DIR` starts a local cluster",
         ClientError::Refused { source, .. } if source.code() == tonic::Code::Unauthenticated => next_step(source),
         _ => "",
@@ -136,12 +138,17 @@ fn how_to_start(error: &ClientError) -> &'static str {
 /// What to do about a node that cannot be reached.
 fn next_step(status: &tonic::Status) -> &'static str {
     match status.code() {
+        _ if is_tls_misconfigured(status) => "; see --ca-file and --tls-server-name",
         tonic::Code::Unauthenticated => "; see --ca-file and --user",
         tonic::Code::Unavailable => {
             "; check that the node is running (`thermoctl local status`), or start a local cluster with `thermoctl local up -f DIR`"
         }
         _ => "",
     }
+}
+
+fn is_tls_misconfigured(status: &tonic::Status) -> bool {
+    HandshakeError::find(status).is_some_and(|error| error.is_misconfiguration())
 }
 
 /// A status among causes, which errors hold in a box because of its size.
@@ -227,7 +234,8 @@ impl CommandError {
                 let _ = writeln!(text, "  because: {shown}");
                 last = shown;
             }
-            source = cause.source();
+            // The sources of a failed handshake only repeat its message.
+            source = cause.source().filter(|_| !status_of(cause).is_some_and(is_tls_misconfigured));
         }
         crate::output::printable_lines(&text)
     }

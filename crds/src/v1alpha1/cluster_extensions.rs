@@ -79,21 +79,28 @@ impl ClusterExtensions {
 /// TLS settings.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("(self.mode == 'Secret') == has(self.secretName)")
-    .message("secretName is required with mode Secret, and not allowed with mode Generated"))]
+#[x_kube(validation = Rule::new("(self.mode == 'Secret') == (has(self.secretName) || has(self.roleSecrets))")
+    .message("roleSecrets or secretName is required with mode Secret, and not allowed with mode Generated"))]
+#[x_kube(validation = Rule::new("!(has(self.secretName) && has(self.roleSecrets))")
+    .message("secretName and roleSecrets cannot be combined"))]
 #[x_kube(validation = Rule::new("self.mode == 'Generated' || !(has(self.extraNames) || has(self.certificateLifetime))")
     .message("extraNames and certificateLifetime apply only to mode Generated"))]
 #[non_exhaustive]
 pub struct Tls {
-    /// Source of the certificate. With `Generated`, the operator runs a CA and renews the certificate. With `Secret`, it comes from
-    /// `secretName`.
+    /// Source of the certificates. With `Generated`, the operator runs a CA and renews a certificate for each role. With `Secret`, they
+    /// come from `roleSecrets` or `secretName`.
     #[serde(default)]
     pub mode: TlsMode,
     /// Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. The certificate needs the DNS name
-    /// `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication.
+    /// `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication. All roles share
+    /// it, so prefer `roleSecrets`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "secret_name")]
     pub secret_name: Option<String>,
+    /// A Secret for each role, in place of `secretName` and with the same requirements. Each certificate also needs the DNS name
+    /// `ROLE.role.CLUSTER.NAMESPACE.svc` (in a local cluster, `ROLE.role.localhost`), and its own key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_secrets: Option<RoleSecrets>,
     /// Further DNS names and IP addresses of the generated certificate, such as that of a load balancer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(inner(regex(pattern = r"^(\*\.)?[0-9A-Za-z.:-]{1,253}$")))]
@@ -118,6 +125,24 @@ impl Tls {
         }
         Err(FieldError { field: FIELD.to_owned(), message: format!("{text} is not allowed: it must be 10s to 19800h") })
     }
+}
+
+/// The names of the TLS Secrets of the roles.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoleSecrets {
+    /// Secret of the operator.
+    #[schemars(schema_with = "secret_name")]
+    pub operator: String,
+    /// Secret of the Active nodes.
+    #[schemars(schema_with = "secret_name")]
+    pub active: String,
+    /// Secret of the edges.
+    #[schemars(schema_with = "secret_name")]
+    pub edge: String,
+    /// Secret of the validators.
+    #[schemars(schema_with = "secret_name")]
+    pub validator: String,
 }
 
 /// The source of a certificate.

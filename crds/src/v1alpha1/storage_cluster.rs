@@ -177,7 +177,7 @@ pub struct StorageClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub moves_back: Option<i64>,
-    /// Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted and Authenticated.
+    /// Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted, Authenticated and RolesSeparated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

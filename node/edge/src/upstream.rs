@@ -10,7 +10,7 @@ use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::records_client::RecordsClient;
 use thermocline_proto::v1::transfer_client::TransferClient;
 use thermocline_proto::watch::WatchClient;
-use thermocline_security::Dialer;
+use thermocline_security::{Dialer, Transport};
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::BinaryMetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -120,7 +120,7 @@ pub struct Upstream {
 struct Pool {
     /// Grows with each failover, and selects the endpoint.
     turn: usize,
-    uses_tls: bool,
+    transport: Transport,
     /// Each with its kind and its turn.
     connections: Vec<((Traffic, usize), Arc<Channel>)>,
 }
@@ -133,7 +133,11 @@ impl Upstream {
     pub fn new(addresses: &[String], first: usize, dialer: Dialer) -> Result<Self, UpstreamError> {
         let turn = first.checked_rem(addresses.len()).ok_or(UpstreamError::Empty)?;
         let endpoints = addresses.iter().map(|address| endpoint(address)).collect::<Result<_, _>>()?;
-        Ok(Self { endpoints, dialer, pool: Mutex::new(Pool { turn, uses_tls: false, connections: Vec::new() }) })
+        Ok(Self {
+            endpoints,
+            dialer,
+            pool: Mutex::new(Pool { turn, transport: Transport::default(), connections: Vec::new() }),
+        })
     }
 
     /// Sends a read. If the connection fails, it tries the other addresses.
@@ -226,8 +230,8 @@ impl Upstream {
 
     /// A lease on the current address, or on one that follows it.
     pub(crate) fn lease(&self, traffic: Traffic, skipped: usize) -> Result<Lease, Status> {
-        let (mut pool, uses_tls) = (self.pool.lock(), self.dialer.uses_tls());
-        if std::mem::replace(&mut pool.uses_tls, uses_tls) != uses_tls {
+        let (mut pool, transport) = (self.pool.lock(), self.dialer.transport());
+        if std::mem::replace(&mut pool.transport, transport) != transport {
             pool.connections.clear();
         }
         let turn = pool.turn.wrapping_add(skipped);

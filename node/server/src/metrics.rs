@@ -183,7 +183,8 @@ definitions! {
     CONNECTIONS_LIMIT = Gauge "thermocline_connections_limit" ["listener"] "Connections that the listener allows, derived from the open file limit and the memory limit.";
     CONNECTIONS_DROPPED = Counter "thermocline_connections_dropped_total" ["listener", "reason"] "Connections that the node closed, by reason: refused (at the limit, none idle), evicted (idle at the limit) or handshake_timeout.";
     ACCEPT_ERRORS = Counter "thermocline_accept_errors_total" ["listener"] "Failed accept calls, usually because the process or the host ran out of file descriptors.";
-    CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate expires, or 0 if it has none.";
+    CERTIFICATE_EXPIRY = Gauge "thermocline_certificate_expiry_timestamp_seconds" [] "Unix time at which the node's certificate or a CA of its chain expires, or 0 if it has none.";
+    CA_EXPIRY = Gauge "thermocline_ca_expiry_timestamp_seconds" ["ca"] "Unix time at which a CA above the node's certificate expires, by ca (intermediate or root), or 0 if there is none.";
     CLOCK_STATE = Gauge "thermocline_clock_state" ["state"] "1 for the state of the node's wall clock (trusted, outlier or in_doubt), 0 for the others. An outlier uses the time of its peers and transfers leadership.";
     CLOCK_OFFSET = Gauge "thermocline_clock_offset_seconds" [] "How far the node's wall clock is ahead of the time that the node uses. Negative if it is behind, and 0 within the tolerance of 2 seconds.";
     REPLICAS_CLOCK_AHEAD = Gauge "thermocline_replicas_clock_ahead" [] "Data replicas on the node whose shard's clock is in the future. Nothing expires in these shards until they are reset.";

@@ -105,7 +105,7 @@ impl<H: Home> Controller<H> {
     /// That what was remembered cannot be read.
     pub async fn new(home: Arc<H>, clock: fn() -> Timestamp) -> Result<Self, H::Error> {
         let memory = home.memory().await?;
-        let security = Security::default();
+        let security = Security::new();
         Ok(Self {
             home,
             clock,
@@ -127,7 +127,7 @@ impl<H: Home> Controller<H> {
             migrations: migrations::Migrations::default(),
             missed: missed::Missed::default(),
             state_losses: BTreeMap::new(),
-            layers: layers::Layers::dialling_with(security.dialer.clone()),
+            layers: layers::Layers::dialling_with(security.layer_dialer()),
             triggers: triggers::Triggers::default(),
             security,
             backups: Backups::default(),
@@ -228,7 +228,7 @@ impl<H: Home> Controller<H> {
         self.reads.narrow(&mut statuses, |name| desired.nodes.contains_key(name), Instant::now());
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         let mut concerns = [self.home.concerns(), self.layer_concerns(&objects)].concat();
-        concerns.extend(self.security.problem().map(str::to_owned));
+        concerns.extend(self.security.concerns());
         self.write_statuses(
             &objects,
             View {

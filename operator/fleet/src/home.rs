@@ -9,14 +9,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use thermocline_crds::v1alpha1::{ValidatedPool, ValidatedTier};
+use thermocline_crds::v1alpha1::{Layer, ValidatedPool, ValidatedTier};
 use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig};
-use thermocline_security::Files;
+use thermocline_security::{Files, MemberRole};
 
 use crate::event::Event;
 use crate::layers::sections;
 use crate::revision::Memory;
+use crate::security::role_secret;
 
 /// Where a node is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,10 +95,25 @@ pub struct Reach {
 pub(crate) const SECURED: &str = "\nsecured";
 
 impl NodeRun {
-    /// Whether the node starts with the files of the cluster's [bundle Secret](crate::security::bundle_secret).
+    /// Whether the node starts with the files of a security bundle.
     #[must_use]
     pub fn is_secured(&self) -> bool {
         self.runs_in.ends_with(SECURED)
+    }
+
+    /// The Secret with the bundle of the node's role, if it needs one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bundle_secret(&self) -> Option<String> {
+        self.is_secured().then(|| role_secret(&self.config.cluster, self.role()))
+    }
+
+    pub(crate) fn role(&self) -> MemberRole {
+        match self.layer() {
+            Layer::Edge => MemberRole::Edge,
+            Layer::Authority => MemberRole::Validator,
+            _ => MemberRole::Active,
+        }
     }
 
     /// The platform's own [`Place::runs_in`].

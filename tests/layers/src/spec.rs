@@ -88,7 +88,9 @@ impl Spec {
         manifest(kind, name, spec)
     }
 
-    pub(crate) fn manifests(&self) -> String {
+    /// All objects, as YAML documents.
+    #[must_use]
+    pub fn manifests(&self) -> String {
         self.objects.iter().map(|((kind, name), spec)| manifest(kind, name, spec)).collect()
     }
 }

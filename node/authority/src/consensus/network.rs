@@ -1,6 +1,6 @@
 //! Carries an epoch's messages over one gRPC stream to each peer. Queues are bounded and lossy, which simplex tolerates.
 //!
-//! All nodes share one TLS identity, so a sender also proves which validator it is: it signs the receiver's challenge and key.
+//! All validators share one TLS identity, so a sender also proves which validator it is: it signs the receiver's challenge and key.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -33,7 +33,8 @@ type Reply<T> = Result<Response<T>, Status>;
 /// Decides whether the caller of a request, identified by its extensions, may run a query.
 pub type Authorize = fn(&Extensions, &Kind) -> Result<(), Status>;
 
-/// The services of a validator. The server must restrict all methods but `Describe` and `Read` to members of the cluster.
+/// The services of a validator. The server must restrict `Enroll` and `Submit` to Active nodes, `SetMembership` to the operator, and the peer
+/// service to validators.
 #[derive(Clone)]
 pub struct Service {
     validator: Arc<Validator>,

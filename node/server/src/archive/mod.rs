@@ -60,7 +60,8 @@ impl Archiver {
         store: Arc<Store>,
         metrics: ArchiveMetrics,
     ) -> Result<Arc<Self>, Error> {
-        let authority = Client::new(&config.cell, &config.validators, cluster.lines.dialer())?;
+        let dialer = cluster.lines.dialer().expecting(&[thermocline_security::MemberRole::Validator]);
+        let authority = Client::new(&config.cell, &config.validators, &dialer)?;
         let reader = Arc::new(Reader::new(authority.clone(), metrics.clone()));
         store.set_archive(Arc::<Reader>::clone(&reader));
         Ok(Arc::new(Self {

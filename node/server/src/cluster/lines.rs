@@ -14,7 +14,7 @@ use thermocline_proto::replica::v1::shard_calls_client::ShardCallsClient;
 use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{CLUSTER_METADATA, MAX_BACKUP_MESSAGE_BYTES, NODE_METADATA};
-use thermocline_security::Dialer;
+use thermocline_security::{Dialer, MemberRole, Transport};
 use thermocline_shard::NodeId;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -73,7 +73,7 @@ pub enum LineError {
 
 struct Line {
     channel: Channel,
-    uses_tls: bool,
+    transport: Transport,
 }
 
 /// The connections of one node. Cheap to clone.
@@ -96,10 +96,10 @@ impl Lines {
     }
 
     pub(super) fn dialling_with(self, dialer: Dialer) -> Self {
-        Self { dialer, ..self }
+        Self { dialer: dialer.expecting(&[MemberRole::Active]), ..self }
     }
 
-    /// Opens connections with this node's certificate, if it has one.
+    /// Opens connections to Active nodes with this node's certificate, if it has one.
     pub(crate) const fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -226,8 +226,8 @@ impl Lines {
 
     fn channel(&self, address: String, lane: Lane) -> Result<Channel, LineError> {
         let (mut open, key) = (self.open.lock(), (address, lane));
-        let uses_tls = self.dialer.uses_tls();
-        if let Some(line) = open.get(&key).filter(|line| line.uses_tls == uses_tls) {
+        let transport = self.dialer.transport();
+        if let Some(line) = open.get(&key).filter(|line| line.transport == transport) {
             return Ok(line.channel.clone());
         }
         let wrong = |_| LineError::Address { address: key.0.clone() };
@@ -241,7 +241,7 @@ impl Lines {
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20);
         let channel = self.dialer.channel_from(self.source, endpoint);
-        open.insert(key, Line { channel: channel.clone(), uses_tls });
+        open.insert(key, Line { channel: channel.clone(), transport });
         Ok(channel)
     }
 }

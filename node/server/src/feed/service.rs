@@ -78,7 +78,7 @@ impl Watch for WatchService {
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let is_edge =
-            request.metadata().contains_key(thermocline_edge::FEED_METADATA) && Caller::restricted(&request).is_none();
+            request.metadata().contains_key(thermocline_edge::FEED_METADATA) && Caller::may_act_as_edge(&request);
         let permits = if is_edge { &self.edge_permits } else { &self.permits };
         let (received, request) = (Instant::now(), authorized(request)?.into_inner());
         let (interval, from_now) = (interval(&request)?, request.resume_token.is_empty() && !request.snapshot);

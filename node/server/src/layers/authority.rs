@@ -9,7 +9,7 @@ use thermocline_engine::Engine;
 use thermocline_node_config::AuthorityConfig;
 use thermocline_proto::authority::v1::ValidatorPhase;
 use thermocline_proto::{TIERS_ARE_FULL, v1};
-use thermocline_security::Dialer;
+use thermocline_security::{Dialer, MemberRole};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -63,7 +63,7 @@ pub(super) async fn open(context: &Context, config: &AuthorityConfig) -> Result<
         engine,
         tier_directories: settings.tiers.iter().map(|tier| tier.path.clone()).collect(),
         is_tiering_paused: settings.engine_options(context.budget.engine).policy.paused,
-        dialer: context.dialer.clone(),
+        dialer: context.dialer.expecting(&[MemberRole::Validator]),
         requests: context.requests.clone(),
         draining: context.draining.clone(),
     }))

@@ -1,18 +1,20 @@
 //! Metrics of TLS and authentication.
 
-use std::time::Duration;
-
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
-use prometheus::{Gauge, IntCounterVec, Opts};
+use prometheus::{Gauge, GaugeVec, IntCounterVec, Opts};
+use thermocline_security::Validity;
 
-use super::{AUTHENTICATION_FAILURES, CERTIFICATE_EXPIRY};
+use super::{AUTHENTICATION_FAILURES, CA_EXPIRY, CERTIFICATE_EXPIRY};
 
 const REASONS: [&str; 6] = ["handshake", "certificate", "plaintext", "anonymous", "password", "throttled"];
+const CAS: [&str; 2] = ["intermediate", "root"];
 
 #[derive(Debug, Clone)]
 pub(crate) struct SecurityMetrics {
     expiry: Gauge,
+    /// Separate, because the renewals of a short-lived certificate hide the expiry of its CA.
+    ca_expiry: GaugeVec,
     failures: IntCounterVec,
 }
 
@@ -23,21 +25,25 @@ impl SecurityMetrics {
         for reason in REASONS {
             failures.with_label_values(&[reason]);
         }
-        Ok(Self { expiry: Gauge::new(CERTIFICATE_EXPIRY.name, CERTIFICATE_EXPIRY.help)?, failures })
+        let ca_expiry = GaugeVec::new(Opts::new(CA_EXPIRY.name, CA_EXPIRY.help), CA_EXPIRY.labels)?;
+        for ca in CAS {
+            ca_expiry.with_label_values(&[ca]);
+        }
+        Ok(Self { expiry: Gauge::new(CERTIFICATE_EXPIRY.name, CERTIFICATE_EXPIRY.help)?, ca_expiry, failures })
     }
 
-    pub(crate) fn set_expiry(&self, unix_time: Duration) {
-        self.expiry.set(unix_time.as_secs_f64());
+    pub(crate) fn set_expiry(&self, validity: &Validity) {
+        self.expiry.set(validity.earliest_expiry().as_secs_f64());
+        for (ca, expiry) in CAS.into_iter().zip([validity.intermediate, validity.root]) {
+            self.ca_expiry.with_label_values(&[ca]).set(expiry.unwrap_or_default().as_secs_f64());
+        }
     }
 
-    /// Returns the new count.
-    pub(crate) fn count_refusal(&self, reason: &'static str) -> u64 {
-        let counter = self.failures.with_label_values(&[reason]);
-        counter.inc();
-        counter.get()
+    pub(crate) fn count_refusal(&self, reason: &'static str) {
+        self.failures.with_label_values(&[reason]).inc();
     }
 
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
-        [self.expiry.collect(), self.failures.collect()].concat()
+        [self.expiry.collect(), self.ca_expiry.collect(), self.failures.collect()].concat()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thermocline_proto::FIRST_OWN_KEY;
-use thermocline_security::{Access, Rights};
+use thermocline_security::{Access, Identity, MemberRole, Rights};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
@@ -14,7 +14,9 @@ use crate::owned_range::printable;
 pub(crate) struct Caller {
     /// The subject of error messages, such as `user app`.
     pub(super) description: String,
-    /// Whether it has the rights of a node.
+    /// Set if its certificate has authenticated it.
+    pub(super) identity: Option<Identity>,
+    /// Whether it has the rights of an Active node or the operator, which no permission limits.
     pub(super) is_member: bool,
     pub(super) rights: Rights,
     /// Cancelled when it loses any of these rights.
@@ -25,6 +27,11 @@ impl Caller {
     /// The caller whose permissions limit a request. `None` for a member, and on a node without security.
     pub(crate) fn restricted<T>(request: &Request<T>) -> Option<Arc<Self>> {
         request.extensions().get::<Arc<Self>>().filter(|caller| !caller.is_member).cloned()
+    }
+
+    /// Whether a request may use the capacity that is reserved for edges.
+    pub(crate) fn may_act_as_edge<T>(request: &Request<T>) -> bool {
+        Self::restricted(request).is_none_or(|caller| caller.identity == Some(Identity::Role(MemberRole::Edge)))
     }
 
     pub(super) fn may_read(&self, key: &[u8]) -> bool {

@@ -3,19 +3,47 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thermocline_security::{Access, AccessPolicy, PasswordHash, Rights, Stage};
+use thermocline_security::{Access, AccessPolicy, Identity, MemberRole, PasswordHash, Rights, Stage};
+use tokio_util::sync::CancellationToken;
 
 use super::Caller;
 
 /// Whom a grant is for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
-    /// A connection with the cluster's certificate.
-    Member,
+    /// A connection with a member's certificate.
+    Member(Identity),
     /// Any connection, while the policy is not enforced yet.
     Unchecked,
     Anonymous,
     User(String),
+}
+
+impl Subject {
+    fn caller(&self, rights: Rights, revoked: CancellationToken) -> Caller {
+        let description = match self {
+            Self::User(name) => format!("user {name}"),
+            Self::Member(Identity::Role(role)) => format!("a certificate with the role {role}"),
+            _ => "an anonymous client".to_owned(),
+        };
+        let identity = if let Self::Member(identity) = self { Some(*identity) } else { None };
+        let is_member = matches!(self, Self::Member(_) | Self::Unchecked) && rights.admin;
+        Caller { description, identity, is_member, rights, revoked }
+    }
+}
+
+/// The keys of a role. The table of methods limits it further.
+fn rights_of(role: MemberRole) -> Rights {
+    match role {
+        MemberRole::Operator | MemberRole::Active => Rights::new(true),
+        // An edge forwards the requests of all users.
+        MemberRole::Edge => all_keys(),
+        MemberRole::Validator => Rights::new(false),
+    }
+}
+
+fn all_keys() -> Rights {
+    Rights::new(false).with("", Access::ReadWrite)
 }
 
 struct Grant {
@@ -37,10 +65,11 @@ impl Grants {
     /// A grant that survives keeps its revocation token, so that a later revocation reaches its open streams.
     pub(super) fn new(policy: &AccessPolicy, previous: Option<&Self>) -> Self {
         let is_enforced = policy.stage == Stage::Enforce;
-        let mut subjects = vec![(Subject::Member, Rights::new(true), None)];
+        let mut subjects =
+            Vec::from(MemberRole::ALL.map(|role| (Subject::Member(Identity::Role(role)), rights_of(role), None)));
+        subjects.extend((!policy.require_roles).then(|| (Subject::Member(Identity::Shared), Rights::new(true), None)));
         subjects.extend((!is_enforced).then(|| (Subject::Unchecked, Rights::new(true), None)));
-        let all_keys = Rights::new(false).with("", Access::ReadWrite);
-        subjects.extend(policy.allow_anonymous.then_some((Subject::Anonymous, all_keys, None)));
+        subjects.extend(policy.allow_anonymous.then(|| (Subject::Anonymous, all_keys(), None)));
         for (name, user) in &policy.users {
             subjects.push((Subject::User(name.clone()), user.rights.clone(), Some(&user.password_hash)));
         }
@@ -50,15 +79,8 @@ impl Grants {
             for uses_tls in transports {
                 let key = (subject.clone(), *uses_tls);
                 let kept = previous.and_then(|all| all.0.get(&key)).filter(|old| old.survives(&rights, password));
-                let caller = Caller {
-                    description: match &subject {
-                        Subject::User(name) => format!("user {name}"),
-                        _ => "an anonymous client".to_owned(),
-                    },
-                    is_member: matches!(subject, Subject::Member | Subject::Unchecked),
-                    rights: rights.clone(),
-                    revoked: kept.map(|old| old.caller.revoked.clone()).unwrap_or_default(),
-                };
+                let revoked = kept.map(|old| old.caller.revoked.clone()).unwrap_or_default();
+                let caller = subject.caller(rights.clone(), revoked);
                 grants.insert(key, Grant { caller: Arc::new(caller), password: password.cloned() });
             }
         }
@@ -109,6 +131,18 @@ mod tests {
         assert!(!is_revoked(true, &[policy("a/b"), policy("a/b"), policy("a/")]));
         assert!(is_revoked(true, &[policy("a/"), policy("a/b")]));
         assert!(is_revoked(true, &[policy("a/b"), policy("a/"), AccessPolicy::default()]));
+    }
+
+    #[test]
+    fn requiring_roles_ends_only_the_streams_of_the_shared_certificate() {
+        let (before, mut policy) = (Grants::new(&policy(""), None), policy(""));
+        policy.require_roles = true;
+        let after = Grants::new(&policy, Some(&before));
+        before.revoke_for(&after);
+        let identities = [Identity::Shared, Identity::Role(MemberRole::Active), Identity::Role(MemberRole::Edge)];
+        let callers = identities.map(|identity| before.get(Subject::Member(identity), true).unwrap());
+        assert_eq!(callers.map(|caller| caller.revoked.is_cancelled()), [true, false, false]);
+        assert!(after.get(Subject::Member(Identity::Shared), true).is_none());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame};
-use thermocline_security::Login;
+use thermocline_security::{Identity, Login};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 use tonic::body::Body;
@@ -25,8 +25,10 @@ use super::{Caller, Port, Security};
 
 /// Bounds what is remembered of a login. It has room for a name of 253 bytes and a password of 1024.
 pub(super) const MAX_LOGIN_BYTES: usize = 2048;
-const NEEDS_CERTIFICATE: &str =
-    "this port requires mutual TLS with the cluster's certificate; users reach the admin API on the client port";
+const NEEDS_CERTIFICATE: &str = "this port requires mutual TLS with the certificate of a node or the operator; users reach the admin API on the client port";
+const NEEDS_ROLE: &str =
+    "the cluster no longer accepts a certificate without a role; use the current certificate of a role";
+pub(super) const NEEDS_TLS: &str = "the cluster requires TLS; connect with its CA certificate";
 
 /// gRPC services behind authentication.
 #[derive(Clone)]
@@ -48,7 +50,8 @@ impl Guarded {
         }
         // Removed, so that no handler can log or forward it.
         let login = request.headers_mut().remove(AUTHORIZATION);
-        let admitted = self.authenticate(login).await.and_then(|caller| self.authorize(caller, role));
+        let authenticated = self.authenticate(login).await;
+        let admitted = authenticated.and_then(|caller| self.authorize(caller, role, request.uri().path()));
         let caller = match admitted {
             Ok(caller) => caller,
             Err(status) => return Ok(status.into_http()),
@@ -67,14 +70,18 @@ impl Guarded {
     async fn authenticate(&self, header: Option<HeaderValue>) -> Result<Arc<Caller>, Status> {
         let (applied, peer) = (self.security.applied.load_full(), &*self.peer);
         let policy = &applied.bundle.policy;
+        let identity = peer.identity.filter(|_| header.is_none());
+        if let Some(member) = identity.and_then(|identity| applied.grants.get(Subject::Member(identity), true)) {
+            return Ok(member);
+        }
         let subject = match (header, applied.grants.get(Subject::Unchecked, peer.uses_tls)) {
-            (None, _) if peer.is_member => Subject::Member,
             (_, Some(unchecked)) => return Ok(unchecked),
+            _ if identity.is_some() => return Err(self.refuse_shared_certificate()),
             _ if peer.port == Port::Members && !peer.is_member => {
-                return Err(self.refuse("certificate", NEEDS_CERTIFICATE));
+                return Err(self.refuse_connection("certificate", NEEDS_CERTIFICATE));
             }
             _ if !peer.uses_tls && !policy.allow_plaintext => {
-                return Err(self.refuse("plaintext", "the cluster requires TLS; connect with its CA certificate"));
+                return Err(self.refuse_connection("plaintext", NEEDS_TLS));
             }
             (None, _) => Subject::Anonymous,
             (Some(header), _) => {
@@ -96,15 +103,29 @@ impl Guarded {
         caller.ok_or_else(|| self.refuse("anonymous", "the cluster requires a user name and a password"))
     }
 
-    fn authorize(&self, caller: Arc<Caller>, role: Role) -> Result<Arc<Caller>, Status> {
+    fn authorize(&self, caller: Arc<Caller>, role: Role, path: &str) -> Result<Arc<Caller>, Status> {
+        if let Some(Identity::Role(member)) = caller.identity {
+            return if methods::is_open_to(member, path) { Ok(caller) } else { Err(caller.denied("call this method")) };
+        }
         match role {
-            Role::CertifiedMember | Role::Member if !caller.is_member => {
+            Role::CertifiedMember | Role::Member | Role::Only(_) if !caller.is_member => {
                 Err(caller.denied("call this method, which is for nodes and the operator"))
             }
-            Role::CertifiedMember if !self.peer.is_member => Err(self.refuse("certificate", NEEDS_CERTIFICATE)),
+            Role::CertifiedMember if caller.identity.is_none() => Err(self.refuse("certificate", NEEDS_CERTIFICATE)),
             Role::Admin if !caller.rights.admin => Err(caller.denied("call this method, which needs admin rights")),
             _ => Ok(caller),
         }
+    }
+
+    /// Also closes the connection, so that a node presents its current certificate on the next one.
+    fn refuse_shared_certificate(&self) -> Status {
+        self.peer.outdated.cancel();
+        if self.peer.is_member { access_changed() } else { self.refuse_connection("certificate", NEEDS_ROLE) }
+    }
+
+    fn refuse_connection(&self, reason: &'static str, message: &str) -> Status {
+        self.security.failure_log.record(message, self.peer.source);
+        self.refuse(reason, message)
     }
 
     fn refuse(&self, reason: &'static str, message: &str) -> Status {

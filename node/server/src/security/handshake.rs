@@ -5,11 +5,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_security::has_name;
+use thermocline_security::{HandshakeError, Identity};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tokio_util::sync::CancellationToken;
 
+use super::grants::Subject;
 use super::logins::ConnectionLogins;
 use super::{Port, Security};
 
@@ -22,14 +24,19 @@ pub(crate) struct Peer {
     pub(super) port: Port,
     pub(super) source: Option<IpAddr>,
     pub(super) uses_tls: bool,
-    /// Whether it has presented the cluster's certificate.
+    /// The member that its certificate identifies.
+    pub(super) identity: Option<Identity>,
+    /// Whether the policy accepted that identity at the handshake.
     pub(super) is_member: bool,
+    /// Cancelled when the policy no longer accepts that identity. The connection must then be closed.
+    pub(crate) outdated: CancellationToken,
     pub(super) logins: ConnectionLogins,
 }
 
 impl Peer {
     pub(crate) fn plaintext(port: Port, source: Option<IpAddr>) -> Self {
-        Self { port, source, uses_tls: false, is_member: false, logins: ConnectionLogins::default() }
+        let (outdated, logins) = (CancellationToken::new(), ConnectionLogins::default());
+        Self { port, source, uses_tls: false, identity: None, is_member: false, outdated, logins }
     }
 
     /// Runs the TLS handshake with the current certificates. `None` if it fails.
@@ -44,15 +51,15 @@ impl Peer {
         let stream = stream.inspect_err(|error| self.count_failure(security, error)).ok()?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         self.uses_tls = true;
-        self.is_member = certificate.is_some_and(|leaf| has_name(leaf, &applied.bundle.policy.member_name));
+        self.identity = certificate.and_then(|leaf| Identity::of(leaf, &applied.bundle.policy.member_name));
+        if let Some(member) = self.identity.and_then(|identity| applied.grants.get(Subject::Member(identity), true)) {
+            (self.is_member, self.outdated) = (true, member.revoked.child_token());
+        }
         Some(stream)
     }
 
     fn count_failure(&self, security: &Security, error: &io::Error) {
-        let failures = security.metrics.count_refusal("handshake");
-        if failures.is_power_of_two() {
-            let source = self.source.map(tracing::field::display);
-            tracing::warn!(%error, source, failures, "a TLS handshake failed");
-        }
+        security.metrics.count_refusal("handshake");
+        security.failure_log.record(&HandshakeError::of_server(error).to_string(), self.source);
     }
 }

@@ -5,6 +5,7 @@
 //! A node forwards a request with its own certificate, after it has checked the client's permissions.
 
 mod caller;
+mod failure_log;
 mod grants;
 mod guard;
 pub(crate) mod handshake;
@@ -23,9 +24,11 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use thermocline_security::{Bundle, BundleError, Dialer, Stage, TlsError};
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::caller::Caller;
+use self::failure_log::FailureLog;
 use self::grants::Grants;
 pub(crate) use self::guard::Guarded;
 use self::logins::Logins;
@@ -41,7 +44,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) enum Port {
     /// Anyone whom the policy allows.
     Client,
-    /// Only connections with the cluster's certificate: the admin and peer ports.
+    /// Only connections with a member's certificate: the admin and peer ports.
     Members,
 }
 
@@ -58,7 +61,11 @@ impl Applied {
     fn new(bundle: Bundle, previous: Option<&Self>, dialer: &Dialer) -> Result<Self, TlsError> {
         let Bundle { certificates, policy, .. } = &bundle;
         let (client_port, member_ports) = (certificates.server(false)?, certificates.server(true)?);
-        dialer.set_tls(Some(certificates.client(&policy.member_name)?).filter(|_| policy.stage >= Stage::Dial));
+        dialer.set_tls(Some(bundle.client()?).filter(|_| policy.stage >= Stage::Dial));
+        // The node starts regardless, because its own clock may be the fault.
+        if let Err(error) = certificates.verify(&policy.member_name, Duration::from_secs(UnixTime::now().as_secs())) {
+            tracing::warn!(error = chain(&error), "other nodes and clients may refuse this node's certificate");
+        }
         let grants = Grants::new(policy, previous.map(|previous| &previous.grants));
         Ok(Self { bundle, client_port, member_ports, grants })
     }
@@ -72,19 +79,21 @@ pub(crate) struct Security {
     /// Dials the other nodes.
     pub(crate) dialer: Dialer,
     logins: Logins,
+    failure_log: FailureLog,
     metrics: SecurityMetrics,
 }
 
 impl Security {
     pub(crate) fn open(directory: &Path, metrics: SecurityMetrics) -> Result<Arc<Self>, BundleError> {
         let (bundle, dialer) = (Bundle::read(directory)?, Dialer::default());
-        metrics.set_expiry(bundle.certificates.expiry()?);
+        metrics.set_expiry(&bundle.certificates.validity()?);
         Ok(Arc::new(Self {
             directory: directory.to_owned(),
             applied: ArcSwap::from_pointee(Applied::new(bundle, None, &dialer)?),
             updating: Mutex::default(),
             dialer,
             logins: Logins::default(),
+            failure_log: FailureLog::default(),
             metrics,
         }))
     }
@@ -96,12 +105,12 @@ impl Security {
         if generation < current.bundle.policy.generation || bundle == current.bundle {
             return Ok(current.bundle.policy.generation);
         }
-        let (expiry, stage) = (bundle.certificates.expiry()?, bundle.policy.stage);
+        let (validity, stage) = (bundle.certificates.validity()?, bundle.policy.stage);
         let applied = Arc::new(Applied::new(bundle, Some(&current), &self.dialer)?);
         self.applied.store(Arc::clone(&applied));
         // After the swap, so that a client that reconnects finds its new rights.
         current.grants.revoke_for(&applied.grants);
-        self.metrics.set_expiry(expiry);
+        self.metrics.set_expiry(&validity);
         tracing::info!(generation, ?stage, "applied new certificates or a new access policy");
         Ok(generation)
     }

@@ -8,12 +8,11 @@ use thermocline_security::{Access, Login};
 use tokio_util::sync::CancellationToken;
 
 use super::grants::Subject;
-use super::guard::MAX_LOGIN_BYTES;
+use super::guard::{MAX_LOGIN_BYTES, NEEDS_TLS};
 use super::handshake::Peer;
 use super::logins::Verdict;
 use super::{Applied, Caller, Security};
 
-const NEEDS_TLS: &str = "the cluster requires TLS; connect with its CA certificate";
 const NEEDS_LOGIN: &str = "the cluster requires a user name and a password";
 const WRONG_LOGIN: &str = "invalid username-password pair or user is disabled.";
 

@@ -104,7 +104,7 @@ impl<H: Home> Controller<H> {
     async fn validator_status(&self, name: &str) -> Option<ValidatorStatus> {
         let uri = self.layers.watches.heard_at(name)?;
         let send = |channel| async { ValidatorAdminClient::new(channel).get_status(GetStatusRequest {}).await };
-        call(&self.security.dialer, &uri, send).await.ok().filter(|report| report.name == name)
+        call(&self.security.layer_dialer(), &uri, send).await.ok().filter(|report| report.name == name)
     }
 
     async fn declare_membership(&mut self, pool: &str, cell: &Cell) {
@@ -128,7 +128,7 @@ impl<H: Home> Controller<H> {
     async fn set_membership(&self, name: &str, membership: Membership) -> Result<(), String> {
         let uri = self.layers.watches.heard_at(name).ok_or("the validator is unreachable")?;
         let send = |channel| async { ValidatorAdminClient::new(channel).set_membership(membership).await };
-        call(&self.security.dialer, &uri, send).await.map(drop)
+        call(&self.security.layer_dialer(), &uri, send).await.map(drop)
     }
 
     /// Selects at most one validator, and cancels its rebuild if the cell can no longer spare it.

@@ -10,7 +10,7 @@ use thermocline_crds::{Extensible, Object};
 
 use super::{Controller, runs};
 use crate::desired::{self, Desired, DesiredNode};
-use crate::home::{Home, Observed};
+use crate::home::{Home, Observed, Presence};
 use crate::security::Target;
 
 pub(super) fn cluster(objects: &[Object]) -> Option<&StorageCluster> {
@@ -61,11 +61,18 @@ impl<H: Home> Controller<H> {
             let uri = runs(observed, name).then(|| self.admin_uri(&node.run_as_seen(observed.get(name))));
             let started =
                 heard.get(name).and_then(|(status, at)| at.checked_sub(Duration::from_millis(status.uptime_ms)));
-            (name.clone(), Target { uri, started })
+            (name.clone(), Target { role: node.run.role(), uri, started })
         };
         let nodes = desired.nodes.iter().chain(&self.layers.nodes);
         let targets = nodes.filter(|(_, node)| node.run.is_secured()).map(target).collect();
-        self.security.deliver(targets);
+        // Only the fingerprint shows which Secret a node mounts. A node's own report could be a lie.
+        let has_own_secret = |name: &String, seen: &Observed| {
+            let wanted = self.layers.nodes.get(name).map(|node| &node.run.fingerprint);
+            matches!(&seen.presence, Presence::Running { fingerprint, .. } if wanted == Some(fingerprint))
+        };
+        let others = observed.iter().filter(|(name, _)| runs(observed, name) && !desired.nodes.contains_key(*name));
+        let sharing = others.filter(|(name, seen)| !has_own_secret(name, seen)).map(|(name, _)| name.clone()).collect();
+        self.security.deliver(targets, sharing);
         self.security.describe_users(&*self.home, cluster, (self.clock)()).await
     }
 }

@@ -39,7 +39,7 @@ impl<H: Home> Controller<H> {
             }
         }
         if !regions.is_empty() && is_enabled(desired, Trigger::HotDataReplication) {
-            let passes = regions.into_values().map(|edges| hot_keys::replicate(self.security.dialer.clone(), edges));
+            let passes = regions.into_values().map(|edges| hot_keys::replicate(self.security.layer_dialer(), edges));
             self.triggers.hot_keys.poll(HOT_KEYS_INTERVAL, join_all(passes));
         }
     }

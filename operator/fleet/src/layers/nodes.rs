@@ -147,7 +147,10 @@ impl Pool<'_> {
         let mut config = render::node_config(&NodeSource { cluster, pool, tiers, policy, name, shards, place });
         config.listen.peer = None;
         let mut run = run_of(NodeConfig { shards: None, policy: None, ..config }, &place.runs_in);
-        run.edit_sections(|sections| sections.host = placement.layer_host(name));
+        let is_secured = run.is_secured();
+        run.edit_sections(|sections| {
+            (sections.host, sections.mounts_own_secret) = (placement.layer_host(name), is_secured)
+        });
         run
     }
 }

@@ -32,6 +32,9 @@ pub(crate) struct Sections {
     /// A digest of a validator's tier settings, which it reads only at startup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tiers: Option<String>,
+    /// Set for a secured edge or validator, so that one that mounts the Secret of the Active nodes has another fingerprint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) mounts_own_secret: bool,
 }
 
 impl NodeRun {

@@ -30,7 +30,6 @@ use super::{AuxiliaryStore, NodeAddresses, SecretStore};
 use crate::event::Event;
 use crate::home::{Change, Ended, GOOD_RUN, Home, NodeRun, Observed, Place, Placement, Presence};
 use crate::revision::Memory;
-use crate::security::bundle_secret;
 
 /// A node that has not drained by then is ended; more than the node's own grace period.
 const DRAIN: Duration = Duration::from_secs(25);
@@ -255,8 +254,8 @@ impl LocalHome {
         let mut command = Command::new(&self.program);
         command.args(NodeProcess::arguments(&self.layout, &run.name));
         command.args(run.overrides().iter().map(|value| format!("--set={value}")));
-        if run.is_secured() {
-            let directory = self.layout.secrets().join(bundle_secret(&run.config.cluster));
+        if let Some(secret) = run.bundle_secret() {
+            let directory = self.layout.secrets().join(secret);
             // The value of `--set` is YAML, and ends at a semicolon.
             let quoted = serde_json::Value::from(directory.to_string_lossy()).to_string().replace(';', r"\x3B");
             command.arg(format!("--set={SECURITY_DIRECTORY_KEY}={quoted}"));

@@ -1,11 +1,13 @@
-//! The conditions Encrypted and Authenticated of a cluster, and Ready of its users.
+//! The conditions Encrypted, Authenticated and RolesSeparated of a cluster, and Ready of its users.
+
+use std::borrow::Borrow;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use thermocline_crds::Extensible;
-use thermocline_crds::condition::SecurityCondition::{Authenticated, Encrypted};
+use thermocline_crds::condition::SecurityCondition::{Authenticated, Encrypted, RolesSeparated};
 use thermocline_crds::condition::SecurityReason::{
-    Enforced, NotConfigured, PlaintextAllowed, RollingOut, SecretUnusable,
+    Enforced, NotConfigured, PlaintextAllowed, RollingOut, SecretUnusable, SharedCertificate,
 };
 use thermocline_crds::condition::{self, ConditionType, SecurityCondition, SecurityReason};
 use thermocline_crds::v1alpha1::StorageCluster;
@@ -36,6 +38,10 @@ fn set(all: &mut Vec<Condition>, about: &str, finding: Finding, generation: Opti
     condition::set_named(all, about, (reason == Enforced).into(), reason.as_str(), message, generation, now)
 }
 
+fn listed(nodes: &[impl Borrow<str>]) -> String {
+    nodes[..nodes.len().min(MAX_NAMES)].join(", ")
+}
+
 impl Security {
     pub(crate) fn describe(&self, cluster: &mut StorageCluster, now: Timestamp) {
         let spec = cluster.extensions();
@@ -50,9 +56,40 @@ impl Security {
                 (NotConfigured, "anyone who reaches a node can access all keys; set spec.auth.required".to_owned())
             }
         };
+        let roles =
+            spec.is_secured().then(|| self.roles(cluster, spec.tls.is_some_and(|tls| tls.secret_name.is_some())));
         let conditions = &mut cluster.status.get_or_insert_default().conditions;
         set(conditions, Encrypted.as_str(), encrypted, cluster.metadata.generation, now);
         set(conditions, Authenticated.as_str(), authenticated, cluster.metadata.generation, now);
+        if let Some(roles) = roles {
+            set(conditions, RolesSeparated.as_str(), roles, cluster.metadata.generation, now);
+        } else {
+            conditions.retain(|condition| condition.type_ != RolesSeparated.as_str());
+        }
+    }
+
+    fn roles(&self, cluster: &StorageCluster, has_single_secret: bool) -> Finding {
+        if has_single_secret {
+            let message = "all nodes share the certificate of spec.tls.secretName, so an edge or a validator can act as an Active node or the operator; set spec.tls.roleSecrets instead";
+            return (SharedCertificate, message.to_owned());
+        }
+        let is_required =
+            self.active().is_some_and(|bundles| bundles.policy.require_roles && bundles.policy.stage == Stage::Enforce);
+        let (pending, outdated) = (self.delivery.pending(self.generation()), self.delivery.ignoring_roles());
+        let is_confirmed =
+            (pending.is_empty() && self.delivery.has_targets()) || has_reason(cluster, RolesSeparated, Enforced);
+        let sharing = self.sharing_nodes.as_deref().unwrap_or_default();
+        let waiting_for = match &self.problem {
+            Some(problem) if !is_required => return (SecretUnusable, problem.clone()),
+            _ if !is_required && !sharing.is_empty() => format!("the restart of {}", listed(sharing)),
+            _ if !outdated.is_empty() => format!("the upgrade of {} to a version that checks roles", listed(&outdated)),
+            _ if is_required && is_confirmed => {
+                return (Enforced, "each certificate has only the rights of its role".to_owned());
+            }
+            _ if pending.is_empty() => "the next stage".to_owned(),
+            _ => listed(&pending),
+        };
+        (RollingOut, format!("waiting for {waiting_for}"))
     }
 
     /// Once a condition has reached its `goal`, it keeps it while later bundles are on their way.
@@ -72,7 +109,7 @@ impl Security {
         match (stage, &self.problem) {
             (None, Some(problem)) => (SecretUnusable, problem.clone()),
             _ if pending.is_empty() => (RollingOut, "waiting for the next stage".to_owned()),
-            _ => (RollingOut, format!("waiting for {}", pending[..pending.len().min(MAX_NAMES)].join(", "))),
+            _ => (RollingOut, format!("waiting for {}", listed(&pending))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Sends the bundle to the nodes. Their mounted copy can be minutes behind, which is too late for a revocation.
+//! Sends each node the bundle of its role. Their mounted copy can be minutes behind, which is too late for a revocation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use thermocline_proto::v1::SetBundleRequest;
 use thermocline_proto::v1::security_client::SecurityClient;
-use thermocline_security::{Bundle, Dialer};
+use thermocline_security::{Bundle, Dialer, HandshakeError, MemberRole};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::keyring::Bundles;
 use crate::watch::{self, CALL};
 
 /// The minimum time between two attempts to send one node the same bundle.
@@ -17,17 +18,28 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// A node that should have the bundle.
 pub(crate) struct Target {
+    pub(crate) role: MemberRole,
     /// Its admin port, or `None` if it is not running.
     pub(crate) uri: Option<String>,
     /// When its process started, or `None` if it is unreachable.
     pub(crate) started: Option<Instant>,
 }
 
+/// The end of an attempt.
+enum Outcome {
+    Confirmed {
+        enforces_roles: bool,
+    },
+    /// The node or the operator has rejected the other's certificate.
+    Rejected(HandshakeError),
+    Failed,
+}
+
 /// The latest attempt for one node.
 struct Attempt {
     generation: u64,
     at: Instant,
-    call: Option<AbortOnDropHandle<Option<()>>>,
+    call: Option<AbortOnDropHandle<Outcome>>,
     is_confirmed: bool,
 }
 
@@ -37,14 +49,18 @@ pub(super) struct Delivery {
     pub(super) dialer: Dialer,
     targets: BTreeMap<String, Target>,
     attempts: BTreeMap<String, Attempt>,
+    /// Of the last finished attempt for each running node.
+    outcomes: BTreeMap<String, Outcome>,
 }
 
 impl Delivery {
-    pub(super) fn send(&mut self, bundle: &Bundle, targets: BTreeMap<String, Target>) {
-        let generation = bundle.policy.generation;
+    pub(super) fn send(&mut self, bundles: &Bundles, targets: BTreeMap<String, Target>) {
+        let generation = bundles.policy.generation;
         self.attempts.retain(|node, attempt| {
             if let Some(finished) = attempt.call.take_if(|call| call.is_finished()) {
-                attempt.is_confirmed = matches!(finished.now_or_never(), Some(Ok(Some(()))));
+                let outcome = finished.now_or_never().and_then(Result::ok).unwrap_or(Outcome::Failed);
+                attempt.is_confirmed = matches!(outcome, Outcome::Confirmed { .. });
+                self.outcomes.insert(node.clone(), outcome);
             }
             // A node that has restarted has only its mounted copy.
             let is_same_process =
@@ -52,9 +68,12 @@ impl Delivery {
             let is_over = attempt.call.is_none() && attempt.at.elapsed() >= RETRY;
             attempt.generation == generation && (!is_over || (attempt.is_confirmed && is_same_process))
         });
-        for (node, uri) in targets.iter().filter_map(|(node, target)| Some((node, target.uri.as_ref()?))) {
+        self.outcomes.retain(|node, _| targets.get(node).is_some_and(|target| target.uri.is_some()));
+        for (node, Target { role, uri, .. }) in &targets {
+            let Some(uri) = uri else { continue };
             self.attempts.entry(node.clone()).or_insert_with(|| {
-                let call = tokio::spawn(set_bundle(self.dialer.clone(), uri.clone(), bundle.clone()));
+                let call =
+                    tokio::spawn(set_bundle(self.dialer.expecting(role.alone()), uri.clone(), bundles.of(*role)));
                 Attempt {
                     generation,
                     at: Instant::now(),
@@ -77,6 +96,22 @@ impl Delivery {
         self.targets.keys().map(String::as_str).filter(|node| !has(node)).collect()
     }
 
+    /// The nodes whose version gives every certificate of the cluster all rights.
+    pub(super) fn ignoring_roles(&self) -> Vec<&str> {
+        let all = self.outcomes.iter();
+        all.filter(|(_, outcome)| matches!(outcome, Outcome::Confirmed { enforces_roles: false }))
+            .map(|(node, _)| node.as_str())
+            .collect()
+    }
+
+    /// The first node that a certificate keeps the operator from reaching.
+    pub(super) fn rejection(&self) -> Option<String> {
+        self.outcomes.iter().find_map(|(node, outcome)| match outcome {
+            Outcome::Rejected(error) => Some(format!("the operator cannot connect to {node}: {error}")),
+            _ => None,
+        })
+    }
+
     /// Whether some node has confirmed a generation, and only unreachable ones have not.
     pub(super) fn has_reached_all_reachable(&self, generation: u64) -> bool {
         let pending = self.pending(generation);
@@ -85,13 +120,23 @@ impl Delivery {
     }
 }
 
-async fn set_bundle(dialer: Dialer, uri: String, bundle: Bundle) -> Option<()> {
-    // The bundle has the private key.
-    dialer.uses_tls().then_some(())?;
-    let files = bundle.to_files().ok()?.into_iter().map(|(name, content)| (name, content.into())).collect();
-    let mut client = SecurityClient::new(watch::channel(&dialer, &uri).ok()?);
-    let response = tokio::time::timeout(CALL, client.set_bundle(SetBundleRequest { files })).await.ok()?;
-    let response =
-        response.inspect_err(|status| tracing::debug!(uri, %status, "cannot send the security bundle")).ok()?;
-    (response.get_ref().generation == bundle.policy.generation).then_some(())
+/// The bundle has a private key, so `dialer` must expect its role.
+async fn set_bundle(dialer: Dialer, uri: String, bundle: Bundle) -> Outcome {
+    let (true, Ok(files), Ok(channel)) = (dialer.uses_tls(), bundle.to_files(), watch::channel(&dialer, &uri)) else {
+        return Outcome::Failed;
+    };
+    let files = files.into_iter().map(|(name, content)| (name, content.into())).collect();
+    let mut client = SecurityClient::new(channel);
+    match tokio::time::timeout(CALL, client.set_bundle(SetBundleRequest { files })).await {
+        Ok(Ok(response)) if response.get_ref().generation == bundle.policy.generation => {
+            Outcome::Confirmed { enforces_roles: response.get_ref().enforces_roles }
+        }
+        Ok(Err(status)) => {
+            tracing::debug!(uri, %status, "cannot send the security bundle");
+            HandshakeError::find(&status)
+                .filter(HandshakeError::is_about_certificate)
+                .map_or(Outcome::Failed, Outcome::Rejected)
+        }
+        Ok(Ok(_)) | Err(_) => Outcome::Failed,
+    }
 }

@@ -5,7 +5,7 @@ use std::io;
 
 use thermocline_crds::Auxiliary;
 use thermocline_crds::v1alpha1::{KeyAccess, PasswordSecretRef, StorageUser, StorageUserSpec};
-use thermocline_security::{Access, Bundle, Files, PasswordHash, PasswordMemo, Rights, User, random_salt};
+use thermocline_security::{Access, AccessPolicy, Files, PasswordHash, PasswordMemo, Rights, User, random_salt};
 
 use crate::home::Home;
 
@@ -34,12 +34,12 @@ impl Users {
         &mut self,
         home: &H,
         cluster: &str,
-        current: Option<&Bundle>,
+        current: Option<&AccessPolicy>,
     ) -> Result<BTreeMap<String, User>, H::Error> {
         let (mut users, mut resolved) = (BTreeMap::new(), Vec::new());
         for user in list(home, cluster).await? {
             let (name, reference) = (user.metadata.name.clone().unwrap_or_default(), &user.spec.password_secret_ref);
-            let stored = current.and_then(|bundle| Some(bundle.policy.users.get(&name)?.password_hash.clone()));
+            let stored = current.and_then(|policy| Some(policy.users.get(&name)?.password_hash.clone()));
             let hash = match password(home.secret(&reference.name).await?, reference) {
                 Ok(password) => self.hash(&name, password, stored).await.map_err(|error| error.to_string()),
                 Err(problem) => Err(problem),

@@ -116,8 +116,8 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
         ]),
         ..PodSpec::default()
     };
-    if run.is_secured() {
-        security::mount_bundle(&mut spec, &owner.cluster);
+    if let Some(secret) = run.bundle_secret() {
+        security::mount_bundle(&mut spec, secret);
     }
     layers::separate(&mut metadata, &mut spec, &owner.cluster, run);
     let built = Pod { metadata, spec: Some(spec), ..Pod::default() };

@@ -221,6 +221,27 @@ fn a_configuration_is_read_as_it_was_written() {
 }
 
 #[test]
+fn a_pod_mounts_only_the_secret_of_its_role() {
+    struct SecuredPods;
+    impl Placement for SecuredPods {
+        fn place(&self, node: &str, number: u32, pool: &ValidatedPool) -> Place {
+            let place = Pods.place(node, number, pool);
+            Place { runs_in: format!("{}\nsecured", place.runs_in), ..place }
+        }
+    }
+    let objects = thermocline_crds::validate::manifest(include_str!("../../../../crds/tests/corpus/good/layers.yaml"));
+    let objects: Vec<_> = objects.unwrap().into_iter().map(|located| located.object).collect();
+    let nodes = desired(&objects, &SecuredPods, &mut Memory::default()).nodes;
+    for (node, secret) in
+        [("main-0", "demo-security"), ("edge-3", "demo-security-edge"), ("ledger-5", "demo-security-validator")]
+    {
+        let pod = pod(&owner(), &nodes[node].run, &NodePod { root_tier: "hot", ..NodePod::default() });
+        let volumes = pod.spec.unwrap().volumes.unwrap().into_iter();
+        assert_eq!(Vec::from_iter(volumes.filter_map(|volume| volume.secret?.secret_name)), [secret]);
+    }
+}
+
+#[test]
 fn services_and_budgets_select_only_the_pods_of_their_layer() {
     let objects = thermocline_crds::validate::manifest(include_str!("../../../../crds/tests/corpus/good/layers.yaml"));
     let objects: Vec<_> = objects.unwrap().into_iter().map(|located| located.object).collect();

@@ -102,6 +102,12 @@ fn a_write_through_an_edge_reaches_the_archive_and_outlives_a_validators_volume(
     let put = ["exec", "main-0", "--", "/bin/thermoctl", "--endpoints=demo-eu", "put", "cold", &value];
     place.wait_for("a write through the edges' Service", || place.tries(&put, ""));
     place.wait_for("the value to be archived", || archive_values(&place, "archived") > 0.0);
+    place.wait_until_told("storagecluster/demo", "RolesSeparated", "only the rights of its role");
+    for (pod, secret) in
+        [("main-0", "demo-security"), ("eu-3", "demo-security-edge"), ("ledger-4", "demo-security-validator")]
+    {
+        assert_eq!(place.field(&format!("pod/{pod}"), "{.spec.volumes[*].secret.secretName}"), secret);
+    }
     scale_edges(&place);
     lose_a_validators_volume(&place);
     assert!(place.plugin(&["shards"]).contains("main-"), "the plugin uses the Active nodes");

@@ -7,6 +7,7 @@ mod archive;
 mod authority;
 mod damage;
 mod clocks;
+mod credentials;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 
-struct Connection<S>(S, redis::Parser);
+pub(crate) struct Connection<S>(S, redis::Parser);
 
 fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
     let stream = TcpStream::connect(cluster.redis(node)?)?;
@@ -23,7 +23,7 @@ fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
 }
 
 #[allow(deprecated, reason = "ring is the only TLS provider in the build")]
-fn tls(cluster: &Cluster, node: &str) -> Result<Connection<StreamOwned<ClientConnection, TcpStream>>> {
+pub(crate) fn tls(cluster: &Cluster, node: &str) -> Result<Connection<StreamOwned<ClientConnection, TcpStream>>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(cluster.ca_file())?)?;
     let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
@@ -43,7 +43,7 @@ impl<S: Read + Write> Connection<S> {
     }
 
     /// Checks that each reply starts with these words.
-    fn check(&mut self, exchanges: &[(&str, &str)]) -> Result<()> {
+    pub(crate) fn check(&mut self, exchanges: &[(&str, &str)]) -> Result<()> {
         for (command, expected) in exchanges {
             let reply = self.call(command)? + " ";
             ensure!(reply.starts_with(&format!("{expected} ")), "{command:.80} returned {reply:.200}");

@@ -1,6 +1,6 @@
 //! An edge as a [`Layer`]: the gRPC services over [`thermocline_edge::Edge`].
 //!
-//! The edge calls the Active layer with a node's rights. Every handler therefore checks its caller's permissions first, and passes
+//! The edge calls the Active layer with access to all keys. Every handler therefore checks its caller's permissions first, and passes
 //! on neither metadata nor the privileged fields of a request header.
 
 mod admin;
@@ -22,6 +22,7 @@ use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::transfer_server::TransferServer;
 use thermocline_proto::watch::{self, WatchServer};
+use thermocline_security::MemberRole;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tower::ServiceExt;
@@ -51,7 +52,7 @@ struct EdgeService {
 
 pub(super) fn open(context: &Context, settings: &EdgeSettings) -> Result<Arc<dyn Layer>, LayerError> {
     let first = xxh3_64(context.configuration.settings.node.as_bytes()) as usize;
-    let upstream = Upstream::new(&settings.upstream, first, context.dialer.clone())?;
+    let upstream = Upstream::new(&settings.upstream, first, context.dialer.expecting(&[MemberRole::Active]))?;
     let (cache_bytes, stream_bytes) = divide(&context.budget, settings.cache_size);
     let clock = SystemClock::default();
     Ok(Arc::new(EdgeService {

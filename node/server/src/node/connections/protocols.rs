@@ -44,13 +44,18 @@ pub async fn secured_grpc(
 ) {
     let activity = Arc::clone(&connection.activity);
     let source = connection.connect_info().remote_addr().map(|address| address.ip().to_canonical());
-    let mut peer = Peer::plaintext(port, source);
+    let (mut peer, shutdown) = (Peer::plaintext(port, source), activity.shutdown.clone());
     let service = |peer| Tracked { routes: Guarded::new(routes, Arc::clone(&security), peer), activity };
     let Ok(first) = connection.peek().await else { return };
     if first != TLS_RECORD {
         serve_grpc(server, service(peer), connection).await;
     } else if let Some(stream) = Box::pin(peer.accept_tls(&security, connection)).await {
-        serve_grpc(server, service(peer), TlsConnection(Box::new(stream))).await;
+        let outdated = peer.outdated.clone();
+        let mut serving = Box::pin(serve_grpc(server, service(peer), TlsConnection(Box::new(stream))));
+        if outdated.run_until_cancelled(&mut serving).await.is_none() {
+            shutdown.cancel();
+            serving.await;
+        }
     }
 }
 

@@ -19,6 +19,8 @@ use super::*;
 const CLIENT_PORT: u16 = 7400;
 const PORTS: [u16; 3] = [CLIENT_PORT, 7401, 7403];
 const DAY: Duration = Duration::from_hours(24);
+/// The names of an Active node.
+const ACTIVE: &str = "localhost active.role.localhost";
 
 pub(super) fn channel(address: &str, credentials: &Credentials) -> Authenticated {
     let dialer = credentials.dialer(address).unwrap();
@@ -113,8 +115,8 @@ async fn status_for_key(
 }
 
 /// Credentials with a client certificate that is valid for a day from `issued`.
-fn certified(fleet: &Fleet, authority: &Authority, name: &str, issued: Duration) -> Credentials {
-    let certificates = authority.issue(&[name.to_owned()], issued, DAY).unwrap();
+fn certified(fleet: &Fleet, authority: &Authority, names: &str, issued: Duration) -> Credentials {
+    let certificates = authority.issue(&Vec::from_iter(names.split(' ').map(String::from)), issued, DAY).unwrap();
     let file = tempfile::tempdir_in(&fleet.folder).unwrap().keep().join("client.pem");
     std::fs::write(&file, certificates.chain + &certificates.key).unwrap();
     fleet.anonymous().with_certificate(&file, &file)
@@ -124,8 +126,18 @@ async fn strangers_are_refused(fleet: &Fleet, paths: &BTreeSet<String>) {
     let read = |file| std::fs::read_to_string(fleet.secret_file(file)).unwrap();
     let ours = Authority::load(&read("demo-issuer/ca.crt"), &read("demo-issuer/ca.key"), now()).unwrap();
     let foreign = Authority::generate(now()).unwrap();
-    let member = channel(&format!("{}:7401", fleet.address), &certified(fleet, &ours, "localhost", now()));
+    let member = channel(&format!("{}:7401", fleet.address), &certified(fleet, &ours, ACTIVE, now()));
     assert_eq!(status(&member, "/thermocline.v1.Admin/ListMoves", ()).await, Code::Ok);
+    let shared = certified(fleet, &ours, "localhost", now());
+    for (port, path) in PORTS.iter().flat_map(|port| paths.iter().map(move |path| (port, path))) {
+        // The node closes the connection after each refusal.
+        let channel = channel(&format!("{}:{port}", fleet.address), &shared);
+        assert_eq!(
+            status(&channel, path, ()).await,
+            Code::Unauthenticated,
+            "a certificate without a role: {port}{path}"
+        );
+    }
     // The last column has the ports on which the TLS handshake must fail.
     for (who, credentials, rejecting) in [
         ("plaintext", Credentials::default(), &[][..]),
@@ -133,8 +145,9 @@ async fn strangers_are_refused(fleet: &Fleet, paths: &BTreeSet<String>) {
         ("no credentials", fleet.anonymous(), &PORTS[1..]),
         ("a wrong password", fleet.anonymous().with_login("root", "guess"), &PORTS[1..]),
         ("a certificate for another name", certified(fleet, &ours, "other", now()), &[]),
-        ("an expired certificate", certified(fleet, &ours, "localhost", now() - 2 * DAY), &PORTS),
-        ("a foreign certificate", certified(fleet, &foreign, "localhost", now()), &PORTS),
+        ("a certificate with two roles", certified(fleet, &ours, &format!("{ACTIVE} edge.role.localhost"), now()), &[]),
+        ("an expired certificate", certified(fleet, &ours, ACTIVE, now() - 2 * DAY), &PORTS),
+        ("a foreign certificate", certified(fleet, &foreign, ACTIVE, now()), &PORTS),
     ] {
         for port in PORTS {
             let channel = channel(&format!("{}:{port}", fleet.address), &credentials);
@@ -147,6 +160,22 @@ async fn strangers_are_refused(fleet: &Fleet, paths: &BTreeSet<String>) {
                     refusal.code() == Code::Unauthenticated
                 };
                 assert!(is_right, "{who}: {port}{path}: {refusal:?}");
+            }
+        }
+    }
+}
+
+/// An edge may call the data API of an Active node, and a validator nothing.
+async fn roles_are_confined(fleet: &Fleet, paths: &BTreeSet<String>) {
+    for (role, services) in
+        [("edge", &["v1.Kv/", "v1.Records/", "v1.Transfer/"][..]), ("validator", &["v1.ValidatorPeer/"])]
+    {
+        let [chain, key] = ["crt", "key"].map(|file| fleet.secret_file(&format!("demo-security-{role}/tls.{file}")));
+        let credentials = fleet.anonymous().with_certificate(chain, key);
+        for port in PORTS {
+            let channel = channel(&format!("{}:{port}", fleet.address), &credentials);
+            for path in paths.iter().filter(|path| !services.iter().any(|service| path.contains(service))) {
+                assert_eq!(status(&channel, path, ()).await, Code::PermissionDenied, "{role}: {port}{path}");
             }
         }
     }
@@ -194,6 +223,7 @@ async fn every_method_refuses_callers_without_the_right_credentials() {
     let paths = methods(&root).await;
     assert!(paths.contains("/thermocline.replica.v1.Replicas/Append") && paths.len() > 35, "{paths:?}");
     strangers_are_refused(&fleet, &paths).await;
+    roles_are_confined(&fleet, &paths).await;
     for node in fleet.addresses().nodes() {
         users_are_confined(&fleet, &node.kv, &paths).await;
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_security::Transport;
 use thermocline_shard::NodeId;
 use tonic::transport::{Channel, Endpoint};
 
@@ -29,7 +30,7 @@ pub(super) type Lease = Arc<Channel>;
 #[derive(Default)]
 struct Pool {
     address: String,
-    uses_tls: bool,
+    transport: Transport,
     connections: Vec<Lease>,
 }
 
@@ -43,9 +44,9 @@ impl ScanConnections {
         let address = cluster.lines.kv_address(node).ok()?;
         let mut pools = self.0.lock();
         let pool = pools.entry(node).or_default();
-        let uses_tls = cluster.lines.dialer().uses_tls();
-        if pool.address != address || pool.uses_tls != uses_tls {
-            *pool = Pool { address, uses_tls, connections: Vec::new() };
+        let transport = cluster.lines.dialer().transport();
+        if pool.address != address || pool.transport != transport {
+            *pool = Pool { address, transport, connections: Vec::new() };
         }
         let has_room = |connection: &&Lease| Arc::strong_count(connection) <= STREAMS_PER_CONNECTION as usize;
         if let Some(lease) = pool.connections.iter().find(has_room).cloned() {
