@@ -111,7 +111,10 @@ impl<'a> Replicas<'a> {
     fn have_confirmed_leader(&self, shard: &v1::ShardStatus) -> bool {
         let leads = |told: &&v1::ShardStatus| told.leads && told.leader != 0 && told.epoch == shard.epoch;
         let has_data = |told: &&v1::ShardStatus| !told.witness && !told.needs_snapshot.contains(&told.replica);
-        self.running(shard.shard).filter(leads).filter(has_data).any(|leader| {
+        // A data replica that is not among these may be the only one with the records that a damaged leader has lost.
+        let is_here = |voter: &v1::MemberStatus| voter.witness || self.nodes.contains(&voter.node);
+        let is_the_best = |told: &&v1::ShardStatus| told.damage.is_empty() || voters(told).all(is_here);
+        self.running(shard.shard).filter(leads).filter(has_data).filter(is_the_best).any(|leader| {
             let follows = |told: &&v1::ShardStatus| {
                 (told.term, told.leader) == (leader.term, leader.leader)
                     && voters(leader).any(|voter| voter.replica == told.replica)

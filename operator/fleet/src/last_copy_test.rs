@@ -66,6 +66,14 @@ fn a_leader_that_has_failed_or_lacks_its_data_or_a_split_is_no_copy() {
 }
 
 #[test]
+fn a_damaged_leader_keeps_the_other_data_replica_but_not_the_witness() {
+    let mut statuses = Statuses::from([1, 2, 3].map(|number| node(number, 2, 5)));
+    replica(&mut statuses, "main-2").damage = "a corrupt block".to_owned();
+    assert_eq!(check_removal("main-3", &[], &statuses), Ok(()));
+    assert_eq!(remove_first(statuses), Err(Unproven::Shard(7)));
+}
+
+#[test]
 fn a_node_stays_while_keys_are_unaccounted_for_or_a_required_node_is_down() {
     let mut statuses = Statuses::from([node(2, 2, 5), node(3, 2, 5)]);
     assert_eq!(check_removal("main-1", &["main-4"], &statuses), Err(Unproven::NotServing("main-4".to_owned())));

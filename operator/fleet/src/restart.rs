@@ -58,7 +58,7 @@ pub struct Restarts<'a> {
     leaders: BTreeMap<u64, &'a v1::ShardStatus>,
     /// The numbers of the nodes that serve.
     serving: BTreeSet<u64>,
-    /// Replicas that have failed, as their nodes say. Their leader may not know: nothing lags where nothing is written.
+    /// Replicas that have failed or are damaged, as their nodes say. Their leader may not know: nothing lags where nothing is written.
     failed: BTreeSet<u64>,
     /// Replicas that need a snapshot, as they or their leaders say. They may lack only a few entries.
     incomplete: BTreeSet<u64>,
@@ -69,7 +69,8 @@ impl<'a> Restarts<'a> {
     #[must_use]
     pub fn new(statuses: &'a BTreeMap<String, v1::NodeStatus>) -> Self {
         let all = || statuses.values().flat_map(|status| &status.shards);
-        let failed = all().filter(|told| !told.failure.is_empty()).map(|told| told.replica).collect();
+        let failed =
+            all().filter(|told| !told.failure.is_empty() || !told.damage.is_empty()).map(|told| told.replica).collect();
         let incomplete = all().flat_map(|told| &told.needs_snapshot).copied().collect();
         let mut leaders: BTreeMap<u64, &'a v1::ShardStatus> = BTreeMap::new();
         // A witness leads only until it has handed over.

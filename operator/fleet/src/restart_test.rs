@@ -173,3 +173,10 @@ fn a_voter_that_needs_a_snapshot_or_that_its_leader_does_not_reach_is_no_copy_wh
     }
     assert_eq!(reason(PATIENCE, |statuses| of(statuses, "main-2").unreachable = vec![13]), lacks);
 }
+
+#[test]
+fn a_restart_waits_for_the_rebuild_of_another_voter() {
+    let damaged =
+        |statuses: &mut BTreeMap<String, v1::NodeStatus>| of(statuses, "main-2").damage = "corrupt".to_owned();
+    assert_eq!(reason(NOW, damaged), why("another voter of shard 7 has failed"));
+}

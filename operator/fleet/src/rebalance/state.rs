@@ -404,7 +404,7 @@ fn shard(told: &v1::ShardStatus, pool: &str, by: &Heard, known: &Known) -> Shard
                 .into_iter()
                 .chain([told])
                 .any(|status| status.needs_snapshot.contains(&member.replica)),
-            healthy: member_status(member).is_some_and(|status| status.failure.is_empty())
+            healthy: member_status(member).is_some_and(|status| status.failure.is_empty() && status.damage.is_empty())
                 && !told.unreachable.contains(&member.replica),
         }
     };

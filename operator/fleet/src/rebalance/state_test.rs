@@ -466,3 +466,12 @@ fn a_leader_is_not_drained_while_its_follower_needs_a_snapshot_however_few_entri
     };
     assert_eq!([drain(&[], &[]), drain(&[11], &[]), drain(&[], &[11])], [1, 0, 0]);
 }
+
+#[test]
+fn a_leader_is_not_drained_while_its_follower_is_damaged() {
+    let mut nodes = three_nodes(held(10));
+    nodes[0].is_gone = true;
+    nodes[1].status.shards[0].damage = "a corrupt block".to_owned();
+    nodes.push(heard(4, 0, vec![]));
+    assert_eq!(planned(&named(nodes)), []);
+}
