@@ -96,15 +96,19 @@ impl Release {
         self.write(MANIFESTS, &manifests::accepted(build)?)
     }
 
-    /// Compares one contract of `build` with this release.
+    /// Observes one contract of `build` once, and compares it with each release.
     ///
     /// # Errors
-    /// If the release cannot be read or the contract cannot be observed.
-    pub fn check(&self, contract: Contract, build: &Build) -> Result<Verdict> {
-        let released: Outline = read(&self.directory.join(outline_file(contract)))?.parse()?;
-        ensure!(released != Outline::default(), "the outline of {} is empty", contract.name());
-        let current = contract.observe(build, &released)?;
-        Ok(Verdict::of(&compare(&released, &current), &self.exceptions(contract)?))
+    /// If a release cannot be read or the contract cannot be observed.
+    pub fn check(releases: &[Self], contract: Contract, build: &Build) -> Result<Vec<Verdict>> {
+        let outlines = releases.iter().map(|release| release.outline(contract)).collect::<Result<Vec<_>>>()?;
+        let mut expected = Outline::default();
+        outlines.iter().for_each(|outline| expected.merge(outline.clone()));
+        let current = contract.observe(build, &expected)?;
+        let verdict = |(release, outline): (&Self, &Outline)| {
+            Ok(Verdict::of(&compare(outline, &current), &release.exceptions(contract)?))
+        };
+        releases.iter().zip(&outlines).map(verdict).collect()
     }
 
     /// The manifests of this release that `build` refuses, each with the refusal.
@@ -113,6 +117,12 @@ impl Release {
     /// If the release cannot be read or `thermoctl` cannot be run.
     pub fn refused_manifests(&self, build: &Build) -> Result<Vec<String>> {
         manifests::refused(build, &read(&self.directory.join(MANIFESTS))?)
+    }
+
+    fn outline(&self, contract: Contract) -> Result<Outline> {
+        let outline: Outline = read(&self.directory.join(outline_file(contract)))?.parse()?;
+        ensure!(outline != Outline::default(), "the outline of {} in {self} is empty", contract.name());
+        Ok(outline)
     }
 
     fn exceptions(&self, contract: Contract) -> Result<Vec<Exception>> {

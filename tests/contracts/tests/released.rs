@@ -4,9 +4,8 @@ use anyhow::{Result, ensure};
 use thermocline_contracts::{Build, Contract, Release};
 
 fn check(contract: Contract) -> Result<()> {
-    let build = Build::current()?;
-    for release in Release::all()? {
-        let verdict = release.check(contract, &build)?;
+    let releases = Release::all()?;
+    for (release, verdict) in releases.iter().zip(Release::check(&releases, contract, &Build::current()?)?) {
         ensure!(verdict.holds(), "the contract `{}` of {release} does not hold:\n{verdict}", contract.name());
     }
     Ok(())

@@ -31,7 +31,9 @@ pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
     transfers(&mut cluster)?;
     inspection(&mut cluster)?;
     tier_moves(&mut cluster, &node)?;
+    expiry_and_range_deletes(&mut cluster)?;
     objects(&mut cluster)?;
+    backups(&mut cluster)?;
     drain(&mut cluster)?;
     stop(&mut cluster)?;
     Ok(std::mem::take(&mut cluster.seen))
@@ -156,6 +158,41 @@ fn tier_moves(cluster: &mut Cluster<'_>, node: &Node) -> Result<()> {
     let line = format!("policy set -f policy.yaml --endpoints {}:{admin_port}", node.kv);
     // The controller may set a newer generation at the same time.
     cluster.read_as("policy set --endpoints", &mut cluster.command(&line)?)
+}
+
+fn expiry_and_range_deletes(cluster: &mut Cluster<'_>) -> Result<()> {
+    run_all(
+        cluster,
+        &[
+            "put session/1 alice --ttl 1h",
+            "get session/1",
+            "watch --prefix session/ --snapshot --once",
+            "expire session/1 --ttl 2h",
+            "expire session/1 --at 2999-01-01T00:00:00Z",
+            "expire session/1 --never",
+            "expire missing --ttl 1h",
+            "del --prefix session/",
+        ],
+    )?;
+    cluster.read("stats")
+}
+
+/// The repository's URL differs from run to run, so the cases leave it out.
+fn backups(cluster: &mut Cluster<'_>) -> Result<()> {
+    let url = format!("file://{}", cluster.path("backups").display());
+    for case in [
+        "backup URL --name first",
+        "backup URL --list",
+        "backup URL --verify",
+        "backup URL --name missing --verify",
+        "restore URL --name first",
+        "del --all",
+        "restore URL",
+        "backup URL --name first --delete",
+    ] {
+        cluster.run_as(case, &mut cluster.command(&case.replace("URL", &url))?)?;
+    }
+    Ok(())
 }
 
 fn objects(cluster: &mut Cluster<'_>) -> Result<()> {
