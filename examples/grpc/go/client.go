@@ -20,6 +20,7 @@ import (
 const (
 	timeout      = 10 * time.Second // For one call. The node waits out a leader change within it.
 	retryTimeout = 30 * time.Second // A write must not be retried for more than five minutes.
+	receiveLimit = "4194304"        // gRPC's default, in bytes.
 )
 
 // Client is a minimal client for one goroutine. It knows one address and nothing of shards: the node routes every request.
@@ -58,6 +59,7 @@ func (c *Client) Get(ctx context.Context, key []byte) (*kvpb.Record, error) {
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte) ([]*kvpb.Record, error) {
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	callCtx = metadata.AppendToOutgoingContext(callCtx, "thermocline-max-response-bytes", receiveLimit)
 	response, err := c.kv.BatchGet(callCtx, &kvpb.BatchGetRequest{Keys: keys})
 	if status.Code(err) == codes.OutOfRange && len(keys) > 1 { // The response would exceed 4 MiB.
 		first, err := c.BatchGet(ctx, keys[:len(keys)/2])

@@ -18,6 +18,7 @@ from thermocline.v1.kv_pb2_grpc import KvStub
 TIMEOUT = 10.0  # seconds for one call; the node waits out a leader change within it
 RETRY_TIMEOUT = 30.0  # seconds; a write must not be retried for more than five minutes
 TRANSIENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.RESOURCE_EXHAUSTED)
+RECEIVE_LIMIT = (("thermocline-max-response-bytes", str(4 << 20)),)  # gRPC's default
 
 AnyWrite = pb.PutRequest | pb.DeleteRequest | pb.WriteRequest
 
@@ -43,7 +44,7 @@ class Client:
     def batch_get(self, keys: Sequence[bytes]) -> list[pb.Record | None]:
         """Return a result for each key, in order."""
         try:
-            response = self._kv.BatchGet(pb.BatchGetRequest(keys=keys), timeout=TIMEOUT)
+            response = self._kv.BatchGet(pb.BatchGetRequest(keys=keys), timeout=TIMEOUT, metadata=RECEIVE_LIMIT)
         except grpc.RpcError as error:
             if error.code() != grpc.StatusCode.OUT_OF_RANGE or len(keys) < 2:
                 raise

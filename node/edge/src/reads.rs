@@ -74,15 +74,16 @@ impl Edge {
         };
         let keys = request.keys.len();
         let Some(bound) = bound_ms(request.read) else {
-            self.counters.bypassed.add(keys);
-            return self.upstream.read(request, deadline, send).await;
+            let outcome = self.upstream.read(request, deadline, send).await;
+            self.counters.bypassed.add(if is_too_large(&outcome) { 0 } else { keys });
+            return outcome;
         };
         let forwarded = match self.cached_batch(&request.keys, bound, deadline).await {
             Ok(Some(response)) => return Ok(response),
             Ok(None) => self.upstream.read(v1::BatchGetRequest { read: None, ..request }, deadline, send).await,
             Err(status) => Err(status),
         };
-        self.missed(keys, bound, forwarded)
+        if is_too_large(&forwarded) { forwarded } else { self.missed(keys, bound, forwarded) }
     }
 
     /// Loads the keys that are not cached, and returns their number.
@@ -196,6 +197,11 @@ impl Edge {
             _ => status,
         })
     }
+}
+
+/// Such a batch is not counted: it comes again with a higher limit, or in parts.
+fn is_too_large<T>(outcome: &Result<T, Status>) -> bool {
+    outcome.as_ref().is_err_and(|status| status.code() == Code::OutOfRange)
 }
 
 fn bound_ms(options: Option<v1::ReadOptions>) -> Option<u64> {

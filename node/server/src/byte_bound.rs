@@ -59,6 +59,11 @@ impl HeldBytes {
         self.inner.what
     }
 
+    /// The bytes that count against the limit. The holder of the overdraft has none.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Holds so many more, where they fit; whether they did.
     pub fn grow(&mut self, more: usize) -> bool {
         if self.overdrawn {

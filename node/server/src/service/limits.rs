@@ -7,7 +7,7 @@ use crate::owned_range::OwnedRange;
 
 /// Keys of one BatchGet.
 pub const MAX_BATCH_GET_KEYS: usize = 10_000;
-/// The largest size limit that a BatchGet call may set for its response, in bytes. The default is 4 MiB.
+/// Keys and values of one BatchGet response, in bytes.
 pub const MAX_BATCH_GET_BYTES: usize = 64 << 20;
 /// Keys and values of one batch of writes, in bytes.
 pub const MAX_BATCH_BYTES: usize = 64 << 20;

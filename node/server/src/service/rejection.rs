@@ -108,8 +108,8 @@ pub enum Rejection {
     },
     /// An answer that is larger than a message may be.
     #[error(
-        "the response exceeds {limit} bytes; request fewer keys at once, or raise the limit to at most 64 MiB with the \
-         metadata thermocline-max-response-bytes"
+        "the response exceeds {limit} bytes; request fewer keys at once. The limit is 64 MiB of keys and values, unless \
+         the metadata thermocline-max-response-bytes lowers it"
     )]
     AnswerTooLarge {
         /// The bound.

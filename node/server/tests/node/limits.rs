@@ -134,16 +134,21 @@ async fn a_batch_get_has_at_most_10000_keys_and_64_mebibytes() {
     kv.put(put("large", vec![1; MAX_VALUE_BYTES])).await.unwrap();
     let repeated = |count: usize| batch_get(std::iter::repeat_n(b"large".to_vec(), count));
     assert_eq!(kv.batch_get(repeated(1)).await.unwrap().into_inner().results.len(), 1);
-    let refused = kv.batch_get(repeated(2)).await.unwrap_err();
-    assert_refused(refused, Code::OutOfRange, &["4194304 bytes", "request fewer keys", MAX_RESPONSE_METADATA]);
-    let unlimited = |count: usize| {
+    let limited = |count: usize, limit: u32| {
         let mut request = tonic::Request::new(repeated(count));
-        request.metadata_mut().insert(MAX_RESPONSE_METADATA, u32::MAX.into());
+        request.metadata_mut().insert(MAX_RESPONSE_METADATA, limit.into());
         request
     };
-    assert_eq!(kv.batch_get(unlimited(7)).await.unwrap().into_inner().results.len(), 7);
-    let refused = kv.batch_get(unlimited(9)).await.unwrap_err();
-    assert_refused(refused, Code::OutOfRange, &["67108864 bytes", "request fewer keys"]);
+    assert_eq!(kv.batch_get(limited(1, 4 << 20)).await.unwrap().into_inner().results.len(), 1);
+    let refused = kv.batch_get(limited(2, 4 << 20)).await.unwrap_err();
+    assert_refused(refused, Code::OutOfRange, &["4194304 bytes", "request fewer keys", MAX_RESPONSE_METADATA]);
+    let refused = kv.batch_get(limited(9, u32::MAX)).await.unwrap_err();
+    assert_refused(refused, Code::OutOfRange, &["64 MiB", "request fewer keys"]);
+
+    // Without the metadata, exactly 64 MiB of keys and values pass.
+    kv.put(put("large", vec![1; MAX_VALUE_BYTES - "large".len()])).await.unwrap();
+    assert_eq!(kv.batch_get(repeated(8)).await.unwrap().into_inner().results.len(), 8);
+    assert_refused(kv.batch_get(repeated(9)).await.unwrap_err(), Code::OutOfRange, &["64 MiB", "request fewer keys"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

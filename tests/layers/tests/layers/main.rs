@@ -8,6 +8,7 @@ mod authority;
 mod damage;
 mod clocks;
 mod credentials;
+mod batch_get;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;

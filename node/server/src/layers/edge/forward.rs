@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use prost::Message;
 use thermocline_edge::{Connection, Invalidation, Traffic, client_error};
 use thermocline_proto::v1::mutation::Kind;
-use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_proto::{FIRST_OWN_KEY, MAX_VALUE_BYTES, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -66,7 +66,7 @@ impl EdgeService {
         read: impl Future<Output = Result<T, Status>>,
     ) -> Result<Response<T>, Status> {
         let timer = self.metrics.start(rpc);
-        let outcome = self.with_response_memory(deadline, read).await;
+        let outcome = self.with_response_memory(0, deadline, read).await;
         timer.finish(outcome.as_ref().err().map(Status::code));
         outcome
     }
@@ -130,21 +130,23 @@ impl EdgeService {
         Ok(held)
     }
 
-    /// While recent responses were large, it reserves their size before the read.
-    async fn with_response_memory<T: Message>(
+    /// Reserves memory before the read: `at_least` this much, or the size of recent responses while those were large.
+    pub(super) async fn with_response_memory<T: Message>(
         &self,
+        at_least: usize,
         deadline: Option<Instant>,
         read: impl Future<Output = Result<T, Status>>,
     ) -> Result<Response<T>, Status> {
         let (requests, sizes) = (&self.requests, self.requests.value_sizes());
-        let (expected, mut held) = (sizes.expected(), requests.answer_bytes());
+        let (expected, mut held) = (sizes.expected().max(at_least), requests.answer_bytes());
         if expected > 0 {
             let reserved = requests.reserve_answer(expected, deadline).await;
             held = reserved.inspect_err(|_| sizes.read(0)).map_err(|error| of_admission(&error))?;
         }
         let outcome = read.await;
         let bytes = outcome.as_ref().map_or(0, Message::encoded_len);
-        sizes.read(bytes);
+        // A larger response needs a reservation of its own.
+        sizes.read(bytes.min(MAX_VALUE_BYTES));
         let mut response = Response::new(outcome?);
         if bytes >= COUNTED_RESPONSE_BYTES {
             requests.settle(&mut held, expected, bytes).await.map_err(|error| of_admission(&error))?;

@@ -16,7 +16,7 @@ use super::forward::{Messages, admit, check_key, check_keys, unroute, written_by
 use super::{EdgeService, route};
 use crate::metrics::Rpc;
 use crate::security::{Caller, keys};
-use crate::service::kv::message_size::requested_limit;
+use crate::service::kv::message_size::{DEFAULT_LIMIT, needs_more_room, requested_limit};
 use crate::service::{Rejection, consistency, deadline, limits};
 
 /// Keeps a WriteMany response under 4 MiB, even if each error quotes a long key.
@@ -42,17 +42,16 @@ impl Kv for EdgeService {
         let limit = requested_limit(request.metadata())?;
         let (mut message, deadline) = admit(request)?;
         unroute(&mut message.header);
-        let read = async {
-            consistency::of(message.read)?;
-            check_keys(&message.keys, limits::MAX_BATCH_GET_KEYS)?;
-            let _held = self.hold_request(&message)?;
-            let response = self.edge.batch_get(message, limit, deadline).await?;
-            if response.results.len() > 1 && response.encoded_len() > limit {
-                return Err(Status::from(Rejection::AnswerTooLarge { limit }));
+        let timer = self.metrics.start(Rpc::BatchGet);
+        let small = Box::pin(self.read_batch(&message, limit.min(DEFAULT_LIMIT), deadline));
+        let outcome = match self.with_response_memory(0, deadline, small).await {
+            Err(status) if needs_more_room(&status, limit) => {
+                self.with_response_memory(limit, deadline, Box::pin(self.read_batch(&message, limit, deadline))).await
             }
-            Ok(response)
+            outcome => outcome,
         };
-        self.serve_read(Rpc::BatchGet, deadline, Box::pin(read)).await
+        timer.finish(outcome.as_ref().err().map(Status::code));
+        outcome
     }
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::WriteResponse>, Status> {
@@ -127,6 +126,22 @@ impl Watch for EdgeService {
 }
 
 impl EdgeService {
+    async fn read_batch(
+        &self,
+        message: &v1::BatchGetRequest,
+        limit: usize,
+        deadline: Option<Instant>,
+    ) -> Result<v1::BatchGetResponse, Status> {
+        consistency::of(message.read)?;
+        check_keys(&message.keys, limits::MAX_BATCH_GET_KEYS)?;
+        let _held = self.hold_request(message)?;
+        let response = self.edge.batch_get(message.clone(), limit, deadline).await?;
+        if response.results.len() > 1 && response.encoded_len() > limit {
+            return Err(Rejection::AnswerTooLarge { limit }.into());
+        }
+        Ok(response)
+    }
+
     async fn write_batch(
         &self,
         mut message: v1::WriteRequest,

@@ -34,6 +34,16 @@ impl ResponseSize {
         self.limit
     }
 
+    /// The limit for a response that holds the results still to come.
+    pub(super) const fn room(&self) -> usize {
+        self.limit.saturating_sub(self.bytes) + message_size::ENVELOPE_BYTES
+    }
+
+    /// The same size under a limit of at most `limit`.
+    pub(super) fn at_most(self, limit: usize) -> Self {
+        Self { limit: self.limit.min(limit), ..self }
+    }
+
     /// Adds results, and returns their size.
     pub(super) fn add(&mut self, results: &[v1::GetResponse]) -> Result<usize, Rejection> {
         let more: usize = results.iter().map(message_size::of_element).sum();

@@ -162,6 +162,8 @@ async fn forwarded_scans_outlast_idle_clients_and_a_hung_leader_within_the_messa
     let across = v1::BatchGetRequest { keys: keys([5, 11, 25].into_iter()), ..v1::BatchGetRequest::default() };
     assert_eq!(kv.batch_get(across.clone()).await.unwrap().into_inner().results.len(), 3);
     kv.put(put(key(25), vec![7; 200_000])).await.unwrap();
+    let mut across = tonic::Request::new(across);
+    across.metadata_mut().insert(thermocline_proto::MAX_RESPONSE_METADATA, (4 << 20).into());
     let refused = kv.batch_get(across).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused:?}");
     assert!(refused.message().contains("request fewer keys"), "{refused:?}");

@@ -16,8 +16,10 @@ use super::ShardPlane;
 use super::attempts::Attempts;
 use super::calls::status_of;
 use super::read::Source;
+use crate::byte_bound::HeldBytes;
 use crate::service::kv::read::ResponseSize;
 use crate::service::kv::visibility::{ArchiveReader, Filter, STUBS_PER_FETCH, Visibility};
+use crate::service::status::of_admission;
 
 /// A scan may return records that expired up to this long ago. Otherwise every scan would write a log entry.
 const SCAN_CLOCK_LAG_MS: u64 = 100;
@@ -35,13 +37,13 @@ impl ShardPlane {
         Filter { clock_ms, wall_ms }
     }
 
-    /// Corrects the results whose records have attributes, which `special` lists by index.
+    /// Corrects the results whose records have attributes, which `special` lists by index. Fetched values count against `budget`.
     pub(super) async fn apply_attributes(
         &self,
         reading: &Reading<Engine>,
         results: &mut [v1::GetResponse],
         special: Vec<(usize, Attributes)>,
-        mut size: Option<ResponseSize>,
+        mut budget: Option<(ResponseSize, &mut HeldBytes)>,
     ) -> Result<(), Status> {
         let (filter, mut stubs) = (self.filter(reading), Vec::new());
         for (index, attributes) in special {
@@ -70,7 +72,10 @@ impl ShardPlane {
             let fetched = self.archive.fetch_some(wanted, true).await?;
             for (index, record) in stubs.drain(..fetched.len()).zip(fetched) {
                 results[index].record = Some(record);
-                size.as_mut().map(|size| size.add(&results[index..=index])).transpose()?;
+                if let Some((size, held)) = &mut budget {
+                    let bytes = size.add(&results[index..=index])?;
+                    self.local.requests.grow_soon(held, bytes, None).await.map_err(|error| of_admission(&error))?;
+                }
             }
         }
         Ok(())
