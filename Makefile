@@ -39,11 +39,12 @@ endif
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
 
-test-upgrade: bootstrap ## Build the released commit, and roll a loaded cluster from it to this build
+test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build
 	@scripts/build
 	@$(CARGO) build --locked --workspace --bin histories
-	@released=$$(scripts/released) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
-		--profile long --test rolling --run-ignored only --no-capture
+	@for commit in $$(scripts/released --list); do released=$$(scripts/released $$commit); \
+		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
+		--profile long --test rolling --run-ignored only --no-capture; done
 
 test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (3 minutes)
 	@scripts/build
@@ -93,7 +94,7 @@ docs: ## rustdoc; fails on a warning, and on a test name in the docs that does n
 deny: ## cargo-deny: licences, duplicates, sources; advisories where their database can be fetched
 	@scripts/deny
 
-semver: ## The client and engine crates keep the public API of the released commit
+semver: ## The library crates keep the public API of each released commit
 	@scripts/semver
 
 examples: ## ruff, mypy, gofmt and go vet on the examples and the Python package

@@ -1,5 +1,7 @@
 //! A running local cluster.
 
+mod recorded;
+
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -39,6 +41,11 @@ impl Cluster {
         spec = spec.cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
         spec = spec.cluster(json!({"listeners": {"redis": redis_port}}));
         std::fs::write(site.manifests(), spec.manifests())?;
+        Self::launch(spec, directory, site, redis_port)
+    }
+
+    /// Starts the cluster whose manifests are at `site`.
+    fn launch(spec: Spec, directory: TempDir, site: Site, redis_port: Option<u16>) -> Result<Self> {
         let (supervisor, is_single_node) = (Programs::pinned_in(&site.directory)?, spec.is_single_node());
         let mut cluster = Self {
             control: Control { name: CLUSTER, site, supervisor, environment: spec.environment.clone() },

@@ -12,12 +12,14 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::control::node_link;
-use crate::{Control, Programs, Site, manifest, metric, until};
+use crate::{Control, Programs, Site, manifest, scrape, until};
 
 /// The names of the nodes.
 pub const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 pub(crate) const TIERS: [&str; 3] = ["hot", "warm", "cold"];
 pub(crate) const CLUSTER: &str = "upgrade";
+/// Under the range of ephemeral ports. Each cluster has its own addresses.
+pub(crate) const REDIS_PORT: u16 = 16379;
 
 /// A running cluster. Dropping it stops its processes.
 #[derive(Debug)]
@@ -51,7 +53,7 @@ impl Status {
 impl Cluster {
     /// Starts a new cluster, and waits until every shard has all its replicas.
     pub fn create(site: Site, programs: &Programs) -> Result<Self> {
-        fs::write(site.manifests(), manifests(&site, "Auto"))?;
+        fs::write(site.manifests(), manifests(&site, "Auto", programs.has_redis()?))?;
         Self::open(site, programs)
     }
 
@@ -69,16 +71,20 @@ impl Cluster {
         &self.control.site
     }
 
-    /// The value of one series of a node's metrics.
-    pub fn metric(&self, node: &str, series: &str) -> Result<f64> {
+    /// Whether a node has enabled each feature that its build supports.
+    pub fn features(&self, node: &str) -> Result<BTreeMap<String, bool>> {
         let index = (0..).zip(NODES).find(|(_, name)| *name == node).context("no such node")?.0;
         let [_, _, http, _] = self.site.ports;
-        metric((self.site.address_of(index), http).into(), series)
+        let feature = |line: &str| {
+            let (name, value) = line.strip_prefix("thermocline_feature_enabled{feature=\"")?.split_once("\"} ")?;
+            Some((name.to_owned(), value == "1"))
+        };
+        Ok(scrape((self.site.address_of(index), http).into())?.lines().filter_map(feature).collect())
     }
 
     /// Stops all tier moves, also after a restart, so that records stay in their tiers.
     pub(crate) fn pause_tiering(&self) -> Result<()> {
-        let paused = manifests(&self.site, "Paused");
+        let paused = manifests(&self.site, "Paused", self.supervisor.has_redis()?);
         fs::write(self.site.manifests(), &paused)?;
         self.apply(&paused)
     }
@@ -197,9 +203,12 @@ fn signal(pid: i32, signal: Signal) -> Result<()> {
 }
 
 /// The planner is paused, so that only the tests change shards. It still adds missing replicas.
-fn manifests(site: &Site, tiering: &str) -> String {
+fn manifests(site: &Site, tiering: &str, has_redis: bool) -> String {
     let [kv, admin, http, peer] = site.ports;
-    let cluster = json!({"version": "0.1.0", "listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}});
+    let mut cluster = json!({"version": "0.1.0", "listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}});
+    if has_redis {
+        cluster["listeners"]["redis"] = REDIS_PORT.into();
+    }
     let tiers = TIERS.map(|name| json!({"name": name}));
     let pool = json!({"cluster": CLUSTER, "replicas": 3, "tiers": tiers, "resources": {"limits": {"memory": "256Mi"}}});
     let policy = json!({"cluster": CLUSTER, "mode": "Paused", "tiering": tiering});

@@ -1,7 +1,7 @@
 //! A state directory that the release wrote: recording it, and unpacking it at another site.
 //!
-//! The archive holds `state/`, `manifests.yaml`, the [`Site`] of the recording in `site.json`, and the [`Expected`] records in
-//! `expected.json`.
+//! The archive holds `state/`, `manifests.yaml`, the [`Site`] of the recording in `site.json`, and its records in `expected.json`.
+//! [`record`] writes format version 1. The recorder of version 2 is in `tests/layers`, because it needs the client libraries.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -19,19 +19,36 @@ use crate::{Cluster, Expected, NODES, Programs, Site};
 
 const SITE: &str = "site.json";
 const EXPECTED: &str = "expected.json";
-const LARGEST_ARCHIVE: u64 = 500_000;
+const LARGEST_ARCHIVE: u64 = 1_500_000;
 /// Under the range of ephemeral ports, so that no free site has them.
 const RECORDED_PORTS: [u16; 4] = [17400, 17401, 17402, 17403];
 
-/// Unpacks an archive into `directory`, and moves its cluster to free addresses.
+/// Where an unpacked cluster listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Addresses {
+    /// On free addresses and ports.
+    Free,
+    /// Where it was recorded.
+    Recorded,
+}
+
+/// Unpacks an archive of [`record`] into `directory`, and moves its cluster to free addresses.
+pub fn unpack(archive: &Path, directory: &Path) -> Result<(Site, Expected)> {
+    let site = unpack_site(archive, directory, Addresses::Free)?;
+    Ok((site, serde_json::from_slice(&fs::read(directory.join(EXPECTED))?)?))
+}
+
+/// Unpacks an archive into `directory`.
 ///
 /// Only paths, addresses and ports in YAML and JSON files change. The files of RocksDB, and the engine's identity files, stay as the
 /// release wrote them.
-pub fn unpack(archive: &Path, directory: &Path) -> Result<(Site, Expected)> {
+pub fn unpack_site(archive: &Path, directory: &Path, addresses: Addresses) -> Result<Site> {
     stdout_of(Command::new("tar").arg("-xzf").arg(archive).arg("--no-same-owner").arg("-C").arg(directory))?;
     let recorded: Site = serde_json::from_slice(&fs::read(directory.join(SITE))?)?;
-    let expected = serde_json::from_slice(&fs::read(directory.join(EXPECTED))?)?;
-    let site = Site::free(directory)?;
+    let site = match addresses {
+        Addresses::Free => Site::free(directory)?,
+        Addresses::Recorded => Site { directory: directory.canonicalize()?, ..recorded },
+    };
     let is_configuration = |path: &PathBuf| {
         (has_extension(path, "yaml") || has_extension(path, "json"))
             && !path.ends_with("store.json")
@@ -40,7 +57,7 @@ pub fn unpack(archive: &Path, directory: &Path) -> Result<(Site, Expected)> {
     for path in files(&site.state())?.into_iter().chain([site.manifests()]).filter(is_configuration) {
         fs::write(&path, relocated(&fs::read_to_string(&path)?, &recorded, &site))?;
     }
-    Ok((site, expected))
+    Ok(site)
 }
 
 fn relocated(text: &str, from: &Site, to: &Site) -> String {
@@ -83,14 +100,13 @@ pub fn record(released: &Programs, directory: &Path, archive: &Path) -> Result<(
         lose_unsynced_writes(&directory, &before).and_then(|()| check_files(&directory)).context(*node)?;
     }
 
-    fs::write(directory.join(SITE), serde_json::to_vec(&site)?)?;
     fs::write(directory.join(EXPECTED), serde_json::to_vec(&expected)?)?;
-    pack(directory, archive)?;
+    pack(&site, &[], archive)?;
     check_archive(released, archive)
 }
 
 /// The contents of the engine's files.
-fn engine_files(node: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+pub fn engine_files(node: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut paths = vec![node.join("root/synced")];
     for directory in ["root/db", "root/wal", "tiers"] {
         paths.extend(files(&node.join(directory))?);
@@ -100,7 +116,7 @@ fn engine_files(node: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 }
 
 /// Cuts the engine's WAL back to `before`, as a power loss would. After SIGKILL alone, the page cache keeps every applied entry.
-fn lose_unsynced_writes(node: &Path, before: &BTreeMap<PathBuf, Vec<u8>>) -> Result<()> {
+pub fn lose_unsynced_writes(node: &Path, before: &BTreeMap<PathBuf, Vec<u8>>) -> Result<()> {
     let now = engine_files(node)?;
     ensure!(now.keys().eq(before.keys()), "the engine has flushed or compacted during the last stage; record again");
     for ((path, now), before) in now.iter().zip(before.values()) {
@@ -121,10 +137,7 @@ fn check_files(node: &Path) -> Result<()> {
         let tables = files(&node.join("tiers").join(tier))?;
         ensure!(tables.iter().any(|path| has_extension(path, "sst")), "the tier {tier} has no SST file");
     }
-    let holds = |directory: &str, stage: Stage| -> Result<bool> {
-        let contents = files(&node.join(directory))?.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?;
-        Ok(contents.iter().any(|bytes| String::from_utf8_lossy(bytes).contains(&marker(stage))))
-    };
+    let holds = |directory: &str, stage: Stage| holds(&node.join(directory), &marker(stage));
     ensure!(!holds("root/wal", Stage::Hot)?, "the fastest tier was not flushed");
     ensure!(holds("root/wal", Stage::Wal)?, "the engine's WAL lacks its stage");
     ensure!(holds("root/raft-log", Stage::Log)?, "the Raft log lacks the last stage");
@@ -132,13 +145,23 @@ fn check_files(node: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Whether a file under `directory` contains `text`.
+pub fn holds(directory: &Path, text: &str) -> Result<bool> {
+    let contents = files(directory)?.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?;
+    Ok(contents.iter().any(|bytes| String::from_utf8_lossy(bytes).contains(text)))
+}
+
+/// Packs a stopped cluster, `expected.json`, and `further` paths of its directory.
+///
 /// Leaves out logs, and the records of processes: their ids would name unrelated processes on another host.
-fn pack(directory: &Path, archive: &Path) -> Result<()> {
+pub fn pack(site: &Site, further: &[&str], archive: &Path) -> Result<()> {
+    fs::write(site.directory.join(SITE), serde_json::to_vec(site)?)?;
     let left_out = ["node.log", "supervisor.log", "LOG", "LOG.old.*", "supervisor.json", "state/run/*"];
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--use-compress-program=gzip -9n"]);
     tar.args(left_out.map(|pattern| format!("--exclude={pattern}")));
-    stdout_of(tar.arg("-cf").arg(archive).arg("-C").arg(directory).args([SITE, EXPECTED, "manifests.yaml", "state"]))?;
+    tar.arg("-cf").arg(archive).arg("-C").arg(&site.directory);
+    stdout_of(tar.args([SITE, EXPECTED, "manifests.yaml", "state"]).args(further))?;
     let bytes = archive.metadata()?.len();
     ensure!(bytes < LARGEST_ARCHIVE, "the archive has {bytes} bytes, and the limit is {LARGEST_ARCHIVE}");
     Ok(())

@@ -4,6 +4,7 @@
 //! clients busy, and [`fixture`] records and unpacks a state directory of the release.
 
 mod cluster;
+mod collections;
 mod control;
 pub mod data_set;
 mod expected;

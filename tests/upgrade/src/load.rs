@@ -1,4 +1,5 @@
-//! Continuous load in named phases: `histories record` as a current client, and the released `thermoctl` as an old one.
+//! Continuous load in named phases: `histories record` as a current client, and the released `thermoctl` as an old one. If
+//! the release has the Redis port, collections also grow in every phase.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
+use crate::collections::Collections;
 use crate::control::thermoctl;
 use crate::data_set::PREFIXES;
 use crate::expected::OUTCOME_UNKNOWN;
@@ -30,7 +32,9 @@ const OLD_CLIENT_PAUSE: Duration = Duration::from_millis(150);
 
 /// Whether a key belongs to the load and not to the data set.
 pub(crate) fn owns(key: &[u8]) -> bool {
-    key.get(1..).is_some_and(|rest| rest.starts_with(b"/history/") || rest.starts_with(b"/old-client/"))
+    let is_own =
+        |rest: &[u8]| ["/history/", "/old-client/", "/redis/"].iter().any(|own| rest.starts_with(own.as_bytes()));
+    key.get(1..).is_some_and(is_own)
 }
 
 /// Running clients. Dropping them stops them.
@@ -45,6 +49,7 @@ pub struct Load {
     phases: Vec<(String, Range<Duration>)>,
     old_client: Option<JoinHandle<Result<()>>>,
     progress: Arc<Progress>,
+    collections: Option<Collections>,
 }
 
 #[derive(Debug, Default)]
@@ -67,9 +72,19 @@ impl Load {
         let recorder =
             record.spawn().context("cannot start `histories`; run `cargo build --workspace --bin histories`")?;
         let progress = Arc::<Progress>::default();
+        let collections = released.has_redis()?.then(Collections::default);
         let (site, released, shared) = (cluster.site().clone(), released.clone(), Arc::clone(&progress));
         let old_client = Some(thread::spawn(move || run_old_client(&site, &released, &shared)));
-        Ok(Self { current: current.clone(), recorder, port, origin, phases: Vec::new(), old_client, progress })
+        Ok(Self {
+            current: current.clone(),
+            recorder,
+            port,
+            origin,
+            phases: Vec::new(),
+            old_client,
+            progress,
+            collections,
+        })
     }
 
     /// Runs `change` under load, and lets the clients work on its result. All nodes must then run their intended builds.
@@ -81,9 +96,16 @@ impl Load {
     ) -> Result<()> {
         let start = self.origin.elapsed();
         println!("{start:>6.1?}  {name}");
-        let result = change(cluster).and_then(|()| self.hold()).and_then(|()| cluster.check_processes());
+        let result = change(cluster).and_then(|()| self.grow_collections(cluster));
+        let result = result.and_then(|()| self.hold()).and_then(|()| cluster.check_processes());
         self.phases.push((name.to_owned(), start..self.origin.elapsed()));
         result.with_context(|| format!("in the phase \"{name}\""))
+    }
+
+    /// Checks that both data replicas of every shard have the collections.
+    pub fn check_replicas(&self, cluster: &Cluster) -> Result<()> {
+        let Some(collections) = &self.collections else { return Ok(()) };
+        cluster.on_both_replicas(|| collections.check(cluster.site()))
     }
 
     /// Stops the clients. The history must be linearizable, and have enough operations in every phase.
@@ -96,6 +118,12 @@ impl Load {
         println!("{}", stdout_of(self.current.command("histories").arg("check").arg(file))?.trim_end());
         let operations = history.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
         self.phases.iter().try_for_each(|(name, time)| check_counts(name, time, &operations))
+    }
+
+    fn grow_collections(&mut self, cluster: &Cluster) -> Result<()> {
+        let Some(collections) = &mut self.collections else { return Ok(()) };
+        collections.grow(cluster.site())?;
+        collections.check(cluster.site())
     }
 
     fn hold(&mut self) -> Result<()> {

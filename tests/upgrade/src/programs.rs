@@ -6,6 +6,8 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::until;
+
 const CURRENT: &str = "THERMOCLINE_PROGRAMS";
 const RELEASED: &str = "THERMOCLINE_RELEASED_PROGRAMS";
 const NODE: &str = "thermocline-node";
@@ -79,6 +81,11 @@ impl Programs {
         self.0.join(NODE)
     }
 
+    /// Whether the build has TTLs and the Redis port, which came with format version 2.
+    pub fn has_redis(&self) -> Result<bool> {
+        Ok(self.command(THERMOCTL).args(["expire", "--help"]).output()?.status.success())
+    }
+
     /// Runs a program without the caller's `THERMOCLINE_` variables, which could select another cluster.
     #[must_use]
     pub fn command(&self, name: &str) -> Command {
@@ -88,6 +95,17 @@ impl Programs {
         }
         command.stdin(Stdio::null());
         command
+    }
+
+    /// Starts this build's node in the directory of a stopped one, and returns the message with which it fails.
+    pub fn refusal_to_start(&self, node: &Path) -> Result<String> {
+        let (log, mut command) = (node.join("refusal.log"), self.command(NODE));
+        command.current_dir(node).args(["--config", "node.yaml"]).stdout(Stdio::null());
+        let mut process = command.stderr(fs::File::create(&log)?).spawn()?;
+        let ended = until("the node has ended", || process.try_wait()?.context("it still runs"));
+        process.kill()?;
+        ensure!(!ended?.success(), "the node has ended without an error");
+        Ok(fs::read_to_string(log)?)
     }
 
     /// Checks that a process runs the program `name` of this build.

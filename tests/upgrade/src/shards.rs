@@ -68,7 +68,7 @@ impl Control {
     }
 
     /// As [`Self::settled_shards`], where no replica lacks more than `most_lag` entries.
-    pub(crate) fn shards_within(&self, most_lag: u64) -> Result<Vec<Shard>> {
+    pub fn shards_within(&self, most_lag: u64) -> Result<Vec<Shard>> {
         until("all shards are settled", || {
             let output = self.run(&["shards"])?;
             let mut shards = Vec::<Shard>::deserialize(&output["shards"]).with_context(|| output.to_string())?;

@@ -1,4 +1,4 @@
-//! A cluster of the release serves clients while its nodes change to this build, one at a time.
+//! A cluster of a release serves clients while its nodes change to this build, one at a time.
 
 use std::fs;
 
@@ -6,7 +6,16 @@ use anyhow::{Result, ensure};
 use thermocline_upgrade::data_set::{self, PREFIXES};
 use thermocline_upgrade::{Cluster, Load, NODES, Programs, Site, until};
 
-const HINTS: &str = r#"thermocline_feature_enabled{feature="placement-hints"}"#;
+/// Waits until every node has enabled all features of its build.
+fn until_all_features_are_enabled(cluster: &Cluster) -> Result<()> {
+    until("every node has enabled its features", || {
+        for node in NODES {
+            let features = cluster.features(node)?;
+            ensure!(features.values().all(|is_enabled| *is_enabled), "{node} has {features:?}");
+        }
+        Ok(())
+    })
+}
 
 #[test]
 #[ignore = "make test-upgrade"]
@@ -16,6 +25,8 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     let directory = tempfile::tempdir()?.keep();
     println!("a failure leaves the logs, the data and the history in {}", directory.display());
     let mut cluster = Cluster::create(Site::free(&directory)?, &released)?;
+    until_all_features_are_enabled(&cluster)?;
+    let released_features = cluster.features(NODES[0])?;
     let mut expected = data_set::load(&cluster)?;
     expected.check_tiers(&cluster)?;
 
@@ -28,6 +39,10 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     load.phase("the release serves", &mut cluster, |_| Ok(()))?;
     load.phase("the controller is upgraded", &mut cluster, |cluster| cluster.replace_supervisor(&current))?;
     load.phase("the first node is upgraded", &mut cluster, |cluster| cluster.replace_node(&first, &current))?;
+
+    let mut new_features: Vec<String> = cluster.features(&first)?.into_keys().collect();
+    ensure!(released_features.keys().all(|name| new_features.contains(name)), "this build has only {new_features:?}");
+    new_features.retain(|name| !released_features.contains_key(name));
 
     // From here to the next upgrade, `first` is the only new node.
     load.phase("an old leader splits a shard", &mut cluster, |cluster| {
@@ -61,6 +76,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         }
         Ok(())
     })?;
+    load.check_replicas(&cluster)?;
 
     load.phase("the second node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[0], &current))?;
     load.phase("the first node is rolled back", &mut cluster, |cluster| {
@@ -68,37 +84,47 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         cluster.on_both_replicas(|| expected.check_records(cluster))
     })?;
     load.phase("the first node is upgraded again", &mut cluster, |cluster| cluster.replace_node(&first, &current))?;
-    load.phase("no feature is enabled while a node is old", &mut cluster, |cluster| {
+    load.phase("no new feature is enabled while a node is old", &mut cluster, |cluster| {
         // Only a new leader of the meta group negotiates, every two seconds.
         cluster.transfer_meta_leadership(&[&first, others[0]])?;
         std::thread::sleep(std::time::Duration::from_secs(6));
         for node in [&first, others[0]] {
-            ensure!(cluster.metric(node, HINTS)? == 0.0, "{node} has enabled a feature that an old node lacks");
+            for (name, is_enabled) in cluster.features(node)? {
+                ensure!(is_enabled != new_features.contains(&name), "{node} has {name} enabled: {is_enabled}");
+            }
         }
         Ok(())
     })?;
     load.phase("the last node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[1], &current))?;
-    load.phase("features are enabled", &mut cluster, |cluster| {
-        NODES.into_iter().try_for_each(|node| {
-            until("every node has enabled the feature", || {
-                ensure!(cluster.metric(node, HINTS)? == 1.0, "{node} has not");
-                Ok(())
-            })
-        })
-    })?;
+    load.phase("features are enabled", &mut cluster, |cluster| until_all_features_are_enabled(cluster))?;
 
     load.phase("this build serves", &mut cluster, |cluster| {
         expected.check_records(cluster)?;
         expected.rewrite_probes(cluster)
     })?;
+    load.check_replicas(&cluster)?;
     load.finish(&cluster)?;
     cluster.on_both_replicas(|| expected.check_records(&cluster))?;
 
-    // Without the load, because a failed Migration is the expected result.
+    // A node is rolled back after the upgrade. This runs without the load, because it can end in a refusal.
     let witness = cluster.shard_of(right)?.witness()?.to_owned();
-    cluster.replace_node(&witness, &released)?;
-    let refused = cluster.exchange(right).err().map(|error| format!("{error:#}")).unwrap_or_default();
-    ensure!(refused.contains("placement-hints"), "an old node was not refused a new replica: {refused}");
-    cluster.finish()?;
+    let names_a_feature = |text: &str| new_features.iter().any(|name| text.contains(name));
+    if new_features.is_empty() {
+        cluster.replace_node(&witness, &released)?;
+        cluster.exchange(right)?;
+        cluster.on_both_replicas(|| expected.check_records(&cluster))?;
+        cluster.finish()?;
+    } else if released_features.is_empty() {
+        // This release predates the negotiation, so only the leaders can refuse.
+        cluster.replace_node(&witness, &released)?;
+        let refused = cluster.exchange(right).err().map(|error| format!("{error:#}")).unwrap_or_default();
+        ensure!(names_a_feature(&refused), "an old node was not refused a new replica: {refused}");
+        cluster.finish()?;
+    } else {
+        let node = cluster.site().node(&witness);
+        cluster.finish()?;
+        let refused = released.refusal_to_start(&node)?;
+        ensure!(names_a_feature(&refused), "an old node did not name the feature that it lacks: {refused}");
+    }
     Ok(fs::remove_dir_all(directory)?)
 }

@@ -9,6 +9,7 @@ mod damage;
 mod clocks;
 mod credentials;
 mod batch_get;
+mod contents;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;
@@ -20,6 +21,7 @@ mod mobile;
 mod pools;
 mod redis_port;
 mod sick_disk;
+mod released;
 mod structures;
 mod transfer;
 mod watch;

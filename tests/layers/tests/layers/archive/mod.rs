@@ -12,12 +12,12 @@ use serde_json::json;
 use thermocline_client::Authenticated;
 use thermocline_proto::v1::{self, archive_client::ArchiveClient};
 
-const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
+pub(crate) const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
 /// Without these, the cell can neither order a block nor answer a read.
 const TWO_VALIDATORS: [&str; 2] = ["ledger-3", "ledger-4"];
 
 /// The size of the fastest tier gives a spool of 16 MiB.
-fn spec() -> Spec {
+pub(crate) fn spec() -> Spec {
     let resources = json!({"limits": {"memory": "512Mi"}});
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}], "resources": resources});
     Spec::default()
@@ -27,7 +27,7 @@ fn spec() -> Spec {
         .pool(json!({"archive": {"pool": "ledger", "coldAfter": "10s"}}))
 }
 
-fn archivers(cluster: &Cluster) -> Result<Vec<ArchiveClient<Authenticated>>> {
+pub(crate) fn archivers(cluster: &Cluster) -> Result<Vec<ArchiveClient<Authenticated>>> {
     NODES.iter().map(|node| Ok(ArchiveClient::new(cluster.channel(cluster.admin(node)?)?))).collect()
 }
 
@@ -52,7 +52,7 @@ async fn every_shard(cluster: &Cluster, goal: &str, holds: impl Fn(&v1::ShardArc
     .await
 }
 
-async fn all_is_shipped(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn all_is_shipped(cluster: &Cluster) -> Result<()> {
     every_shard(cluster, "the archive has caught up", |shard| shard.lag_ms == 0).await?;
     layers::until("the spools are empty", || {
         ensure!(total(cluster, "spool_bytes")? == 0);

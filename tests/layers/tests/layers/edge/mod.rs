@@ -19,7 +19,7 @@ type Kv = v1::kv_client::KvClient<Authenticated>;
 
 /// The loosest bound. Within a test, only the feed can refresh an entry that is read with it.
 const HOUR_MS: u64 = 3_600_000;
-const HITS: &str = r#"thermocline_edge_reads_total{result="hit"}"#;
+pub(crate) const HITS: &str = r#"thermocline_edge_reads_total{result="hit"}"#;
 
 /// Proxies in front of the Active nodes.
 struct Network(Vec<Link>);
@@ -70,7 +70,7 @@ async fn until_cached(kv: &Kv, key: &str, value: Option<&str>) -> Result<()> {
 }
 
 /// Waits until the feed has delivered all earlier writes.
-fn until_caught_up(edge: &Edge) -> Result<()> {
+pub(crate) fn until_caught_up(edge: &Edge) -> Result<()> {
     let start = std::time::Instant::now();
     layers::until("the edge has caught up", || {
         ensure!(start.elapsed().as_secs_f64() > edge.metric("thermocline_edge_staleness_seconds")?, "it lags");
