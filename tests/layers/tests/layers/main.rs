@@ -18,6 +18,7 @@ mod full_tiers;
 mod last_copy;
 mod lost_state;
 mod mobile;
+mod model;
 mod pools;
 mod redis_port;
 mod sick_disk;
