@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::Controller;
 use crate::desired::Desired;
 use crate::home::{GOOD_RUN, Home};
-use crate::{rebalance, roster};
+use crate::rebalance;
 
 /// What a node has reported about its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,22 +83,18 @@ impl<H: Home> Controller<H> {
                 tracing::warn!(node = name, reason = loss.description(), "a node has lost its state");
                 self.warn(Kind::StorageNode, name, "StateLost", loss.description()).await;
             }
-            if loss.is_final(exit, rebalance::policy(desired).triggers.node_lost_after, Instant::now()) {
-                self.give_up_alone(name, desired, loss.description()).await;
+            let lost_after = rebalance::policy(desired).triggers.node_lost_after;
+            if loss.is_final(exit, lost_after, Instant::now()) && !may_back_up_another(name, statuses) {
+                self.give_up(name, desired, loss.description()).await;
             }
         }
     }
+}
 
-    /// A node that was struck off may still run and report its replicas, which must not count as copies of the next one's.
-    async fn give_up_alone(&mut self, name: &str, desired: &Desired, what: &str) {
-        let is_struck_off = |node: &String| roster::is_struck_off(&self.memory.rosters, node);
-        let is_leaving = |node: &String| {
-            is_struck_off(node) && (desired.nodes.contains_key(node) || self.migrations.is_counted_on(node))
-        };
-        if !self.seen.keys().any(is_leaving) {
-            self.give_up(name, desired, what).await;
-        }
-    }
+/// Whether a node still runs while another one reports damage too. It may then have the only readable copy of some keys.
+fn may_back_up_another(name: &str, statuses: &BTreeMap<String, v1::NodeStatus>) -> bool {
+    statuses.contains_key(name)
+        && statuses.iter().any(|(other, status)| other != name && !status.state_damage.is_empty())
 }
 
 #[cfg(test)]
@@ -111,6 +107,14 @@ mod tests {
 
     fn running(uptime_ms: u64, state_damage: &str) -> v1::NodeStatus {
         v1::NodeStatus { uptime_ms, state_damage: state_damage.to_owned(), ..v1::NodeStatus::default() }
+    }
+
+    #[test]
+    fn a_running_node_stays_while_another_one_is_damaged_too() {
+        let statuses = |other| [("a".to_owned(), running(1, "corrupt")), ("b".to_owned(), running(1, other))].into();
+        assert!(may_back_up_another("a", &statuses("corrupt")));
+        assert!(!may_back_up_another("a", &statuses("")));
+        assert!(!may_back_up_another("down", &statuses("corrupt")));
     }
 
     #[test]

@@ -16,7 +16,7 @@ impl View<'_> {
         if let Some(status) = self.statuses.get(name) {
             return match status.health() {
                 v1::Health::Serving if !status.state_damage.is_empty() => {
-                    let advice = "the node is replaced once other nodes lead all shards";
+                    let advice = "the node is replaced once other nodes lead all shards and report no damage";
                     Some((Reason::NodesNotReady, format!("{}; {advice}", status.state_damage)))
                 }
                 // It serves, but not as declared.
