@@ -25,7 +25,6 @@ const FENCE: &str = "fenced";
 
 const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(5);
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a running node knows of its state.
 pub(super) struct Integrity {
@@ -86,20 +85,21 @@ impl Cluster {
     }
 }
 
-/// Looks for damage until the token is cancelled. A damaged node gives up its leaderships, so that it can be replaced.
+/// Looks for damage until the token is cancelled. A damaged node is unfit to lead, which lets the controller replace it.
 pub(super) async fn watch(cluster: Arc<Cluster>, stop: CancellationToken) {
     let mut corrupt_compactions = 0;
     while stop.run_until_cancelled(tokio::time::sleep(DAMAGE_INTERVAL)).await.is_some() {
-        if cluster.state_damage().is_none() {
-            let (looked_at, before) = (Arc::clone(&cluster), corrupt_compactions);
-            let Ok((damage, now)) = tokio::task::spawn_blocking(move || find_damage(&looked_at, before)).await else {
-                continue;
-            };
-            corrupt_compactions = now;
-            let Some(damage) = damage else { continue };
+        if cluster.state_damage().is_some() {
+            continue;
+        }
+        let (looked_at, before) = (Arc::clone(&cluster), corrupt_compactions);
+        let Ok((damage, now)) = tokio::task::spawn_blocking(move || find_damage(&looked_at, before)).await else {
+            continue;
+        };
+        corrupt_compactions = now;
+        if let Some(damage) = damage {
             cluster.report_state_damage(damage);
         }
-        cluster.hand_over(TRANSFER_TIMEOUT).await;
     }
 }
 

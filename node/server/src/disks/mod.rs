@@ -203,7 +203,7 @@ fn report(facade: &Facade, disks: &Disks) {
 
     let health = facade.engine.health();
     let damage = matches!(health, Health::Damaged { .. }).then(|| NodeHealth::from(health).reason().to_owned());
-    set(fitness, Cause::Damaged, damage);
+    set(fitness, Cause::Damaged, damage.or_else(|| Some(facade.cluster.as_ref()?.state_damage()?.to_owned())));
 }
 
 fn set(fitness: &Fitness, cause: Cause, reason: Option<String>) {
