@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
@@ -64,39 +63,57 @@ impl Importer<'_> {
 
     /// Adds a later part. Programs are not deduplicated, so the collection's length shows whether an earlier attempt took effect.
     async fn extend(&self, part: v1::TypedRecord) -> Result<u64, Status> {
-        let changed = || {
-            let key = printable(&part.key);
-            Status::failed_precondition(format!("the collection {key} was changed or has expired during its import"))
-        };
-        let stored = self.store.get(part.key.clone()).await?;
-        let stored = stored.filter(|stored| stored.r#type() == v1::RecordType::Collection).ok_or_else(changed)?;
-        let head = Head::parse(stored.value).filter(|head| Some(head.of()) == collection_type(&part));
-        let head = head.ok_or_else(changed)?;
-        let length = match progress(head.of(), head.element_count(), part.offset, part.elements.len() as u64) {
-            Progress::Conflict => return Err(changed()),
-            Progress::Added => head.element_count(),
-            Progress::Pending => self.add(&head, stored.version, &part).await?,
+        let (key, (head, version)) = (&part.key, self.stored_head(&part).await?);
+        let (of, stored) = (head.of(), head.element_count());
+        let length = match progress(of, stored, part.offset, part.elements.len() as u64) {
+            Progress::Conflict => return Err(changed(key)),
+            Progress::Added => stored,
+            Progress::Pending => {
+                let add = portable::add_command(key, of, part.elements.iter().cloned().map(element));
+                let renew = vec!["PEXPIRE".into(), key.clone(), INCOMPLETE_TTL_MS.to_string().into()];
+                let replies = self.run_at(key, version, &[add, renew]).await?;
+                portable::length_after(of, stored, &replies).map_err(|cause| invalid(key, &cause))?
+            }
         };
         if !part.more {
-            let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: part.expires_at_ms });
-            let set = self.store.set_expiry(wire::SetExpiry { key: part.key.clone(), expiry }, None).await?;
-            if set.condition_failed.is_some() {
-                return Err(changed());
-            }
+            self.finish(&part, length).await?;
         }
         Ok(length)
     }
 
-    async fn add(&self, head: &Head, version: u64, part: &v1::TypedRecord) -> Result<u64, Status> {
+    /// Sets the final expiry. It needs its own program, because the commands after a failed one still run.
+    async fn finish(&self, part: &v1::TypedRecord, length: u64) -> Result<(), Status> {
+        let (key, (head, version)) = (&part.key, self.stored_head(part).await?);
+        if head.element_count() != length {
+            return Err(changed(key));
+        }
+        let command: Vec<Bytes> = match part.expires_at_ms {
+            0 => vec!["PERSIST".into(), key.clone()],
+            at_ms => vec!["PEXPIREAT".into(), key.clone(), at_ms.to_string().into()],
+        };
+        let reply = self.run_at(key, version, &[command]).await?;
+        match reply.strip_prefix(b"-") {
+            Some(error) => Err(invalid(key, String::from_utf8_lossy(error).trim_end())),
+            None => Ok(()),
+        }
+    }
+
+    /// The head of a part's collection, and its version.
+    async fn stored_head(&self, part: &v1::TypedRecord) -> Result<(Head, u64), Status> {
+        let stored = self.store.get(part.key.clone()).await?;
+        let stored = stored.filter(|stored| stored.r#type() == v1::RecordType::Collection);
+        let found = stored.and_then(|stored| Some((Head::parse(stored.value)?, stored.version)));
+        found.filter(|(head, _)| Some(head.of()) == collection_type(part)).ok_or_else(|| changed(&part.key))
+    }
+
+    /// Runs commands if the key still has this version, and returns their replies.
+    async fn run_at(&self, key: &Bytes, version: u64, commands: &[Vec<Bytes>]) -> Result<Bytes, Status> {
         let mut program = Program::new(Protocol::Resp2, (self.random)());
-        program.watch(part.key.clone(), Some(version));
-        program.push(&portable::add_command(&part.key, head.of(), part.elements.iter().cloned().map(element)));
-        program.push(&["PEXPIRE".into(), part.key.clone(), INCOMPLETE_TTL_MS.to_string().into()]);
-        let replies = self.store.run(vec![part.key.clone()], program.encode()).await?;
+        program.watch(key.clone(), Some(version));
+        commands.iter().for_each(|command| program.push(command));
+        let replies = self.store.run(vec![key.clone()], program.encode()).await?;
         let replies = replies.filter(|replies| !replies.is_empty());
-        let replies =
-            replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))?;
-        portable::length_after(head.of(), head.element_count(), &replies).map_err(|cause| invalid(&part.key, &cause))
+        replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))
     }
 }
 
@@ -178,6 +195,11 @@ fn collection_type(record: &v1::TypedRecord) -> Option<Type> {
 
 fn element(v1::CollectionElement { name, value, score }: v1::CollectionElement) -> Element {
     Element { name, value, score }
+}
+
+fn changed(key: &[u8]) -> Status {
+    let key = printable(key);
+    Status::failed_precondition(format!("the collection {key} was changed or has expired during its import"))
 }
 
 fn invalid(key: &[u8], cause: &str) -> Status {
