@@ -114,10 +114,12 @@ impl Facade {
     pub async fn metrics_text(self: &Arc<Self>) -> Result<String, FacadeError> {
         let (facade, storage) = (Arc::clone(self), self.storage_figures().await?);
         let text = tokio::task::spawn_blocking(move || {
-            let facts = facade.facts(&storage);
+            let shards = facade.cluster.as_deref().map(|cluster| shard_statuses(cluster, &[])).unwrap_or_default();
+            let facts = facade.facts(&storage, &shards);
             let budget = memory::divide(facts.load.memory_limit_bytes, facade.cluster.is_some());
             let features = Feature::SUPPORTED.iter().map(|feature| (feature.name(), facade.has_enabled(*feature)));
             let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
+            let text = text + &snapshot::render_single_copies(&shards)?;
             let client_writes = facade.client_writes(&facts.stats);
             let activity = snapshot::render_activity(&facade.metrics, client_writes, &storage.lsm)?;
             let activity = activity + &snapshot::render_fitness(facade.health.fitness())?;
@@ -161,6 +163,7 @@ impl Facade {
             node_id: cluster.map_or(0, |cluster| cluster.book.me().0),
             cluster_id: cluster.map(|cluster| cluster.id.clone()).unwrap_or_default(),
             state_damage: cluster.and_then(Cluster::state_damage).unwrap_or_default().to_owned(),
+            converts_replicas: cluster.is_some(),
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),
             shards: cluster.map(|cluster| shard_statuses(cluster, &tiers)).unwrap_or_default(),
             round_trips: cluster.map(|cluster| cluster.trips.all()).into_iter().flatten().map(round_trip).collect(),
@@ -190,10 +193,9 @@ impl Facade {
         health.reason().to_owned()
     }
 
-    fn facts(&self, storage: &StorageFigures) -> Facts {
-        let shards = self.cluster.as_deref().map(|cluster| shard_statuses(cluster, &[])).unwrap_or_default();
+    fn facts(&self, storage: &StorageFigures, shards: &[v1::ShardStatus]) -> Facts {
         Facts {
-            replicas: ReplicaFigures::of(&shards),
+            replicas: ReplicaFigures::of(shards),
             uptime: self.started.elapsed(),
             health: self.health.now(),
             stats: storage.stats.clone(),

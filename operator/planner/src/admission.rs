@@ -259,10 +259,8 @@ fn target_takes_it(view: &View<'_>, ledger: &Ledger, shard: &Shard, candidate: &
 /// Whether a new voter may replace the one on its node: only to promote a witness in a repair, and to undo that.
 fn may_convert(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> bool {
     match (&candidate.change, candidate.reason) {
-        (Change::AddReplica { role: Role::Data, .. }, Reason::NodeFailure) => true,
-        (Change::AddReplica { role: Role::Witness, .. }, Reason::Rebalance) => {
-            shard.has_promoted_witness(view.policies.of(&shard.pool).replication)
-        }
+        (Change::AddReplica { role: Role::Data, .. }, Reason::NodeFailure) => view.fleet.converts(),
+        (Change::AddReplica { role: Role::Witness, .. }, Reason::Rebalance) => view.has_promoted_witness(shard),
         _ => false,
     }
 }

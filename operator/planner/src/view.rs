@@ -123,6 +123,13 @@ impl<'a> View<'a> {
         replica.is_sound() && self.fleet.node(replica.node).is_some_and(|node| !node.is_silent())
     }
 
+    /// Whether a shard has a further data replica instead of its witness, which the nodes can demote.
+    pub fn has_promoted_witness(&self, shard: &Shard) -> bool {
+        let wanted = self.policies.of(&shard.pool).replication;
+        let lacks_witness = wanted.witness && shard.members(Role::Witness).next().is_none();
+        self.fleet.converts() && lacks_witness && shard.members(Role::Data).count() == wanted.voters() as usize
+    }
+
     /// A data replica of a shard whose node is silent.
     pub fn silent_data_replica<'s>(&self, shard: &'s Shard) -> Option<&'s Replica> {
         let is_silent = |replica: &&Replica| self.fleet.node(replica.node).is_some_and(|node| node.is_silent());

@@ -17,8 +17,6 @@ pub struct ReplicaFigures {
     pub failed: u64,
     /// That know of no data replica that leads.
     pub leaderless: u64,
-    /// Shards led here whose leader is their only working data replica.
-    pub single_copy: u64,
     /// Members of shards led here of which it is not known how far they are.
     pub unheard: u64,
     /// Entries that the member furthest behind lacks, of shards led here.
@@ -58,11 +56,15 @@ impl ReplicaFigures {
             let others = || shard.members.iter().filter(|member| member.replica != shard.replica);
             self.unheard += others().filter(|member| member.lag.is_none()).count() as u64;
             self.lag = others().filter_map(|member| member.lag).max().unwrap_or_default().max(self.lag);
-            self.single_copy += u64::from(!shard.witness && has_single_copy(shard));
             self.jobs += u64::from(shard.job.is_some());
             self.copy_left += shard.job.as_ref().map_or(0, |job| job.copy_bytes.saturating_sub(job.copied_bytes));
         }
     }
+}
+
+/// The number of shards that are led here and whose leader is their only working data replica.
+pub(super) fn single_copies(shards: &[ShardStatus]) -> usize {
+    shards.iter().filter(|shard| shard.leads && !shard.witness && has_single_copy(shard)).count()
 }
 
 /// Whether the leader of a replicated shard is its only working data replica.
@@ -104,7 +106,6 @@ mod tests {
 
     #[test]
     fn a_shard_has_a_single_copy_while_its_other_data_replicas_are_down_or_need_snapshots() {
-        let single_copies = |shards: &[ShardStatus]| ReplicaFigures::of(shards).single_copy;
         let led = || with_witness(shard(1, true, 1));
         assert_eq!(single_copies(&[led(), ShardStatus { unreachable: vec![3], ..led() }]), 0);
         let down = ShardStatus { unreachable: vec![2], ..led() };
@@ -129,7 +130,6 @@ mod tests {
             witnesses: 1,
             failed: 1,
             leaderless: 1,
-            single_copy: 0,
             unheard: 0,
             lag: 900,
             jobs: 1,

@@ -94,6 +94,13 @@ pub(crate) fn render_features<'a>(
     TextEncoder::new().encode_to_string(&out.families)
 }
 
+/// The number of shards with a single copy, in the same format.
+pub(crate) fn render_single_copies(shards: &[thermocline_proto::v1::ShardStatus]) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    out.set(&table::SHARDS_SINGLE_COPY, &[], super::replicas::single_copies(shards) as f64);
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
 /// Each cause of unfitness and whether the node has it, in the same format.
 pub(crate) fn render_fitness(fitness: &Fitness) -> Result<String, prometheus::Error> {
     let (mut out, causes) = (Families::default(), fitness.causes());
@@ -277,7 +284,6 @@ impl Families {
             witnesses,
             failed,
             leaderless,
-            single_copy,
             unheard,
             lag,
             jobs,
@@ -290,7 +296,6 @@ impl Families {
         let sums = [
             (&table::REPLICAS_FAILED, failed),
             (&table::REPLICAS_LEADERLESS, leaderless),
-            (&table::SHARDS_SINGLE_COPY, single_copy),
             (&table::REPLICAS_UNHEARD, unheard),
             (&table::REPLICA_LAG, lag),
             (&table::REPLICA_JOBS, jobs),

@@ -44,6 +44,8 @@ pub struct FleetState {
     cold_shards: Option<BTreeSet<ShardId>>,
     /// See [`Self::with_follower_read_shares`].
     follower_read_shares: BTreeMap<ShardId, f64>,
+    /// See [`Self::with_conversions`].
+    converts: bool,
 }
 
 /// A replica, by its place.
@@ -93,6 +95,7 @@ impl FleetState {
             operations,
             cold_shards: None,
             follower_read_shares: BTreeMap::new(),
+            converts: true,
         })
     }
 
@@ -129,6 +132,19 @@ impl FleetState {
     pub fn with_follower_read_shares(mut self, shares: BTreeMap<ShardId, f64>) -> Self {
         self.follower_read_shares = shares;
         self
+    }
+
+    /// The same, where the nodes can or cannot promote a witness and demote a data replica in place. By default they can.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_conversions(mut self, converts: bool) -> Self {
+        self.converts = converts;
+        self
+    }
+
+    /// See [`Self::with_conversions`].
+    pub(crate) const fn converts(&self) -> bool {
+        self.converts
     }
 
     /// See [`Self::with_follower_read_shares`].

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::{Epoch, LogId, Moment, NodeId, PoolName, ReplicaId, ShardId, TierRank, Zone, policy::Replication};
+use crate::{Epoch, LogId, Moment, NodeId, PoolName, ReplicaId, ShardId, TierRank, Zone};
 
 /// What applying a write costs a follower, as a share of what it costs the leader: it neither answers nor decides.
 const APPLY_SHARE: f64 = 0.5;
@@ -160,12 +160,6 @@ impl Shard {
     /// The members of a role.
     pub fn members(&self, role: Role) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(move |replica| replica.role == role)
-    }
-
-    /// Whether it has a further data replica instead of the witness that it should have.
-    pub(crate) fn has_promoted_witness(&self, wanted: Replication) -> bool {
-        let has_witness = self.members(Role::Witness).next().is_some();
-        wanted.witness && !has_witness && self.members(Role::Data).count() == wanted.voters() as usize
     }
 
     /// Requests a second.

@@ -110,3 +110,12 @@ fn a_manual_migration_replaces_no_voter() {
     let refusal = check_again(&manual, &state(parts), &auto(), NOW).unwrap_err();
     assert_eq!(refusal.kind(), RefusalKind::TwoMembers);
 }
+
+#[test]
+fn nodes_that_cannot_convert_are_asked_for_no_promotion_and_remove_a_surplus_replica() {
+    let planned = |parts| crate::plan(&state(parts).with_conversions(false), &auto(), NOW);
+    assert_refused(&planned(follower_down(60)), RefusalKind::NoTarget);
+    let mut parts = promoted();
+    parts.nodes[1].availability = Availability::Live;
+    assert_eq!(kinds(&planned(parts)), [ChangeKind::RemoveReplica]);
+}

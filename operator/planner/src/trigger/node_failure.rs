@@ -99,7 +99,7 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
     let superfluous = match role {
         Role::Learner => true,
         // A promoted witness only stands in: its node is to become the witness again.
-        Role::Data => shard.members(Role::Data).count() > wanted.data as usize && !shard.has_promoted_witness(wanted),
+        Role::Data => shard.members(Role::Data).count() > wanted.data as usize && !view.has_promoted_witness(shard),
         Role::Witness => !wanted.witness,
     };
     if superfluous {
@@ -109,7 +109,7 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
     let arrival = Arrival { shard, role, leaving: Some(from), exchange: false, cannot_wait: true };
     let change = match placement::choose(view, ledger, &arrival) {
         Ok(to) => Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange: None },
-        Err(no_target) if role == Role::Data => promotion(view, ledger, shard, no_target)?,
+        Err(no_target) if role == Role::Data && view.fleet.converts() => promotion(view, ledger, shard, no_target)?,
         Err(no_target) => return Err(no_target),
     };
     let effect = Effect { figure: Figure::Members, node: None, before: others as f64, after: others as f64 + 1.0 };

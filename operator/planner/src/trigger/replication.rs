@@ -24,7 +24,7 @@ pub(super) fn missing(view: &View<'_>, ledger: &mut Ledger) -> Findings {
     lacking.sort_by_key(|(shard, _)| (shard.replicas.len(), shard.id));
     let added = LazyCell::new(|| last_added(view));
     each(lacking, |(shard, role)| {
-        if has_promoted_witness(view, shard) {
+        if view.has_promoted_witness(shard) {
             demote(view, ledger, shard, added.get(&shard.id).copied())
         } else {
             add(view, ledger, shard, role)
@@ -62,7 +62,7 @@ pub(super) fn in_the_way<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a Re
     let is_lost = |place| matches!(node_failure::is_lost(view, place), Some(Ok(())));
     let must_go = |place: usize| view.fleet.nodes()[place].is_draining() || is_lost(place);
     let mut voters = shard.replicas.iter().filter(|replica| replica.votes());
-    let lacks_a_voter = lacks(view, shard).is_some() && !has_promoted_witness(view, shard);
+    let lacks_a_voter = lacks(view, shard).is_some() && !view.has_promoted_witness(shard);
     let needs_a_place = lacks_a_voter || voters.any(|voter| place(voter).is_some_and(must_go));
     let mut ready = view.staying[view.pool_of_shard(shard)].iter().copied().filter(|place| is_ready(*place));
     let is_free = ready.any(|place| shard.replica_on(view.fleet.nodes()[place].id).is_none());
@@ -82,7 +82,7 @@ pub(super) fn lacks(view: &View<'_>, shard: &Shard) -> Option<Role> {
 /// the leader.
 pub(super) fn has_too_many<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a Replica> {
     let wanted = view.policies.of(&shard.pool).replication;
-    if shard.has_promoted_witness(wanted) {
+    if view.has_promoted_witness(shard) {
         return None;
     }
     let role = if shard.members(Role::Data).count() > wanted.data as usize {
@@ -113,10 +113,6 @@ fn add(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, role: Role) -> Resul
     let effect = Effect { figure: Figure::Members, node: None, before, after: before + 1.0 };
     let change = Change::AddReplica { shard: shard.id, role, to };
     admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::Rebalance).with(effect))
-}
-
-fn has_promoted_witness(view: &View<'_>, shard: &Shard) -> bool {
-    shard.has_promoted_witness(view.policies.of(&shard.pool).replication)
 }
 
 /// For each shard, the node that a data replica was last added to.

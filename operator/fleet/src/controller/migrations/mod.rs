@@ -182,7 +182,11 @@ impl Scene<'_> {
     }
 
     fn state_of(&self, parts: FleetParts) -> Result<FleetState, FleetError> {
-        Ok(FleetState::new(parts)?.with_follower_read_shares(self.follower_read_shares.clone()))
+        // A new operator also runs nodes of earlier releases.
+        let mut running = self.known.values().filter(|heard| heard.is_fresh() && !heard.status.tiers.is_empty());
+        let converts = running.all(|heard| heard.status.converts_replicas);
+        let fleet = FleetState::new(parts)?.with_conversions(converts);
+        Ok(fleet.with_follower_read_shares(self.follower_read_shares.clone()))
     }
 
     /// A text of the planner with the names of the nodes instead of their numbers.
