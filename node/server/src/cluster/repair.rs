@@ -67,8 +67,9 @@ impl Cluster {
     pub(crate) fn intact_peer(&self, resident: &Resident<Engine>) -> Option<(ReplicaId, NodeId)> {
         let (replica, group) = (resident.replica(), resident.replica().group());
         let candidates = if group.leads() {
-            let mut followers = group.other_data_voters(group.replica);
-            followers.retain(|other| group.answered_within(SILENCE, *other));
+            // A follower that needs a snapshot could only get it from the damaged replica.
+            let (mut followers, behind) = (group.other_data_voters(group.replica), resident.needing_snapshots(&group));
+            followers.retain(|other| group.answered_within(SILENCE, *other) && !behind.contains(other));
             followers
         } else {
             group.living_leader(replica.heard_ago()).into_iter().collect()
