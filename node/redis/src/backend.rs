@@ -91,9 +91,9 @@ pub trait Host: Send + Sync {
     fn now_ms(&self) -> u64;
 
     /// The code to run for a program that the front end evaluates itself, and the time to run it at. A host that is unsure of the time
-    /// rewrites the program's deadlines.
-    fn timed(&self, code: Bytes) -> (Bytes, u64) {
-        (code, self.now_ms())
+    /// rewrites the program's deadlines, or refuses it.
+    fn timed(&self, code: Bytes) -> Pending<'_, (Bytes, u64)> {
+        Box::pin(std::future::ready(Ok((code, self.now_ms()))))
     }
 
     /// The values for `INFO` and `CONFIG GET`.

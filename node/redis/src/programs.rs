@@ -69,7 +69,7 @@ impl Frontend {
     /// One optimistic attempt. `None`, without effect, after a conflict.
     pub(crate) async fn attempt(&self, program: &Program) -> Result<Option<Replies>> {
         let mut view = self.read_heads(program.keys()).await?;
-        let (code, now_ms) = self.host.timed(program.encode());
+        let (code, now_ms) = self.host.timed(program.encode()).await?;
         let permit = self.blocking.acquire().await;
         let computed =
             tokio::task::spawn_blocking(move || (thermocline_structures::run(&code, now_ms, &mut view), view));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thermocline_redis::{Frontend, Host, HostStatus};
+use thermocline_redis::{Failure, Frontend, Host, HostStatus, Pending};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
@@ -56,13 +56,26 @@ impl Host for ThisNode {
         self.cluster.clock.time().estimate_ms()
     }
 
-    fn timed(&self, code: Bytes) -> (Bytes, u64) {
-        let time = self.cluster.clock.time();
-        // The shards' leaders check the resulting deadlines against their own clocks.
-        match deadlines::rules(time, 0) {
-            Some(rules) => (rules.apply(code), time.earliest_ms),
-            None => (code, time.earliest_ms),
-        }
+    fn timed(&self, code: Bytes) -> Pending<'_, (Bytes, u64)> {
+        Box::pin(async move {
+            let clock = &self.cluster.clock;
+            if !clock.has_time() && thermocline_structures::sets_expiry(&code) {
+                clock.await_time().await;
+                // A deadline from a clock that is behind would make the leaders delete the record.
+                if !clock.has_time() {
+                    return Err(Failure::Unavailable(
+                        "this node has not compared its clock with a peer's yet".to_owned(),
+                    ));
+                }
+            }
+            let time = clock.time();
+            // The shards' leaders check the resulting deadlines against their own clocks.
+            let code = match deadlines::rules(time, 0) {
+                Some(rules) => rules.apply(code),
+                None => code,
+            };
+            Ok((code, time.estimate_ms()))
+        })
     }
 
     fn status(&self) -> HostStatus {

@@ -76,7 +76,7 @@ impl Scrubber {
     }
 
     fn now_seconds(&self) -> u64 {
-        self.cluster.host.now_millis() / 1000
+        self.cluster.clock.time().estimate_ms() / 1000
     }
 
     /// Without a readable cursor, the scrub starts over.
