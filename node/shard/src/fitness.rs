@@ -24,10 +24,10 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 pub enum Cause {
     /// The device of a slower tier is full, so the node will run out of room.
     TierFull,
+    /// The node's wall clock disagrees with those of its peers. It then uses their time.
+    Clock,
     /// Stored data is corrupt.
     Damaged,
-    /// The node's wall clock disagrees with those of its peers.
-    Clock,
     /// A device that writes need is full.
     DiskFull,
     /// A device hangs or returns errors.
@@ -36,7 +36,7 @@ pub enum Cause {
 
 impl Cause {
     /// Every cause, the mildest first.
-    pub const ALL: &[Self] = &[Self::TierFull, Self::Damaged, Self::Clock, Self::DiskFull, Self::DiskFailed];
+    pub const ALL: &[Self] = &[Self::TierFull, Self::Clock, Self::Damaged, Self::DiskFull, Self::DiskFailed];
 
     /// Its name in metrics, in the status and between nodes.
     #[must_use]
@@ -235,9 +235,9 @@ mod tests {
         assert_eq!([ONE, TWO].map(|replica| fitness.of_local(replica)), [Some(Cause::Damaged), None]);
         fitness.report(Cause::Clock, "a year ahead");
         fitness.report(Cause::TierFull, "cold");
-        assert_eq!([ONE, TWO].map(|replica| fitness.of_local(replica)), [Some(Cause::Clock); 2]);
+        assert_eq!([ONE, TWO].map(|replica| fitness.of_local(replica)), [Some(Cause::Damaged), Some(Cause::Clock)]);
         let causes: Vec<_> = fitness.causes().into_iter().map(|(cause, _)| cause).collect();
-        assert_eq!(causes, [Cause::Clock, Cause::Damaged, Cause::TierFull]);
+        assert_eq!(causes, [Cause::Damaged, Cause::Clock, Cause::TierFull]);
         fitness.clear(Cause::Clock);
         assert_eq!([ONE, TWO].map(|replica| fitness.of_local(replica)), [Some(Cause::Damaged), Some(Cause::TierFull)]);
         fitness.clear(Cause::TierFull);
