@@ -14,7 +14,7 @@ CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
-.PHONY: help bootstrap run test test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
+.PHONY: help bootstrap run test test-faults test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
 	test-authority bench-authority test-edge test-redis test-valkey bench-edge \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
@@ -39,23 +39,31 @@ endif
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
 
+test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong clocks, with their time limits; needs an idle machine
+	@scripts/build
+	@scripts/nextest run --locked --workspace --test layers --run-ignored all -E \
+		'test(/^(last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)'
+
 test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build
 	@scripts/build
 	@$(CARGO) build --locked --workspace --bin histories
 	@for commit in $$(scripts/released --list); do released=$$(scripts/released $$commit); \
 		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
 		--profile long --test rolling --run-ignored only --no-capture; done
+	@released=$$(scripts/released aa60114) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
+		--test layers --run-ignored only credentials::upgrade
 
 test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (3 minutes)
 	@scripts/build
 	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
 
 AUTHORITY := --features thermocline-node/authority,thermocline-layers-tests/authority
+NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
 test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
 	@scripts/build $(AUTHORITY)
 	@scripts/nextest run --locked --workspace $(AUTHORITY) --lib --test layers --run-ignored all -E \
-		'package(=thermocline-authority) | binary(=layers) & test(/^(authority|archive|demo)::|^pools::authority/) - test(ordered_operations)'
+		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)'
 
 bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
 	@scripts/build --release $(AUTHORITY)

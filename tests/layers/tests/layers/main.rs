@@ -5,11 +5,11 @@
 mod archive;
 #[cfg(feature = "authority")]
 mod authority;
-mod damage;
-mod clocks;
-mod credentials;
 mod batch_get;
+mod clocks;
 mod contents;
+mod credentials;
+mod damage;
 #[cfg(feature = "authority")]
 mod demo;
 mod edge;
@@ -21,8 +21,8 @@ mod mobile;
 mod model;
 mod pools;
 mod redis_port;
-mod sick_disk;
 mod released;
+mod sick_disk;
 mod structures;
 mod transfer;
 mod watch;
