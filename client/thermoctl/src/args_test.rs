@@ -46,10 +46,12 @@ fn the_commands_are_those_that_scripts_rely_on() {
             "validate",
             "completion",
             "stats",
+            "scrub",
             "backup",
             "restore",
             "watch",
             "expire",
+            "clocks",
             "authority",
         ]
     );
