@@ -99,11 +99,11 @@ impl Inner {
             quarantined.extend(bad.iter().map(|block| (file.number, block.extent.offset)));
             damage.lost = ranges;
         }
-        let mut extents: Vec<Extent> = bad.iter().map(|block| block.extent).collect();
+        let mut blocks: Vec<_> = bad.iter().map(|block| (block.kind, block.extent)).collect();
         if bad.iter().any(|block| block.kind == BlockKind::Dictionary) {
-            extents.extend(findings.data.iter().map(|block| block.extent));
+            blocks.extend(findings.data.iter().map(|block| (BlockKind::Data, block.extent)));
         }
-        empty_blocks(&file.path, checksums, extents)?;
+        empty_blocks(&file.path, checksums, blocks)?;
         // The file is intact now, and any later compaction replaces it.
         if let Err(error) = self.rewrite(file) {
             tracing::debug!(error = chain(&error), "a file without its corrupt blocks was not rewritten");
@@ -208,19 +208,19 @@ fn lost_ranges(file: &KeyRange, data: &[DataBlock], bad: &[&BadBlock]) -> Vec<Ke
     ranges
 }
 
-fn empty_blocks(path: &Path, checksums: Checksums, mut extents: Vec<Extent>) -> Result<()> {
+pub(super) fn empty_blocks(path: &Path, checksums: Checksums, mut blocks: Vec<(BlockKind, Extent)>) -> Result<()> {
     let file = File::options().write(true).open(path).on("open", path)?;
     // The other link's store has no quarantine, and would lack the records in silence.
     if file.metadata().on("stat", path)?.nlink() > 1 {
         let reason = format!("a checkpoint has a hard link to {}; delete that checkpoint", path.display());
         return Err(EngineError::Invalid(reason));
     }
-    extents.sort_unstable_by_key(|extent| extent.offset);
-    extents.dedup();
+    blocks.sort_unstable_by_key(|(_, extent)| extent.offset);
+    blocks.dedup();
     // Neighbours are written together: a partial write of a bad sector would have to read it first.
-    for run in extents.chunk_by(|before, after| before.end() == after.offset) {
-        let blocks: Vec<u8> = run.iter().flat_map(|extent| checksums.empty_block(*extent)).collect();
-        file.write_all_at(&blocks, run[0].offset).on("overwrite the corrupt blocks of", path)?;
+    for run in blocks.chunk_by(|(_, before), (_, after)| before.end() == after.offset) {
+        let bytes: Vec<u8> = run.iter().flat_map(|(kind, extent)| checksums.empty_block(*kind, *extent)).collect();
+        file.write_all_at(&bytes, run[0].1.offset).on("overwrite the corrupt blocks of", path)?;
     }
     file.sync_data().on("sync", path)
 }

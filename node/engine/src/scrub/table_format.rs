@@ -51,12 +51,35 @@ impl Checksums {
         block.split_last_chunk().is_some_and(|(bytes, stored)| self.of(offset, bytes) == u32::from_le_bytes(*stored))
     }
 
-    /// An intact block that has no entries: it is uncompressed, and has no restart offsets.
-    pub(super) fn empty_block(self, extent: Extent) -> Vec<u8> {
-        let mut block = vec![0; extent.length - size_of::<u32>()];
+    /// An intact, uncompressed block that has no entries.
+    pub(super) fn empty_block(self, kind: BlockKind, extent: Extent) -> Vec<u8> {
+        let length = extent.length - TRAILER_BYTES;
+        let mut block = if kind == BlockKind::Data { empty_data(length) } else { Vec::new() };
+        block.resize(length + 1, 0);
         block.extend(self.of(extent.offset, &block).to_le_bytes());
         block
     }
+}
+
+/// The content of a data block without entries. It needs one restart offset: RocksDB crashes on a point read of a block with none.
+fn empty_data(length: usize) -> Vec<u8> {
+    const WORD: usize = size_of::<u32>();
+    const HAS_HASH_INDEX: u32 = 1 << 31;
+    const HAS_VALUE_SECTION: u32 = 1 << 28;
+    const COLLISION: u8 = 254;
+    let mut content = vec![0; WORD];
+    if let Ok(indexed) = u16::try_from(length.saturating_sub(WORD)) {
+        // A hash index fills the block.
+        let buckets = indexed.saturating_sub(6);
+        content.resize(WORD + usize::from(buckets), COLLISION);
+        content.extend(buckets.to_le_bytes());
+        content.extend((HAS_HASH_INDEX | 1).to_le_bytes());
+    } else {
+        // Too long for that, so a value section fills it. Compactions pass such a block, but a seek into it reports corruption.
+        content.resize(length - WORD, 0);
+        content.extend((HAS_VALUE_SECTION | 1).to_le_bytes());
+    }
+    content
 }
 
 /// The end of a file.

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::repair::empty_blocks;
+use super::table_format::BlockKind;
 use super::verify::verify;
 use super::{FileDamage, SstFile};
 use crate::{
@@ -223,4 +225,30 @@ fn a_truncated_file_is_beyond_repair() {
     File::options().write(true).open(&file.path).unwrap().set_len(file.bytes / 2).unwrap();
     let damage = scrub(&engine, &file).unwrap();
     assert!(damage.is_beyond_repair && damage.remains.is_some(), "{damage:?}");
+}
+
+#[test]
+fn an_emptied_block_is_safe_to_read_before_its_file_is_rewritten() {
+    for (keys, value_bytes) in [(300, 500), (5, 100_000)] {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        engine.set_tier_profile_with("hot", Profile::for_medium(Medium::Nvme), &Codecs::new(Codec::None)).unwrap();
+        for number in 0..keys {
+            engine.put(&key(number), &vec![7; value_bytes], Durability::Wal).unwrap();
+        }
+        engine.flush().unwrap();
+        let file = newest_file(&engine, 0);
+        let findings = verify(&file.path, file.bytes, &mut |_| true).unwrap();
+        empty_blocks(&file.path, findings.checksums.unwrap(), vec![(BlockKind::Data, findings.data[2].extent)])
+            .unwrap();
+        drop(engine);
+
+        let engine = open(directory.path());
+        let reads: Vec<_> = (0..keys).map(|number| engine.get(&key(number))).collect();
+        let found = reads.iter().flatten().flatten().count();
+        assert!(found > keys / 2 && found < keys, "{found} of {keys}");
+        assert!(value_bytes > 1 << 16 || reads.iter().all(Result::is_ok));
+        demote(&engine);
+        assert_eq!((0..keys).filter_map(|number| engine.get(&key(number)).unwrap()).count(), found);
+    }
 }
