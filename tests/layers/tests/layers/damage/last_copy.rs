@@ -7,8 +7,8 @@ use thermocline_proto::v1::{self, kv_client::KvClient};
 use tonic::Code;
 
 use super::{
-    KEYS, VALUE_BYTES, append, await_healing, check_all, fill, flip, get, key, move_to, plain_client, scrub, value,
-    write_if_exists,
+    KEYS, VALUE_BYTES, append, await_healing, check_all, fill, fill_both, flip, get, key, move_to, plain_client, scrub,
+    value, write_if_exists,
 };
 
 /// Waits until a key is reported as lost with its range, and returns the lost keys near it. All others must be right.
@@ -82,7 +82,7 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> Result<()> {
     let cluster = Cluster::start(Spec::default())?;
-    fill(&cluster.client().await?).await?;
+    fill_both(&cluster).await?;
     move_to(&cluster, "warm")?;
     let shard = cluster.shard_of("key/")?;
     let (mut plain, follower) = (plain_client(&cluster, &shard.leader)?, cluster.pid(shard.follower()?)?);

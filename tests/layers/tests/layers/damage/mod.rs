@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::TryStreamExt;
-use layers::{Cluster, until};
+use layers::{Cluster, eventually, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
@@ -38,6 +38,18 @@ async fn fill(client: &Client) -> Result<()> {
         client.write(batch).await?;
     }
     Ok(())
+}
+
+/// Also waits for the follower to apply the writes, so that a tier move finds them there.
+async fn fill_both(cluster: &Cluster) -> Result<()> {
+    fill(&cluster.client().await?).await?;
+    let mut follower = plain_client(cluster, cluster.shard_of("key/")?.follower()?)?;
+    eventually("the follower has applied all writes", async || {
+        let read = v1::ReadOptions { consistency: v1::Consistency::Follower.into(), ..Default::default() };
+        let request = v1::GetRequest { key: key(KEYS - 1).into(), read: Some(read), ..Default::default() };
+        follower.get(request).await?.into_inner().record.map(drop).context("no record")
+    })
+    .await
 }
 
 fn move_to(cluster: &Cluster, tier: &str) -> Result<()> {

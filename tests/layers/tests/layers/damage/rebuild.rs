@@ -7,8 +7,8 @@ use thermocline_client::Consistency;
 use thermocline_proto::v1;
 
 use super::{
-    KEYS, VALUE_BYTES, append, await_healing, check_all, fill, flip, get, key, move_to, plain_client, scrub, value,
-    write_if_exists,
+    KEYS, VALUE_BYTES, append, await_healing, check_all, fill_both, flip, get, key, move_to, plain_client, scrub,
+    value, write_if_exists,
 };
 
 fn rebuilds(cluster: &Cluster) -> Result<f64> {
@@ -22,7 +22,7 @@ fn leader(cluster: &Cluster, number: usize) -> Result<String> {
 /// Two shards, whose keys share the files of a tier.
 async fn filled(spec: Spec, tier: &str) -> Result<Cluster> {
     let cluster = Cluster::start(spec)?;
-    fill(&cluster.client().await?).await?;
+    fill_both(&cluster).await?;
     move_to(&cluster, tier)?;
     cluster.split(&key(200))?;
     Ok(cluster)
@@ -116,15 +116,9 @@ async fn writes_whose_apply_reads_a_corrupt_block_get_the_right_answers_and_no_r
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scrub_finds_and_repairs_blocks_that_nobody_reads() -> Result<()> {
     let cluster = Cluster::start(Spec::default())?;
-    fill(&cluster.client().await?).await?;
+    fill_both(&cluster).await?;
     let follower = cluster.shard_of("key/")?.follower()?.to_owned();
     // Recovery flushes the WAL to a level 0 file of the fastest tier.
-    until("the follower has applied all writes", || {
-        let request = v1::ReadOptions { consistency: v1::Consistency::Follower.into(), ..Default::default() };
-        let request = v1::GetRequest { key: key(KEYS - 1).into(), read: Some(request), ..Default::default() };
-        let mut client = plain_client(&cluster, &follower)?;
-        Ok(tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(client.get(request)))?)
-    })?;
     cluster.kill(&follower)?;
     let files = flip(&cluster, &follower, "hot", 500)?;
     until("the background scrub has had the replica rebuilt", || {
