@@ -9,7 +9,7 @@ use thermocline_simulation_tests::Flaw;
 /// Simulated seconds during which things go wrong.
 const SECONDS: u64 = 25;
 /// The fixed seeds. Three of them run at least, or as many as `SIMULATION_FIXED_SEEDS` says.
-const FIXED: [u64; 10] = [4, 5, 19, 2, 6, 7, 9, 10, 20, 26];
+const FIXED: [u64; 10] = [57, 34, 41, 19, 43, 40, 58, 42, 33, 6];
 
 /// What a run printed.
 struct Run {

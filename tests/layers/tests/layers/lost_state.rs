@@ -157,7 +157,6 @@ fn a_leader_with_a_flipped_byte_in_its_raft_log_is_replaced() -> Result<()> {
 }
 
 #[test]
-#[ignore = "waits for nodeLostAfter: make test-faults"]
 fn a_fast_disk_that_is_mounted_late_is_waited_for_and_one_that_stays_empty_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
     let (node, aside) = (scene.leader()?, scene.cluster.directory().join("unmounted"));
