@@ -278,22 +278,52 @@ spec:
                   mode:
                     default: Generated
                     description: |-
-                      Source of the certificate. With `Generated`, the operator runs a CA and renews the certificate. With `Secret`, it comes from
-                      `secretName`.
+                      Source of the certificates. With `Generated`, the operator runs a CA and renews a certificate for each role. With `Secret`, they
+                      come from `roleSecrets` or `secretName`.
                     enum:
                     - Generated
                     - Secret
                     type: string
+                  roleSecrets:
+                    description: |-
+                      A Secret for each role, in place of `secretName` and with the same requirements. Each certificate also needs the DNS name
+                      `ROLE.role.CLUSTER.NAMESPACE.svc` (in a local cluster, `ROLE.role.localhost`), and its own key.
+                    properties:
+                      active:
+                        description: Secret of the Active nodes.
+                        pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                        type: string
+                      edge:
+                        description: Secret of the edges.
+                        pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                        type: string
+                      operator:
+                        description: Secret of the operator.
+                        pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                        type: string
+                      validator:
+                        description: Secret of the validators.
+                        pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
+                        type: string
+                    required:
+                    - active
+                    - edge
+                    - operator
+                    - validator
+                    type: object
                   secretName:
                     description: |-
                       Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. The certificate needs the DNS name
-                      `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication.
+                      `CLUSTER.NAMESPACE.svc` (in a local cluster, `localhost`), and must allow server and client authentication. All roles share
+                      it, so prefer `roleSecrets`.
                     pattern: ^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: secretName is required with mode Secret, and not allowed with mode Generated
-                  rule: (self.mode == 'Secret') == has(self.secretName)
+                - message: roleSecrets or secretName is required with mode Secret, and not allowed with mode Generated
+                  rule: (self.mode == 'Secret') == (has(self.secretName) || has(self.roleSecrets))
+                - message: secretName and roleSecrets cannot be combined
+                  rule: '!(has(self.secretName) && has(self.roleSecrets))'
                 - message: extraNames and certificateLifetime apply only to mode Generated
                   rule: self.mode == 'Generated' || !(has(self.extraNames) || has(self.certificateLifetime))
               version:
@@ -313,7 +343,7 @@ spec:
                 description: Unique ID of the cluster, stored with its data. A later cluster of the same name has a different ID.
                 type: string
               conditions:
-                description: 'Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted and Authenticated.'
+                description: 'Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted, Authenticated and RolesSeparated.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

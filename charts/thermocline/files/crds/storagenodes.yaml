@@ -112,6 +112,34 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              health:
+                description: Health of the node. Absent while the node does not respond.
+                properties:
+                  message:
+                    description: Why the node does not serve fully.
+                    type: string
+                  state:
+                    description: One of Serving, ReadOnly, NotServing and Draining.
+                    type: string
+                  unfit:
+                    description: Causes for which the node gives leadership to healthier replicas, the worst first.
+                    items:
+                      description: A cause for which the node should not lead.
+                      properties:
+                        cause:
+                          description: One of disk_failed, disk_full, clock, damaged and tier_full.
+                          type: string
+                        message:
+                          description: The device, clock or replica, and what is wrong with it.
+                          type: string
+                      required:
+                      - cause
+                      - message
+                      type: object
+                    type: array
+                required:
+                - state
+                type: object
               httpAddress:
                 description: Endpoint (`address:port`) of the node's metrics and health checks.
                 type: string
