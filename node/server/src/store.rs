@@ -103,6 +103,22 @@ impl Store {
         Ok(records)
     }
 
+    /// The first keys of ranges that cover all keys, each within one shard. The leaders confirm that, whereas the shard index lags.
+    pub(crate) async fn shard_starts(&self) -> Result<Vec<Bytes>, Status> {
+        let (mut starts, mut ranges) = (Vec::new(), vec![user_range(b"", b"")?]);
+        while let Some(range) = ranges.pop() {
+            let page = wire::ReadPage { span: Some(span_of(&range)), reverse: false, limit: 1, keys_only: true };
+            match self.plane.call(&Call::Scan(page)).await {
+                Ok(Outcome::Page(_)) => starts.push(Bytes::copy_from_slice(range.start())),
+                Err(Failure::SpansShards(boundary)) => {
+                    ranges.extend([range.from_key(&boundary), range.until_key(&boundary)]);
+                }
+                other => return Err(failure_of(other)),
+            }
+        }
+        Ok(starts)
+    }
+
     /// Applies all changes if all conditions hold, whichever shards the keys are in.
     pub(crate) async fn write(
         &self,
