@@ -1,0 +1,8 @@
+# expect: spec.tls.roleSecrets.active
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: demo
+spec:
+  version: 0.1.0
+  tls: {mode: Secret, roleSecrets: {operator: operator, active: ../tls, edge: edge, validator: validator}}
