@@ -117,5 +117,8 @@ fn nodes_that_cannot_convert_are_asked_for_no_promotion_and_remove_a_surplus_rep
     assert_refused(&planned(follower_down(60)), RefusalKind::NoTarget);
     let mut parts = promoted();
     parts.nodes[1].availability = Availability::Live;
-    assert_eq!(kinds(&planned(parts)), [ChangeKind::RemoveReplica]);
+    // Such nodes have three data replicas from an earlier spec, not from a recent move that would delay the removal.
+    parts.shards[0].times = follower_down(60).shards.remove(0).times;
+    let plan = planned(parts);
+    assert_eq!(kinds(&plan), [ChangeKind::RemoveReplica], "{:?}", plan.refusals);
 }
