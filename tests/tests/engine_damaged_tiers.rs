@@ -123,7 +123,12 @@ fn the_fastest_tier(devices: &Devices) -> Result<()> {
     let mut sequence = until_damage_is_met(&engine, &file);
     // A read that fails is no failed write: the store goes on.
     assert_eq!(engine.health(), Health::Serving);
-    assert!(engine.stats().corrupt_compactions > 0);
+    // RocksDB reports the background error after the compaction's end, in another callback.
+    let start = Instant::now();
+    while engine.stats().corrupt_compactions == 0 {
+        assert!(start.elapsed() < LIMIT, "the compaction was not counted");
+        std::thread::sleep(Duration::from_millis(10));
+    }
     check(&engine, "hot", sequence);
 
     // Until level 0 is full: then writes are refused, by name.
