@@ -63,7 +63,7 @@ fn line(
     collection: Option<CollectionView>,
     with_value: bool,
 ) -> Result<String, CommandError> {
-    let view = View { record: record_view(record, with_value && collection.is_none(), true), collection };
+    let view = View { record: record_view(record, with_value, true), collection };
     match format {
         Format::Json => {
             serde_json::to_string(&view).map(|text| text + "\n").map_err(|error| CommandError::Encode(error.into()))
