@@ -1,4 +1,4 @@
-//! The versions of a restored cluster. They must exceed those that the source gave out after the backup, which nobody has recorded.
+//! The versions of a restored cluster. They must exceed those that the source gave out after the backup, which are not recorded.
 //!
 //! The floor therefore follows the clock, at a rate that no shard sustains. That also orders any two restores, whichever backups they
 //! use.

@@ -2,7 +2,7 @@
 //!
 //! An entry whose apply cannot read a record must not be decided without it: another replica would decide it differently. The state
 //! machine therefore *halts* before that entry. The replica keeps voting and storing entries, and serves nothing until it installs a
-//! snapshot or is reopened. Only a shard's only data replica, which nobody can contradict, refuses the write and goes on.
+//! snapshot or is reopened. Only a shard's only data replica, which cannot diverge from another, refuses the write and goes on.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const KEPT_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct Damage {
     is_halted: AtomicBool,
-    /// The latest failed read that nobody has taken.
+    /// The latest failed read that has not been taken.
     failure: Mutex<Option<String>>,
     commit_holds: AtomicUsize,
     screens_writes: AtomicBool,

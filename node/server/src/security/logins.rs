@@ -49,7 +49,7 @@ impl ConnectionLogins {
     }
 }
 
-/// A source address and the fingerprint of a login. With the address, nobody can probe which passwords others have tried.
+/// A source address and the fingerprint of a login. With the address, a client cannot probe which passwords others have tried.
 type AttemptId = (Option<IpAddr>, Vec<u8>);
 
 /// A login, and the hash that it must match.

@@ -39,7 +39,7 @@ impl DeepQueue {
         self.is_draining
     }
 
-    /// Forgets the window, while nobody needs the answer.
+    /// Forgets the window while the answer is not needed.
     pub(crate) const fn reset(&mut self) {
         (self.window, self.is_draining) = (None, false);
     }

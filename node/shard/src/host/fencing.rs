@@ -7,7 +7,7 @@ use crate::machine::{RESIDENT, ShardStore};
 use crate::{Consensus, ReplicaId};
 
 impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
-    /// Notes that the leader of a replica here found its log reverted. Whoever runs the host must then stop it for good.
+    /// Notes that the leader of a replica here found its log reverted. The host's owner must then stop it permanently.
     #[doc(hidden)]
     pub fn fence(&self, replica: ReplicaId) {
         if self.resident(replica).is_some() {

@@ -1,4 +1,4 @@
-//! Keeps requests from waiting on a node whose disk is full or has failed. A refusal here had no effect, so the request is routed anew.
+//! Keeps requests from waiting on a node whose disk is full or has failed. A refusal here had no effect, so the request is rerouted.
 
 use std::time::Duration;
 
