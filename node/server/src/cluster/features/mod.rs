@@ -26,11 +26,14 @@ pub enum Feature {
     Operations,
     /// The log command that sets a shard's clock back.
     ClockReset,
+    /// Leaders replicate the effects of commands, and one call to a peer may read several shards.
+    RequestCore,
 }
 
 impl Feature {
     /// The features that this build supports.
-    pub const SUPPORTED: &[Self] = &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset];
+    pub const SUPPORTED: &[Self] =
+        &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset, Self::RequestCore];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
@@ -40,6 +43,7 @@ impl Feature {
             Self::Restore => "restore",
             Self::Operations => "operations",
             Self::ClockReset => "clock-reset",
+            Self::RequestCore => "request-core",
         }
     }
 }
