@@ -119,6 +119,12 @@ pub trait Replica: Send + Sync + 'static {
     /// When another replica leads, or this one has stopped.
     fn read_barrier(&self) -> impl Future<Output = Result<(), ProposeError>> + Send;
 
+    /// Whether [`read_barrier`](Self::read_barrier) holds now, without a message or a wait. By default it never does.
+    #[doc(hidden)]
+    fn try_read_barrier(&self) -> bool {
+        false
+    }
+
     /// As [`read_barrier`](Self::read_barrier), of a replica that need not lead. Returns the moment before which nothing is missing.
     ///
     /// # Errors

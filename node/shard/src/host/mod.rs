@@ -17,6 +17,7 @@ mod merging;
 mod missing;
 mod news;
 mod proposer;
+mod reading;
 mod removal;
 mod residence;
 mod resident;
@@ -25,11 +26,11 @@ mod steps;
 mod sweeping;
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use thermocline_engine::{EngineError, KeyRange};
@@ -40,7 +41,8 @@ pub use fencing::has_replicas;
 pub use log_bounds::{Follower, LogBounds, LogDecision, LogFacts, decide};
 pub use merging::{FrozenShard, MergeRefusal, MergeSide, Merging, MergingError, may_merge};
 pub use proposer::{Proposer, Told, Waiter, WriteError};
-pub use resident::{Consistency, ReadError, Reading, Resident};
+pub use reading::{Consistency, ReadError, Reading};
+pub use resident::Resident;
 pub use steps::{Progress, Step, next_step};
 pub use sweeping::{Index, Indexed};
 
@@ -139,6 +141,7 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     news: NewsSender,
     fenced: OnceLock<ReplicaId>,
     residents: RwLock<Residents<S, C::Replica>>,
+    by_start: ArcSwap<ByStart<S, C::Replica>>,
     /// One at a time creates, starts or removes.
     changing: tokio::sync::Mutex<()>,
     /// Bytes that the logs of all replicas may take together.
@@ -146,10 +149,11 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     upkeep: Upkeep,
 }
 
+/// The replicas that know their range, sorted by its first key. Of two replicas of a shard, it has the one with data.
+type ByStart<S, R> = Vec<(Bytes, Arc<Resident<S, R>>)>;
+
 struct Residents<S: ShardStore, R: Replica> {
     by_id: BTreeMap<ReplicaId, Arc<Resident<S, R>>>,
-    /// By the first key of the shard, for those that know where they are; the one with data, where there are two.
-    by_start: BTreeMap<Bytes, Arc<Resident<S, R>>>,
     /// That did not start, or stopped by themselves.
     failed: BTreeMap<ReplicaId, (Residence, String)>,
 }
@@ -171,12 +175,13 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// When what the node knows of its replicas cannot be read.
     pub async fn open(place: HostPlace<S>, consensus: C) -> Result<Arc<Self>, HostError> {
         let (news, heard) = mpsc::unbounded_channel();
-        let residents = Residents { by_id: BTreeMap::new(), by_start: BTreeMap::new(), failed: BTreeMap::new() };
+        let residents = Residents { by_id: BTreeMap::new(), failed: BTreeMap::new() };
         let changing = tokio::sync::Mutex::new(());
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
-        let log_room = AtomicU64::new(u64::MAX);
+        let (by_start, log_room) = (ArcSwap::default(), AtomicU64::new(u64::MAX));
         let (fitness, fenced) = (consensus.fitness(), OnceLock::new());
-        let host = Arc::new(Self { place, consensus, fitness, news, fenced, residents, changing, log_room, upkeep });
+        let host =
+            Arc::new(Self { place, consensus, fitness, news, fenced, residents, by_start, changing, log_room, upkeep });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
         host.place.store.sync()?;
@@ -258,9 +263,10 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
 
     /// The replica here of the shard that owns a key; a witness knows at least who leads.
     pub fn owner(&self, key: &[u8]) -> Option<Arc<Resident<S, C::Replica>>> {
-        let residents = self.residents.read();
-        let (_, found) = residents.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let owns = found.view().descriptor.as_ref().is_some_and(|descriptor| descriptor.range.contains(key));
+        let by_start = self.by_start.load();
+        let (_, found) = by_start.get(by_start.partition_point(|(start, _)| start[..] <= *key).checked_sub(1)?)?;
+        let view = found.replica().view().borrow();
+        let owns = view.descriptor.as_ref().is_some_and(|descriptor| descriptor.range.contains(key));
         owns.then(|| Arc::clone(found))
     }
 

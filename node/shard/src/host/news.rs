@@ -65,7 +65,8 @@ fn without_absorbed<S: ShardStore, R: Replica>(
 impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// Finds replicas by where their shards are now.
     pub(super) fn index(&self) {
-        let mut residents = self.residents.write();
+        // Exclusive, so that an older table never replaces a newer one.
+        let residents = self.residents.upgradable_read();
         let by_start = |role: Role| {
             let of_role = residents.by_id.values().filter(move |resident| resident.replica().role() == role);
             of_role.filter_map(|resident| {
@@ -75,7 +76,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         };
         // The later of two with the same key stays.
         let by_start: BTreeMap<_, _> = by_start(Role::Witness).chain(by_start(Role::Data)).collect();
-        residents.by_start = without_absorbed(by_start);
+        self.by_start.store(Arc::new(without_absorbed(by_start).into_iter().collect()));
     }
 
     /// Removes the replicas that the log of their neighbour has leave.

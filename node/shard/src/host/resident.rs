@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1::ClockReset;
 use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
@@ -17,11 +16,11 @@ use crate::command::{Load, Write};
 use crate::ledger::Ledger;
 use crate::machine::{Answer, Applied, ShardStore, clock_reset};
 use crate::operation::{Obstacle, Operation, Outcome, blocked};
-use crate::raft::{GroupView, ProposeError, RaftReplica, ReadIndexError, ShardView};
+use crate::raft::{GroupView, ProposeError, RaftReplica, ShardView};
 use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
 
 /// A read or an operation waits this long for a transaction's locks. Its caller then retries.
-const LOCK_WAIT: Duration = Duration::from_secs(1);
+pub(super) const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A replica on this node; by Raft, where nothing else is said.
 pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
@@ -36,73 +35,6 @@ pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
     outrun: Mutex<BTreeSet<ReplicaId>>,
     /// Holds nothing: by its store a replica is named that agrees by Raft.
     store: PhantomData<fn() -> S>,
-}
-
-/// Which replicas may answer a read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Consistency {
-    /// The one that leads: with everything that was acknowledged before the request.
-    #[default]
-    Leader,
-    /// Any that has data: with the same.
-    Follower,
-    /// Any that has data: with everything that was acknowledged so long before the request.
-    Stale(Duration),
-}
-
-/// Why a replica does not answer a read.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// Another replica leads.
-    #[error("{replica} is not the leader")]
-    NotLeader {
-        /// Who was asked.
-        replica: ReplicaId,
-        /// Who leads, as far as is known.
-        leader: Option<ReplicaId>,
-    },
-    /// The shard no longer has all of the keys.
-    #[error("{shard} does not contain all of the keys")]
-    OutOfRange {
-        /// Which.
-        shard: ShardId,
-    },
-    /// The shard is about to become a part of its neighbour, or a transaction holds the keys: it is to be asked again in a moment.
-    #[error("{shard} is being merged into its neighbour, or a transaction has locked the keys")]
-    Frozen {
-        /// Which.
-        shard: ShardId,
-    },
-    /// The replica's state was replaced, or went, meanwhile.
-    #[error("the state of {replica} is being replaced, or was replaced during the read")]
-    Replaced {
-        /// Which.
-        replica: ReplicaId,
-    },
-    /// The replica does not lead, and does not know how old its state is.
-    #[error("{replica} cannot confirm that its state is recent enough")]
-    Unproven {
-        /// Which.
-        replica: ReplicaId,
-        /// Why.
-        source: ReadIndexError,
-    },
-    /// The replica has stopped.
-    #[error("{replica} has stopped")]
-    Stopped {
-        /// Which.
-        replica: ReplicaId,
-    },
-}
-
-/// A read that may be made now. What it found holds only if [`confirm`](Self::confirm) says so afterwards.
-pub struct Reading<S: ShardStore, R: Replica = RaftReplica<S>> {
-    resident: Arc<Resident<S, R>>,
-    /// The state that is read.
-    state: u64,
-    /// Of a read that may be stale: nothing is missing that was acknowledged before.
-    whole_at: Option<Duration>,
-    clock_ms: u64,
 }
 
 impl<S: ShardStore, R: Replica> Resident<S, R> {
@@ -180,50 +112,6 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         proposer.execute(operation).await
     }
 
-    /// Waits until a read of this node's store shows what `consistency` asks for.
-    ///
-    /// # Errors
-    /// When this replica may not answer, does not know that it is new enough, or the shard does not have all of `range`.
-    pub async fn begin_read(
-        self: &Arc<Self>,
-        range: &KeyRange,
-        consistency: Consistency,
-    ) -> Result<Reading<S, R>, ReadError> {
-        let replica = self.replica.id();
-        let state = self.replica.replaced().whole().ok_or(ReadError::Replaced { replica })?;
-        // A witness that leads for a moment has nothing to read.
-        if self.replica.role() == Role::Witness {
-            return Err(ReadError::NotLeader { replica, leader: self.other_leader() });
-        }
-        let unproven = |source| ReadError::Unproven { replica, source };
-        let whole_at = match consistency {
-            Consistency::Leader => {
-                self.replica.read_barrier().await.map_err(|error| match error {
-                    ProposeError::NotLeader { leader, .. } => ReadError::NotLeader { replica, leader },
-                    _ => ReadError::Stopped { replica },
-                })?;
-                None
-            }
-            Consistency::Follower => {
-                self.replica.follower_barrier().await.map_err(unproven)?;
-                None
-            }
-            Consistency::Stale(most) => Some(self.replica.fresh_within(most).await.map_err(unproven)?),
-        };
-        let clock_ms = self.ledger.readable(range, LOCK_WAIT).await;
-        // After the barrier: a split that came before it is in the view, and one that came after leaves what was read as new
-        // as it has to be.
-        let view = self.view();
-        if !view.descriptor.as_ref().is_some_and(|descriptor| descriptor.range.covers(range)) {
-            return Err(ReadError::OutOfRange { shard: self.shard });
-        }
-        // Its neighbour may have absorbed it, and taken writes since, of which this replica's node has not heard.
-        let Some(clock_ms) = clock_ms.filter(|_| view.jobs.frozen().is_none()) else {
-            return Err(ReadError::Frozen { shard: self.shard });
-        };
-        Ok(Reading { resident: Arc::clone(self), state, whole_at, clock_ms })
-    }
-
     /// Has no more written than so many bytes a second; `None`: as many as come.
     pub(super) fn slow_down(&self, rate: Option<u64>) {
         self.rate.send_if_modified(|now| std::mem::replace(now, rate) != rate);
@@ -251,7 +139,7 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         members
     }
 
-    fn other_leader(&self) -> Option<ReplicaId> {
+    pub(super) fn other_leader(&self) -> Option<ReplicaId> {
         self.replica.group().leader.filter(|leader| *leader != self.replica.id())
     }
 }
@@ -282,30 +170,5 @@ impl<S: ShardStore> Resident<S> {
     #[doc(hidden)]
     pub async fn reset_clock(&self, epoch: Epoch, from_ms: u64, to_ms: u64) -> Result<Applied, ProposeError> {
         self.replica.propose_encoded(clock_reset::encode(ClockReset { epoch: epoch.0, from_ms, to_ms })).await
-    }
-}
-
-impl<S: ShardStore, R: Replica> Reading<S, R> {
-    /// Whether what was read since holds.
-    ///
-    /// # Errors
-    /// When the replica's state was replaced or wiped meanwhile, or its clock was reset.
-    pub fn confirm(&self) -> Result<(), ReadError> {
-        let replica = &self.resident.replica;
-        // After a reset, the clock of this read would hide live records.
-        if replica.replaced().whole() == Some(self.state) && self.resident.ledger.clock_ms() >= self.clock_ms {
-            return Ok(());
-        }
-        Err(ReadError::Replaced { replica: replica.id() })
-    }
-
-    /// The shard's clock before the read. A record that had expired by then is gone for every later reader too.
-    pub const fn clock_ms(&self) -> u64 {
-        self.clock_ms
-    }
-
-    /// How old what was read is by now, at most; `None` where it has everything that was acknowledged before the request.
-    pub fn staleness(&self) -> Option<Duration> {
-        self.whole_at.map(|whole_at| self.resident.replica.since(whole_at))
     }
 }

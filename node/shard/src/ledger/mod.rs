@@ -105,6 +105,28 @@ impl Ledger {
         owned.as_ref().is_none_or(|owned| owned.covers(range)).then_some(state.header.clock_ms)
     }
 
+    /// As [`readable`](Self::readable), for single keys.
+    pub(crate) async fn keys_readable(&self, keys: &[Bytes], timeout: Duration) -> Option<u64> {
+        fn versions(state: &LedgerState, keys: &[Bytes]) -> impl Iterator<Item = u64> {
+            keys.iter().filter_map(|key| state.lock_of(key)).map(|lock| lock.version)
+        }
+        let newest = versions(&self.published.read().0, keys).max();
+        if let Some(newest) = newest {
+            let is_finished = |state: &LedgerState| versions(state, keys).all(|one| one > newest);
+            Box::pin(tokio::time::timeout(timeout, self.wait_until(is_finished))).await.ok()?;
+        }
+        let (state, owned) = &*self.published.read();
+        owned.as_ref().is_none_or(|owned| keys.iter().all(|key| owned.contains(key))).then_some(state.header.clock_ms)
+    }
+
+    /// The clock, if the shard has all of these keys and none is locked.
+    pub(crate) fn keys_readable_now<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> Option<u64> {
+        let (state, owned) = &*self.published.read();
+        let is_free =
+            |key: &[u8]| state.lock_of(key).is_none() && owned.as_ref().is_none_or(|owned| owned.contains(key));
+        keys.all(is_free).then_some(state.header.clock_ms)
+    }
+
     /// Waits until no lock blocks an operation. Returns false after `timeout`.
     pub(crate) async fn writable(&self, kind: &Kind, timeout: Duration) -> bool {
         let is_free = |state: &LedgerState| !state.blocks(kind);
