@@ -86,6 +86,8 @@ pub use quarantine::LostRange;
 pub use range::KeyRange;
 pub use read::held::{HeldSnapshot, RangeSnapshot};
 pub use read::point::Record;
+#[doc(hidden)]
+pub use read::probe::Probe;
 pub use read::range_size::RangeSize;
 pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;

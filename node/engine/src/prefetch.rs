@@ -118,7 +118,7 @@ impl Inner {
             return Ok(());
         }
         let before = self.row_cache.before_read(&self.stripes, key);
-        let Some(found) = self.find(key, false)?.filter(|f| f.kind != RecordKind::Tombstone) else {
+        let Some(found) = self.find(key)?.filter(|f| f.kind != RecordKind::Tombstone) else {
             return Ok(());
         };
         let bytes = found.value.len();

@@ -408,7 +408,7 @@ impl Inner {
         let mut copies = Vec::new();
         let mut placed_in = None;
         for tier in 0..self.database.tier_count() {
-            if let Some(found) = self.find_in_tier(tier, key, &data_key, false)? {
+            if let Some(found) = self.find_in_tier(tier, &data_key)? {
                 placed_in.get_or_insert(tier);
                 copies.push(CopyReport {
                     tier: self.tiers[tier].name().to_owned(),

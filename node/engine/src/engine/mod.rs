@@ -14,6 +14,7 @@ mod open;
 mod open_error;
 mod placement_api;
 mod plan;
+mod probe_api;
 mod profiles;
 mod reopen;
 mod replica_api;
@@ -81,6 +82,8 @@ pub(crate) struct Inner {
     pub(crate) held_ranges: HeldRanges,
     pub(crate) leases: Arc<Leases>,
     pub(crate) fences: Fences,
+    /// The ranges that a load is writing to slower tiers. They count as being written, but refuse no writer.
+    pub(crate) loading: Fences,
     pub(crate) quarantine: Quarantine,
     pub(crate) scrub: ScrubState,
     pub(crate) space: Space,

@@ -223,6 +223,7 @@ fn open_inner(
         database,
         tiers: states,
         stripes: Stripes::new(),
+        loading: Fences::default(),
         buffered: Buffered::new(environment.clone()),
         group_sync: GroupSync::default(),
         loads: Loads::default(),

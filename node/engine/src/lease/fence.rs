@@ -77,6 +77,10 @@ impl Fences {
         self.count.fetch_sub(gone, Ordering::SeqCst);
     }
 
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        self.count.load(Ordering::SeqCst) > 0 && self.standing.load().iter().any(|(_, range, _)| range.contains(key))
+    }
+
     /// Whether a writer may write this key; asked inside the key's stripe.
     pub(crate) fn check(&self, key: &[u8]) -> Result<()> {
         if self.count.load(Ordering::SeqCst) == 0 || !Guard::RangeFence.on() {

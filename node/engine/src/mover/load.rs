@@ -36,6 +36,7 @@ impl Inner {
         let by_tier = self.assign_tiers(records, lease.is_some())?;
         // The lease ends here, because the write to the fastest tier may wait for an eviction.
         if let Some(lease) = lease {
+            let _loading = self.loading.raise(&self.stripes, &range, "loaded");
             self.loads.note_range(&range, version);
             let loaded =
                 (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));
@@ -65,7 +66,7 @@ impl Inner {
         let mut by_tier = vec![Vec::new(); room.len()];
         for record in records {
             let bytes = (record.key.len() + record.value.len()) as u64;
-            let tier = match self.find(&record.key, false)? {
+            let tier = match self.find(&record.key)? {
                 Some(found) if found.kind != RecordKind::Tombstone => continue,
                 None if is_leased => nearest_with_room(&room, self.tier_for_rank(record.rank), bytes),
                 _ => 0,

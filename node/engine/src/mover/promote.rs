@@ -91,7 +91,7 @@ impl Inner {
             return Ok(None);
         }
         for tier in to + 1..self.database.tier_count() {
-            if let Some(found) = self.find_in_tier(tier, key, &data_key, false)? {
+            if let Some(found) = self.find_in_tier(tier, &data_key)? {
                 let rising = Rising { data_key, stripe, before, found };
                 return Ok((rising.found.kind != RecordKind::Tombstone).then_some(rising));
             }

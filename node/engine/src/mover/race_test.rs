@@ -57,9 +57,9 @@ fn a_reader_between_two_probes_finds_a_key_that_moves_up() {
     move_all(&engine, "cold");
     let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
     let _reading = inner.readers.enter();
-    assert_eq!(inner.find_in_tier(0, b"k", &data_key, false).unwrap(), None);
+    assert_eq!(inner.find_in_tier(0, &data_key).unwrap(), None);
     move_all(&engine, "hot");
-    assert!(inner.find_in_tier(1, b"k", &data_key, false).unwrap().is_some(), "the key vanished between two probes");
+    assert!(inner.find_in_tier(1, &data_key).unwrap().is_some(), "the key vanished between two probes");
 }
 
 #[test]
@@ -72,12 +72,12 @@ fn a_reader_between_two_probes_finds_a_key_whose_tier_is_emptied() {
         let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
         let reading = inner.readers.enter();
         for tier in 0..tiers - 1 {
-            assert_eq!(inner.find_in_tier(tier, b"k", &data_key, false).unwrap(), None);
+            assert_eq!(inner.find_in_tier(tier, &data_key).unwrap(), None);
         }
         std::thread::scope(|scope| {
             let emptying = scope.spawn(|| engine.empty_tier("cold", &Cancel::default()).unwrap());
             linger(&emptying);
-            let found = inner.find_in_tier(tiers - 1, b"k", &data_key, false).unwrap();
+            let found = inner.find_in_tier(tiers - 1, &data_key).unwrap();
             drop(reading);
             emptying.join().unwrap();
             assert!(found.is_some(), "the key vanished between two probes of {tiers} tiers");
@@ -287,15 +287,15 @@ fn a_reader_between_two_probes_finds_a_key_whose_older_version_is_reclaimed() {
     move_all(&engine, "cold");
     let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
     let reading = inner.readers.enter();
-    assert_eq!(inner.find_in_tier(0, b"k", &data_key, false).unwrap(), None);
+    assert_eq!(inner.find_in_tier(0, &data_key).unwrap(), None);
     engine.put(b"k", b"new", Durability::Wal).unwrap();
     std::thread::scope(|scope| {
         let reclaiming = scope.spawn(|| engine.reclaim().unwrap());
         linger(&reclaiming);
-        let found = inner.find_in_tier(1, b"k", &data_key, false).unwrap();
+        let found = inner.find_in_tier(1, &data_key).unwrap();
         drop(reading);
         assert!(found.is_some(), "the reader has missed the key in both tiers");
     });
-    assert_eq!(inner.find_in_tier(1, b"k", &data_key, false).unwrap(), None);
+    assert_eq!(inner.find_in_tier(1, &data_key).unwrap(), None);
     assert_eq!(value(&engine, b"k").unwrap(), "new");
 }

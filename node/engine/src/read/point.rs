@@ -3,7 +3,9 @@
 //! No snapshot is needed: downward moves copy before they delete and readers probe downwards; upward moves copy.
 
 use bytes::Bytes;
+use rocksdb::ReadOptions;
 
+use super::probe::{ALL_TIERS, Probe, is_out_of_reach};
 use super::row::Row;
 use super::row_cache::BeforeRead;
 use super::value::Value;
@@ -13,6 +15,7 @@ use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
 use crate::placement::TierRead;
+use crate::quarantine::QuarantineView;
 use crate::write::batch::check_key;
 
 /// A record as a reader gets it.
@@ -45,6 +48,11 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    /// `None` for a tombstone.
+    pub(super) fn into_live(self) -> Option<Record> {
+        (self.kind != RecordKind::Tombstone).then(|| self.into_record())
+    }
+
     pub(crate) fn into_record(self) -> Record {
         Record::of_stored(self.value, self.version, self.attributes)
     }
@@ -53,26 +61,47 @@ impl Found {
 impl Inner {
     /// Reads one key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Record>> {
+        self.probe(key, ALL_TIERS)?.complete()
+    }
+
+    pub(crate) fn probe(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
         check_key(key)?;
-        if let Some(record) = self.get_cached(key) {
-            return Ok(Some(record));
+        if let Some(record) = self.serve_cached(key) {
+            return Ok(Probe::Ready(Some(record)));
         }
         let before = self.row_cache.before_read(&self.stripes, key);
         let timer = self.stats.read_timer(&self.environment);
-        let record = self.find(key, true)?;
-        self.stats.read(timer, &self.environment);
-        let Some(found) = record.filter(|f| f.kind != RecordKind::Tombstone) else {
-            return Ok(None);
-        };
-        if found.tier > 0 {
-            self.prefetch.read_below(key, self.environment.clock.monotonic());
+        Ok(self.find_within(key, true, reach)?.map(|found| {
+            self.row_cache.count_miss();
+            self.stats.read(timer, &self.environment);
+            let found = found.filter(|found| found.kind != RecordKind::Tombstone)?;
+            if found.tier > 0 {
+                self.prefetch.read_below(key, self.environment.clock.monotonic());
+            }
+            Some(self.served(key, before, found))
+        }))
+    }
+
+    pub(crate) fn probe_unheated(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
+        check_key(key)?;
+        match self.row_cache.get(key) {
+            Some(row) => Ok(Probe::Ready(Some(Record::of_row(row)))),
+            None => Ok(self.find_within(key, false, reach)?.map(|found| found?.into_live())),
         }
-        Ok(Some(self.served(key, before, found)))
     }
 
     /// Reads one key if the row cache has it.
     pub(crate) fn get_cached(&self, key: &[u8]) -> Option<Record> {
+        let record = self.serve_cached(key);
+        if record.is_none() {
+            self.row_cache.count_miss();
+        }
+        record
+    }
+
+    fn serve_cached(&self, key: &[u8]) -> Option<Record> {
         let row = self.row_cache.get(key)?;
+        self.row_cache.count_hit();
         self.heat.record_cached_read(key, row.value().len());
         self.placement.read_cached(key);
         self.prefetch.read_cached(key, || self.environment.clock.monotonic());
@@ -91,44 +120,77 @@ impl Inner {
 
     /// Reads one key past the row cache; what a writer under its stripes sees.
     pub(crate) fn read_tiers(&self, key: &[u8]) -> Result<Option<Record>> {
-        let found = self.find(key, false)?;
-        Ok(found.filter(|f| f.kind != RecordKind::Tombstone).map(Found::into_record))
+        Ok(self.find(key)?.and_then(Found::into_live))
     }
 
     /// The newest record of a key, tombstones included.
-    pub(crate) fn find(&self, key: &[u8], count: bool) -> Result<Option<Found>> {
+    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Found>> {
+        self.find_within(key, false, ALL_TIERS)?.complete()
+    }
+
+    fn find_within(&self, key: &[u8], count: bool, reach: usize) -> Result<Probe<Option<Found>>> {
         let _reading = self.readers.enter();
         if let Some(queued) = self.buffered.get(key) {
             let kind = if queued.value.is_some() { RecordKind::Value } else { RecordKind::Tombstone };
             let (version, value) = (queued.version, queued.value.unwrap_or_default());
-            return Ok(Some(Found { tier: 0, kind, version, attributes: Attributes::NONE, value }));
+            return Ok(Probe::Ready(Some(Found { tier: 0, kind, version, attributes: Attributes::NONE, value })));
         }
-        let (data_key, quarantine) = (keys::encode(key), self.quarantine.view());
+        let data_key = keys::encode(key);
+        self.descend(key, &self.quarantine.view(), |tier| {
+            let timer = count.then(|| self.stats.tier_timer(&self.environment));
+            let options = if tier < reach { &self.database.point_read } else { &self.database.memory_read };
+            let probe = self.probe_tier(tier, &data_key, options, reach)?;
+            if let (Some(timer), Probe::Ready(Some(_))) = (timer, &probe) {
+                self.tiers[tier].stats.answered(1, timer, &self.environment);
+            }
+            Ok(probe)
+        })
+    }
+
+    /// Probes the tiers from the fastest down, until one has the key or needs its device.
+    pub(super) fn descend(
+        &self,
+        key: &[u8],
+        quarantine: &QuarantineView<'_>,
+        probe_tier: impl Fn(usize) -> Result<Probe<Option<Found>>>,
+    ) -> Result<Probe<Option<Found>>> {
         for tier in 0..self.database.tier_count() {
-            if let Some(found) = self.find_in_tier(tier, key, &data_key, count)? {
-                return quarantine.check(key, Some(found.version)).map(|()| Some(found));
+            match probe_tier(tier)? {
+                Probe::Ready(None) => {}
+                Probe::Ready(Some(found)) => {
+                    return quarantine.check(key, Some(found.version)).map(|()| Probe::Ready(Some(found)));
+                }
+                needs @ Probe::Needs(_) => return Ok(needs),
             }
         }
-        quarantine.check(key, None).map(|()| None)
+        quarantine.check(key, None).map(|()| Probe::Ready(None))
     }
 
     /// The record of a key in one tier.
-    pub(crate) fn find_in_tier(&self, tier: usize, key: &[u8], data_key: &[u8], count: bool) -> Result<Option<Found>> {
-        let timer = count.then(|| self.stats.tier_timer(&self.environment));
-        let pinned = self.tiers[tier].medium_read(&*self.environment.clock, || {
-            self.database.raw().get_pinned_cf_opt(self.database.tier(tier), data_key, &self.database.point_read)
-        });
-        let pinned = pinned.map_err(|error| self.read_error(tier, key, error))?;
-        let Some(bytes) = pinned else {
-            return Ok(None);
+    pub(crate) fn find_in_tier(&self, tier: usize, data_key: &[u8]) -> Result<Option<Found>> {
+        self.probe_tier(tier, data_key, &self.database.point_read, ALL_TIERS)?.complete()
+    }
+
+    /// `options` must forbid I/O if the tier is beyond the reach.
+    pub(super) fn probe_tier(
+        &self,
+        tier: usize,
+        data_key: &[u8],
+        options: &ReadOptions,
+        reach: usize,
+    ) -> Result<Probe<Option<Found>>> {
+        let key = keys::decode(data_key).unwrap_or(data_key);
+        let read = || self.database.raw().get_pinned_cf_opt(self.database.tier(tier), data_key, options);
+        let pinned = if tier < reach { self.tiers[tier].medium_read(&*self.environment.clock, read) } else { read() };
+        let bytes = match pinned {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Ok(Probe::Ready(None)),
+            Err(error) if is_out_of_reach(&error, tier, reach) => return Ok(Probe::Needs(tier)),
+            Err(error) => return Err(self.read_error(tier, key, error)),
         };
         let RecordRef { kind, version, attributes, payload } =
             record::decode(&bytes).map_err(|error| self.corrupt(tier, key, error.to_string()))?;
-        let found = Found { tier, kind, version, attributes, value: Bytes::copy_from_slice(payload) };
-        if let Some(timer) = timer {
-            self.tiers[tier].stats.answered(1, timer, &self.environment);
-        }
-        Ok(Some(found))
+        Ok(Probe::Ready(Some(Found { tier, kind, version, attributes, value: Bytes::copy_from_slice(payload) })))
     }
 
     /// The kind and version of a key's record in one tier; its payload is not copied.

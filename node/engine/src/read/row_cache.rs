@@ -1,6 +1,7 @@
 //! The row cache: whole records of hot keys, above RocksDB.
 //!
-//! Readers insert, writers only remove (rule 1 of docs/architecture.md). A reader may insert what it read only if no write to
+//! Writers remove a row before they write (rule 1 of docs/architecture.md); replicated apply then caches the new value in its place.
+//! A reader may insert what it read only if no write to
 //! the key's stripe was under way when it began and none has begun since. The check and the insert happen while the
 //! reader holds the stripe, taken without waiting: a writer's sequence and its removal come before or after
 //! both. Keys carry the generation of their range, so a range that left and came back serves no old rows.
@@ -14,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::point::Record;
 use super::row::{Row, RowKey};
 use super::row_table::RowTable;
+use crate::format::attributes::Attributes;
 use crate::guard::Guard;
 use crate::range::KeyRange;
 use crate::spread::SpreadCounter;
@@ -58,6 +60,9 @@ impl Doorkeeper {
     }
 }
 
+/// The place of a row that a writer has removed.
+pub(crate) struct Vacated<'a>(RowKey<'a>);
+
 /// The cache.
 pub(crate) struct RowCache {
     doorkeeper: Doorkeeper,
@@ -97,11 +102,15 @@ impl RowCache {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Row> {
-        let generation = self.generation(key);
-        let row = self.rows.get(RowKey { generation, key });
-        let counter = if row.is_some() { &self.hits } else { &self.misses };
-        counter.add(1);
-        row
+        self.rows.get(RowKey { generation: self.generation(key), key })
+    }
+
+    pub(crate) fn count_hit(&self) {
+        self.hits.add(1);
+    }
+
+    pub(crate) fn count_miss(&self) {
+        self.misses.add(1);
     }
 
     /// Whether the key is cached, without counting it as an access.
@@ -110,12 +119,18 @@ impl RowCache {
         self.rows.holds(RowKey { generation, key })
     }
 
-    pub(crate) fn remove(&self, key: &[u8]) {
+    /// Removes a key's row before a write. If there was one, the writer may [`refill`](Self::refill) its place.
+    pub(crate) fn remove<'a>(&self, key: &'a [u8]) -> Option<Vacated<'a>> {
         if !self.inserted.load(Ordering::SeqCst) {
-            return;
+            return None;
         }
-        let generation = self.generation(key);
-        self.rows.remove(RowKey { generation, key });
+        let at = RowKey { generation: self.generation(key), key };
+        self.rows.remove(at).then_some(Vacated(at))
+    }
+
+    /// Caches the value that was just written. The writer still holds the stripe under which it removed the old row.
+    pub(crate) fn refill(&self, vacated: &Vacated<'_>, version: u64, attributes: Attributes, value: &[u8]) {
+        self.rows.insert(Row::new(vacated.0, attributes.version_or(version), attributes, value));
     }
 
     /// What an insert is checked against: noted before the read.

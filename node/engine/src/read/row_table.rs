@@ -71,13 +71,14 @@ impl RowTable {
         self.shard(hash).rows.read().table.find(hash, |row| row.at() == at).is_some()
     }
 
-    pub(super) fn remove(&self, at: RowKey<'_>) {
+    /// Returns whether the row was there.
+    pub(super) fn remove(&self, at: RowKey<'_>) -> bool {
         let hash = at.hash();
         let shard = self.shard(hash);
         let removed = {
             let mut rows = shard.rows.write();
             let Ok(entry) = rows.table.find_entry(hash, |row| row.at() == at) else {
-                return;
+                return false;
             };
             let (row, _) = entry.remove();
             shard.bytes.fetch_sub(row.cost(), Ordering::Relaxed);
@@ -85,6 +86,7 @@ impl RowTable {
         };
         // Freed without the lock.
         drop(removed);
+        true
     }
 
     /// Adds a row, or puts it in the place of the one with its key; takes others out until it fits. A row that is too
@@ -92,7 +94,8 @@ impl RowTable {
     pub(super) fn insert(&self, row: Row) {
         let cost = row.cost();
         if cost > self.shard_capacity / LARGEST_ROW {
-            return self.remove(row.at());
+            self.remove(row.at());
+            return;
         }
         let hash = row.at().hash();
         let shard = self.shard(hash);
@@ -178,7 +181,7 @@ mod tests {
         for _ in 0..50_000 {
             let key = random.random_range(0..10_000_u32).to_be_bytes();
             match random.random_range(0..4) {
-                0 => table.remove(at(&key)),
+                0 => _ = table.remove(at(&key)),
                 _ => table.insert(row(&key, &vec![b'v'; random.random_range(0..3000)])),
             }
             assert!(table.used_bytes() <= table.capacity_bytes());
@@ -187,7 +190,7 @@ mod tests {
             table.shards.iter().flat_map(|s| s.rows.read().table.iter().map(Row::cost).collect::<Vec<_>>()).sum();
         assert_eq!(table.used_bytes(), rows);
         assert!(rows > table.capacity_bytes() / 10 * 9, "{rows}");
-        (0..10_000_u32).for_each(|key| table.remove(at(&key.to_be_bytes())));
+        (0..10_000_u32).for_each(|key| _ = table.remove(at(&key.to_be_bytes())));
         assert_eq!(table.used_bytes(), 0);
     }
 

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rocksdb::{ReadOptions, SnapshotWithThreadMode};
+use rocksdb::SnapshotWithThreadMode;
 
 use super::merge::{Barrier, MergeError, TierMerge};
 use super::point::Record;
+use super::probe::{ALL_TIERS, Probe, is_out_of_reach, read_options};
 use super::slab::Slab;
 use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::format::keys;
-use crate::format::record::{RecordKind, RecordRef, decode};
+use crate::format::record::{RecordKind, RecordRef};
 use crate::guard::Guard;
 use crate::limits::READAHEAD_BYTES;
 use crate::mover::Cancel;
@@ -45,6 +46,8 @@ impl Default for ScanOptions {
 
 /// A scan of so few records brings no more blocks into the cache than as many reads.
 const SHORT: u64 = 10;
+/// A read of reach 0 runs on an async worker, so it gives up after this many records or deletes.
+const STEPS_IN_MEMORY: u64 = 1024;
 
 /// How far a merge goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +68,8 @@ pub struct Snapshot<'a> {
     quarantine: QuarantineView<'a>,
     snapshot: SnapshotWithThreadMode<'a, rocksdb::DB>,
     taken: Duration,
+    /// The write stamp from just before it was taken.
+    stamp: u64,
 }
 
 /// Records of a range in order.
@@ -85,13 +90,20 @@ pub struct Scan<'a> {
 impl Inner {
     /// The store as it is now, buffered writes included.
     pub(crate) fn snapshot(&self) -> Result<Snapshot<'_>> {
+        let stamp = self.stripes.write_stamp();
         self.buffered.flush(&self.database)?;
         Ok(Snapshot {
             inner: self,
+            stamp,
             quarantine: self.quarantine.view(),
             snapshot: self.database.raw().snapshot(),
             taken: self.environment.clock.monotonic(),
         })
+    }
+
+    fn add_scan_heat(&self, key: &[u8], record: &Record, tier: usize) {
+        self.heat.record_scanned(key, record.value.len(), tier);
+        self.placement.scanned(key, tier);
     }
 
     pub(crate) fn merge_error(&self, error: MergeError) -> EngineError {
@@ -114,21 +126,66 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When its tier cannot be read.
     pub fn get(&self, key: &[u8]) -> Result<Option<Record>> {
+        self.probe_tiers(key, ALL_TIERS)?.complete()
+    }
+
+    /// As [`get`](Self::get), using only the devices of the `reach` fastest tiers. Internal to Thermocline.
+    ///
+    /// # Errors
+    /// When its tier cannot be read.
+    #[doc(hidden)]
+    pub fn probe(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
+        match self.inner.row_cache.get(key) {
+            Some(row) if self.inner.last_written(key) <= self.stamp => Ok(Probe::Ready(Some(Record::of_row(row)))),
+            _ => self.probe_tiers(key, reach),
+        }
+    }
+
+    fn probe_tiers(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
         let data_key = keys::encode(key);
-        for tier in 0..self.inner.database.tier_count() {
-            let found = self
-                .snapshot
-                .get_pinned_cf(self.inner.database.tier(tier), &data_key)
-                .map_err(|error| self.inner.read_error(tier, key, error))?;
-            if let Some(bytes) = found {
-                let RecordRef { kind, version, attributes, payload } =
-                    decode(&bytes).map_err(|error| self.inner.corrupt(tier, key, error.to_string()))?;
-                self.quarantine.check(key, Some(version))?;
-                return Ok((kind != RecordKind::Tombstone)
-                    .then(|| Record::of_stored(Bytes::copy_from_slice(payload), version, attributes)));
+        let probe = self.inner.descend(key, &self.quarantine, |tier| {
+            let mut options = read_options(tier, reach);
+            options.set_snapshot(&self.snapshot);
+            self.inner.probe_tier(tier, &data_key, &options, reach)
+        })?;
+        Ok(probe.map(|found| found?.into_live()))
+    }
+
+    /// The first `limit` records of a [`scan`](Self::scan), using only the devices of the `reach` fastest tiers. Only a complete
+    /// read is counted and adds heat. Internal to Thermocline.
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    #[doc(hidden)]
+    pub fn probe_range(
+        &self,
+        range: &KeyRange,
+        reverse: bool,
+        limit: usize,
+        reach: usize,
+    ) -> Result<Probe<Vec<(Bytes, Record)>>> {
+        let length = if limit as u64 <= SHORT { Reach::Short } else { Reach::Scan };
+        let mut merge = self.merge_within(range, reverse, length, reach);
+        let (mut slab, mut records, mut steps) = (Slab::default(), Vec::new(), 0);
+        while records.len() < limit {
+            steps += 1;
+            if reach == 0 && steps > STEPS_IN_MEMORY {
+                return Ok(Probe::Needs(0));
+            }
+            match merge.next_with(|data_key, record, tier| Some((copy_live(&mut slab, data_key, &record)?, tier))) {
+                Ok(Some(live)) => records.extend(live),
+                Ok(None) => break,
+                Err(MergeError::Rocks { tier, source, .. }) if is_out_of_reach(&source, tier, reach) => {
+                    return Ok(Probe::Needs(tier));
+                }
+                Err(error) => return Err(self.inner.merge_error(error)),
             }
         }
-        self.quarantine.check(key, None).map(|()| None)
+        self.inner.stats.scanned();
+        for ((key, record), tier) in &records {
+            self.inner.add_scan_heat(key, record, *tier);
+        }
+        Ok(Probe::Ready(records.into_iter().map(|(record, _)| record).collect()))
     }
 
     /// The records of a range as they were.
@@ -192,9 +249,17 @@ impl<'a> Snapshot<'a> {
 
     /// The merged view of a range, tombstones included.
     pub(crate) fn merge(&self, range: &KeyRange, reverse: bool, reach: Reach) -> TierMerge<'_> {
+        self.merge_within(range, reverse, reach, ALL_TIERS)
+    }
+
+    /// A merge that may read the devices of the first `devices` tiers.
+    fn merge_within(&self, range: &KeyRange, reverse: bool, reach: Reach, devices: usize) -> TierMerge<'_> {
         let tiers = self.inner.database.tier_count();
         let iterators = (0..tiers).map(|tier| {
-            let mut read = ReadOptions::default();
+            let mut read = read_options(tier, devices);
+            if devices == 0 {
+                read.set_max_skippable_internal_keys(STEPS_IN_MEMORY);
+            }
             let (start, end) = keys::bounds(range);
             read.set_iterate_lower_bound(start);
             read.set_iterate_upper_bound(end);
@@ -218,6 +283,14 @@ impl<'a> Snapshot<'a> {
         });
         TierMerge::new(iterators.collect(), reverse, Barrier::new(self.quarantine.clone(), range, reverse))
     }
+}
+
+/// Copies a record and its key, unless it is a tombstone.
+fn copy_live(slab: &mut Slab, data_key: &[u8], record: &RecordRef<'_>) -> Option<(Bytes, Record)> {
+    (record.kind != RecordKind::Tombstone).then(|| {
+        let key = slab.copy(keys::decode(data_key).unwrap_or(data_key));
+        (key, Record::of_stored(slab.copy(record.payload), record.version, record.attributes))
+    })
 }
 
 impl Scan<'_> {
@@ -252,12 +325,10 @@ impl Iterator for Scan<'_> {
                 self.ended = true;
                 return Some(Err(error));
             }
-            let next = self.merge.next_with(|data_key, RecordRef { kind, version, attributes, payload }, tier| {
-                (kind != RecordKind::Tombstone).then(|| {
-                    let key = self.slab.copy(keys::decode(data_key).unwrap_or(data_key));
-                    let value = self.slab.copy(if self.options.keys_only { &[] } else { payload });
-                    (key, Record::of_stored(value, version, attributes), tier)
-                })
+            let next = self.merge.next_with(|data_key, record, tier| {
+                let payload = if self.options.keys_only { &[] } else { record.payload };
+                let (key, record) = copy_live(&mut self.slab, data_key, &RecordRef { payload, ..record })?;
+                Some((key, record, tier))
             });
             match next {
                 Ok(None) => {
@@ -268,8 +339,7 @@ impl Iterator for Scan<'_> {
                 Ok(Some(Some((key, record, tier)))) => {
                     self.left -= 1;
                     if self.adds_heat {
-                        self.inner.heat.record_scanned(&key, record.value.len(), tier);
-                        self.inner.placement.scanned(&key, tier);
+                        self.inner.add_scan_heat(&key, &record, tier);
                     }
                     return Some(Ok((key, record)));
                 }

@@ -66,13 +66,20 @@ impl Inner {
         let mut stripes = changes.iter().map(|change| Stripes::of(&change.key)).collect();
         let writer = self.stripes.write_many(&mut stripes);
         self.buffered.flush_before(&self.database, changes.iter().map(|change| &change.key[..]))?;
-        for RecordChange { key, version, .. } in changes {
-            self.fences.check(key)?;
-            self.row_cache.remove(key);
-            self.loads.note(key, *version);
+        let mut cached = Vec::new();
+        // In reverse, so that the last change of a key is the one that finds its row.
+        for change in changes.iter().rev() {
+            self.fences.check(&change.key)?;
+            cached.extend(self.row_cache.remove(&change.key).map(|vacated| (vacated, change)));
+            self.loads.note(&change.key, change.version);
         }
         self.versions.observe(&self.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
         self.database.write(&batch, &self.database.wal, "apply replicated changes")?;
+        for (vacated, change) in &cached {
+            if let Some(value) = &change.value {
+                self.row_cache.refill(vacated, change.version, change.attributes, value);
+            }
+        }
         drop(writer);
         let deletes = changes.iter().filter(|change| change.value.is_none());
         self.quarantine.note_deleted(&self.database, deletes.map(|change| &change.key[..]));

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, WriteBatch,
-    WriteOptions,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, ReadTier,
+    WriteBatch, WriteOptions,
 };
 
 use super::batching::Compactions;
@@ -78,6 +78,8 @@ pub(crate) struct Database {
     shapes: Vec<ArcSwap<Shape>>,
     pub(super) compactions: Vec<Mutex<Compactions>>,
     pub(super) manual: Vec<ManualCompactions>,
+    /// For each tier, the number of the last superversion in which a record was found.
+    pub(super) occupied_at: Vec<AtomicU64>,
     max_wal_bytes: u64,
     options: Options,
     cache: Cache,
@@ -91,6 +93,8 @@ pub(crate) struct Database {
     /// Moves up: a loss is harmless, the source stays.
     pub(crate) no_wal: WriteOptions,
     pub(crate) point_read: ReadOptions,
+    /// Point reads of the memtables and the block cache only.
+    pub(crate) memory_read: ReadOptions,
     /// Point reads of the mover: their blocks stay out of the cache.
     pub(crate) passing_read: ReadOptions,
 }
@@ -152,6 +156,8 @@ impl Database {
         no_wal.disable_wal(true);
         let mut passing_read = ReadOptions::default();
         passing_read.fill_cache(false);
+        let mut memory_read = ReadOptions::default();
+        memory_read.set_read_tier(ReadTier::BlockCache);
         let sizes: Vec<u64> = tiers.iter().map(|tier| tier.size_bytes).collect();
         let shape = |(index, tier): (usize, &TierHandle)| Shape::of(&tier.profile, index == 0, tier.size_bytes);
         let shapes = tiers.iter().enumerate().map(shape).map(ArcSwap::from_pointee).collect();
@@ -162,6 +168,7 @@ impl Database {
             file_options,
             compactions: sizes.iter().map(|_| Mutex::default()).collect(),
             manual,
+            occupied_at: sizes.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
             sizes,
             shapes,
             max_wal_bytes: options.max_wal_bytes,
@@ -174,6 +181,7 @@ impl Database {
             sync,
             no_wal,
             point_read: ReadOptions::default(),
+            memory_read,
             passing_read,
         };
         Ok(Opened { database, occupied, lost })
@@ -356,21 +364,6 @@ impl Database {
         }
     }
 
-    /// The bytes of keys and values in a tier's files before compression.
-    pub(crate) fn raw_file_bytes(&self, tier: usize) -> u64 {
-        let properties = self.raw().property_value_cf(self.tier(tier), "rocksdb.aggregated-table-properties");
-        properties.ok().flatten().map_or(0, |text| {
-            let field = |name: &str| -> u64 {
-                text.split(';')
-                    .filter_map(|part| part.trim().split_once('='))
-                    .find(|(key, _)| key.trim() == name)
-                    .and_then(|(_, value)| value.trim().parse().ok())
-                    .unwrap_or(0)
-            };
-            field("raw key size") + field("raw value size")
-        })
-    }
-
     /// The bound of the block cache, in bytes.
     pub(crate) const fn cache_bytes(&self) -> u64 {
         self.cache_bytes
@@ -391,14 +384,6 @@ impl Database {
             .get_approximate_sizes_cf_with_options(self.tier(tier), &options, &[rocksdb::Range::new(start, end)])
             .attempting("estimate the size of a range")?;
         Ok(sizes.first().copied().unwrap_or(0))
-    }
-
-    /// The records of a tier, as RocksDB estimates them; 0 only and always where there is none, since a tier may be taken
-    /// away then. Deletes count in the estimate for less than nothing or for something, whatever they hide.
-    ///
-    /// A tier with nothing but a pile of deletes is not looked through: it counts as one record until it is compacted.
-    pub(crate) fn keys(&self, tier: usize) -> u64 {
-        if self.may_have_records(tier, None) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
     }
 
     /// `false` where a tier has no record for certain, between two data keys or at all.

@@ -22,6 +22,7 @@ mod sst_files;
 mod synced;
 mod table_file;
 mod table_stream;
+mod totals;
 mod tuning;
 
 pub(crate) use batching::{BATCHED_LEVEL0_FILES, Compactions};

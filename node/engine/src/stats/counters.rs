@@ -79,11 +79,11 @@ pub(crate) struct TierStats {
 
 impl Stats {
     pub(crate) fn read_timer(&self, environment: &Environment) -> Timer {
-        self.reads.add(1);
         Timer::start(environment)
     }
 
     pub(crate) fn read(&self, timer: Timer, environment: &Environment) {
+        self.reads.add(1);
         timer.record(&self.read_latency, environment);
     }
 

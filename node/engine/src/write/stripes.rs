@@ -11,7 +11,7 @@
 //!
 //! Several stripes are taken in ascending order, each once: no cycle, so no deadlock.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,32 +21,44 @@ use crate::limits::STRIPES;
 /// The index of a stripe.
 pub(crate) type StripeIndex = u32;
 
-/// 8 bytes, so that all stripes fit in a core's second cache.
+/// The stamp of a stripe while it is being written.
+pub(crate) const WRITING: u64 = u64::MAX;
+
+/// 16 bytes, so that all stripes fit in a core's second cache.
 #[derive(Default)]
 struct Stripe {
     lock: Mutex<()>,
     /// Changed only by whoever holds `lock`. It may wrap: only equality is asked, within one read.
     sequence: AtomicU32,
+    /// The stamp that its last write took when it ended, or [`WRITING`].
+    written: AtomicU64,
 }
 
 /// All stripes.
-pub(crate) struct Stripes(Box<[Stripe]>);
+pub(crate) struct Stripes {
+    all: Box<[Stripe]>,
+    /// The number of writes that have ended.
+    stamp: AtomicU64,
+}
 
 /// A writer in the one stripe of its key.
 pub(crate) struct WriterGuard<'a> {
     // Dropped before the lock: a write has ended when its stripe is free.
-    _under_way: UnderWay<'a>,
+    _under_way: UnderWay<'a, [StripeIndex; 1]>,
     _held: MutexGuard<'a, ()>,
 }
 
 /// Several stripes held.
 pub(crate) struct StripesGuard<'a> {
-    _under_way: Vec<UnderWay<'a>>,
+    _under_way: Option<UnderWay<'a, Vec<StripeIndex>>>,
     _held: Vec<MutexGuard<'a, ()>>,
 }
 
-/// A write that has begun in a stripe that is held; it ends when this is dropped.
-struct UnderWay<'a>(&'a Stripe);
+/// A write that has begun in stripes that are held; it ends when this is dropped.
+struct UnderWay<'a, I: AsRef<[StripeIndex]>> {
+    stripes: &'a Stripes,
+    indexes: I,
+}
 
 /// What a stripe's sequence was at some moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,22 +71,25 @@ impl Sequence {
     }
 }
 
-impl<'a> UnderWay<'a> {
-    /// The caller holds the stripe's lock: no other thread changes the sequence, so a load and a store do.
-    fn begin(stripe: &'a Stripe) -> Self {
-        stripe.advance();
-        Self(stripe)
+impl<'a, I: AsRef<[StripeIndex]>> UnderWay<'a, I> {
+    /// The caller holds the stripes' locks: no other thread changes their sequences, so a load and a store do.
+    fn begin(stripes: &'a Stripes, indexes: I) -> Self {
+        indexes.as_ref().iter().for_each(|&index| stripes.at(index).advance(WRITING));
+        Self { stripes, indexes }
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl<I: AsRef<[StripeIndex]>> Drop for UnderWay<'_, I> {
     fn drop(&mut self) {
-        self.0.advance();
+        // Taken after the write is visible, so it exceeds the stamp of every reader that may have seen the old state.
+        let stamp = self.stripes.stamp.fetch_add(1, Ordering::SeqCst) + 1;
+        self.indexes.as_ref().iter().for_each(|&index| self.stripes.at(index).advance(stamp));
     }
 }
 
 impl Stripe {
-    fn advance(&self) {
+    fn advance(&self, stamp: u64) {
+        self.written.store(stamp, Ordering::Release);
         let sequence = self.sequence.load(Ordering::Relaxed);
         // Release: whoever sees a write ended sees what it wrote. That nobody misses a write that has begun is the
         // lock's doing: the sequence is compared while it is held.
@@ -84,7 +99,7 @@ impl Stripe {
 
 impl Stripes {
     pub(crate) fn new() -> Self {
-        Self((0..STRIPES).map(|_| Stripe::default()).collect())
+        Self { all: (0..STRIPES).map(|_| Stripe::default()).collect(), stamp: AtomicU64::new(0) }
     }
 
     pub(crate) fn of(key: &[u8]) -> StripeIndex {
@@ -93,26 +108,26 @@ impl Stripes {
     }
 
     fn at(&self, index: StripeIndex) -> &Stripe {
-        &self.0[index as usize]
+        &self.all[index as usize]
     }
 
     /// Enters a stripe as a writer.
     pub(crate) fn write_one(&self, index: StripeIndex) -> WriterGuard<'_> {
         let stripe = self.at(index);
         let held = stripe.lock.lock();
-        WriterGuard { _under_way: UnderWay::begin(stripe), _held: held }
+        WriterGuard { _under_way: UnderWay::begin(self, [index]), _held: held }
     }
 
     /// Enters several stripes as a writer. `indexes` is sorted and freed of repeats here.
     pub(crate) fn write_many(&self, indexes: &mut Vec<StripeIndex>) -> StripesGuard<'_> {
         let held = self.lock(indexes);
-        let under_way = indexes.iter().map(|&index| UnderWay::begin(self.at(index))).collect();
+        let under_way = Some(UnderWay::begin(self, indexes.clone()));
         StripesGuard { _under_way: under_way, _held: held }
     }
 
     /// Takes stripes to look and to move copies: nothing is written, the sequences stay.
     pub(crate) fn hold(&self, indexes: &mut Vec<StripeIndex>) -> StripesGuard<'_> {
-        StripesGuard { _held: self.lock(indexes), _under_way: Vec::new() }
+        StripesGuard { _held: self.lock(indexes), _under_way: None }
     }
 
     fn lock(&self, indexes: &mut Vec<StripeIndex>) -> Vec<MutexGuard<'_, ()>> {
@@ -134,7 +149,7 @@ impl Stripes {
     /// nobody else changes the sequence. So where it is even the writer has left, and what it wrote is seen, since it
     /// left by a release.
     pub(crate) fn wait_for_writers(&self) {
-        for stripe in &self.0 {
+        for stripe in &self.all {
             if !Sequence(stripe.sequence.load(Ordering::Acquire)).quiet() {
                 drop(stripe.lock.lock());
             }
@@ -144,10 +159,15 @@ impl Stripes {
     /// Waits until every writer that is in a stripe now has left it, and counts as a write to every stripe: what was
     /// read before is neither cached nor copied up after.
     pub(crate) fn disturb(&self) {
-        for stripe in &self.0 {
-            let _held = stripe.lock.lock();
-            drop(UnderWay::begin(stripe));
-        }
+        (0..STRIPES as StripeIndex).for_each(|index| drop(self.write_one(index)));
+    }
+
+    pub(crate) fn write_stamp(&self) -> u64 {
+        self.stamp.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn last_written(&self, index: StripeIndex) -> u64 {
+        self.at(index).written.load(Ordering::Acquire)
     }
 
     pub(crate) fn sequence(&self, index: StripeIndex) -> Sequence {
@@ -158,7 +178,7 @@ impl Stripes {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, AtomicU64};
+    use std::sync::atomic::AtomicBool;
 
     use super::*;
 

@@ -110,7 +110,9 @@ impl Inner {
             return Ok(WriteOutcome::ConditionFailed { index, actual });
         }
         if Guard::CacheRemove.on() {
-            batch.mutations().iter().for_each(|mutation| self.row_cache.remove(mutation.key()));
+            for mutation in batch.mutations() {
+                self.row_cache.remove(mutation.key());
+            }
         }
         let version = self.versions.next(&self.database)?;
         for mutation in batch.mutations() {
