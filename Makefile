@@ -202,10 +202,10 @@ bench-etcd: ## Writes to three nodes against three members of etcd, in the relea
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
 		--rounds 3 etcd $(ARGS)
 
-bench-peers: ## Reads and writes through three nodes against Kvrocks and etcd, in the release profile (ARGS="--only reads")
-	@scripts/bootstrap --etcd
+bench-peers: ## Three nodes against Kvrocks, isolation and splits, in the release profile (ARGS="--only reads,writes")
+	@scripts/bootstrap
 	@$(RELEASE)
-	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches --rounds 3 peers --programs "$$programs" $(ARGS)
+	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
 
 bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge
 	@scripts/build

@@ -1,43 +1,44 @@
 // Emulates up to three storage devices below a process (LD_PRELOAD). docs/benchmarks.md describes the cost model.
 //
-//   EMULATED_DEVICES        one "IOPS MB/s MARKER" line per device; a file is on the first device whose marker is in its path
+//   EMULATED_DEVICES        lines of "DEVICE GLOB"; a file is on the device of the first glob that matches its path
 //   EMULATED_DEVICES_STATE  a file that holds `struct shared`; src/tiers/devices.rs creates, reads and writes it
 //
-// Every process has its own device queues. The switch and the counters are shared by all processes that map the file.
+// All processes that map the file share the speeds and the counters. They share the queues only if the file says so.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { MAX_DEVICES = 3, MAX_DESCRIPTORS = 1 << 16 };
+enum { MAX_DEVICES = 3, MAX_MOUNTS = 8, MAX_DESCRIPTORS = 1 << 16 };
 static const int64_t SECOND = 1000000000;
 // An idle device may catch up by this many nanoseconds. Sleeping for microseconds would measure the scheduler.
 static const int64_t IDLE_CREDIT = 2000000;
 
-struct counters {
+struct device {
+    // A device without IOPS or bandwidth delays nothing.
+    _Atomic int64_t iops, megabytes_per_second, latency_nanos;
     _Atomic uint64_t reads, read_bytes, written_bytes;
+    _Atomic int64_t busy_until;
 };
 
 struct shared {
-    _Atomic uint64_t delays_enabled;
-    struct counters counters[MAX_DEVICES];
+    _Atomic uint64_t shares_queues;
+    struct device devices[MAX_DEVICES];
 };
 
-struct device {
-    char marker[256];
-    double nanos_per_seek, nanos_per_byte;
-    _Atomic int64_t busy_until;
-    struct counters *counters;
+struct mount {
+    unsigned device;
+    char glob[256];
 };
 
 struct descriptor {
@@ -46,8 +47,9 @@ struct descriptor {
 };
 
 static struct shared *shared;
-static struct device devices[MAX_DEVICES];
-static int device_count;
+static struct mount mounts[MAX_MOUNTS];
+static int mount_count;
+static _Atomic int64_t own_busy_until[MAX_DEVICES];
 static struct descriptor descriptors[MAX_DESCRIPTORS];
 
 // Declares `next`, the function that the wrapper hides.
@@ -70,16 +72,11 @@ __attribute__((constructor)) static void configure(void) {
     if (shared == MAP_FAILED) fail("map the state file");
     close(fd);
     while (*lines) {
-        if (device_count == MAX_DEVICES) fail("emulate more than three devices");
-        struct device *device = &devices[device_count];
-        double iops, megabytes;
+        if (mount_count == MAX_MOUNTS) fail("take so many lines in EMULATED_DEVICES");
+        struct mount *mount = &mounts[mount_count++];
         int length = 0;
-        if (sscanf(lines, "%lf %lf %255s %n", &iops, &megabytes, device->marker, &length) != 3 || iops <= 0 ||
-            megabytes <= 0)
+        if (sscanf(lines, "%u %255s %n", &mount->device, mount->glob, &length) != 2 || mount->device >= MAX_DEVICES)
             fail("parse EMULATED_DEVICES");
-        device->nanos_per_seek = SECOND / iops;
-        device->nanos_per_byte = SECOND / (megabytes * 1e6);
-        device->counters = &shared->counters[device_count++];
         lines += length;
     }
 }
@@ -89,8 +86,8 @@ static struct descriptor *descriptor_of(int fd) { return fd >= 0 && fd < MAX_DES
 static int track(int fd, const char *path) {
     if (fd < 0) return fd;
     struct device *found = NULL;
-    for (int i = 0; i < device_count && !found; i++)
-        if (strstr(path, devices[i].marker)) found = &devices[i];
+    for (int i = 0; i < mount_count && !found; i++)
+        if (fnmatch(mounts[i].glob, path, 0) == 0) found = &shared->devices[mounts[i].device];
     struct descriptor *descriptor = descriptor_of(fd);
     if (descriptor) {
         descriptor->next_offset = -1;
@@ -107,15 +104,21 @@ static void forget(int fd) {
 }
 
 // Queues a request behind the earlier ones and sleeps until the device has served it.
-static void serve(struct device *device, double nanos) {
-    if (!shared->delays_enabled) return;
+static void serve(struct device *device, size_t bytes, bool seeks) {
+    int64_t iops = device->iops, megabytes = device->megabytes_per_second, latency = device->latency_nanos;
+    if (!iops || !megabytes) return;
+    int64_t nanos = (int64_t)bytes * 1000 / megabytes;
+    if (seeks && nanos < SECOND / iops) nanos = SECOND / iops;
+    _Atomic int64_t *busy_until = shared->shares_queues ? &device->busy_until : &own_busy_until[device - shared->devices];
     struct timespec time;
     clock_gettime(CLOCK_MONOTONIC, &time);
     int64_t now = time.tv_sec * SECOND + time.tv_nsec, earliest = now - IDLE_CREDIT;
-    int64_t before = device->busy_until, done;
+    int64_t before = *busy_until, done;
     do {
-        done = (before > earliest ? before : earliest) + (int64_t)nanos;
-    } while (!atomic_compare_exchange_weak(&device->busy_until, &before, done));
+        done = (before > earliest ? before : earliest) + nanos;
+    } while (!atomic_compare_exchange_weak(busy_until, &before, done));
+    // Latency does not occupy the device, so concurrent reads overlap it.
+    if (seeks && done < now + latency) done = now + latency;
     if (done <= now) return;
     time = (struct timespec){.tv_sec = done / SECOND, .tv_nsec = done % SECOND};
     while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL) == EINTR) {
@@ -127,18 +130,17 @@ static void charge_read(int fd, size_t bytes, int64_t offset) {
     struct device *device = descriptor ? descriptor->device : NULL;
     if (!device) return;
     bool seeks = atomic_exchange(&descriptor->next_offset, offset + (int64_t)bytes) != offset;
-    device->counters->reads += seeks;
-    device->counters->read_bytes += bytes;
-    double transfer = bytes * device->nanos_per_byte;
-    serve(device, seeks && transfer < device->nanos_per_seek ? device->nanos_per_seek : transfer);
+    device->reads += seeks;
+    device->read_bytes += bytes;
+    serve(device, bytes, seeks);
 }
 
 static void charge_write(int fd, size_t bytes) {
     struct descriptor *descriptor = descriptor_of(fd);
     struct device *device = descriptor ? descriptor->device : NULL;
     if (!device) return;
-    device->counters->written_bytes += bytes;
-    serve(device, bytes * device->nanos_per_byte);
+    device->written_bytes += bytes;
+    serve(device, bytes, false);
 }
 
 #define WRAP_OPEN(name)                                                                                                \

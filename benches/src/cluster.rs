@@ -89,10 +89,14 @@ impl Cluster {
 
     /// Cuts the users' keys into shards and gives every second one to the other node with data.
     pub async fn cut(&self, shards: u8) -> anyhow::Result<()> {
-        let mut numbers = vec![FIRST_SHARD];
+        self.cut_at((1..shards).map(|number| vec![number * (u8::MAX / shards)]).collect()).await
+    }
+
+    /// Like [`cut`](Self::cut), at these keys, which are in ascending order.
+    pub async fn cut_at(&self, keys: Vec<Vec<u8>>) -> anyhow::Result<()> {
+        let (mut numbers, shards) = (vec![FIRST_SHARD], keys.len() + 1);
         // From the last one down: what is left of the first shard is cut again.
-        for number in (1..shards).rev() {
-            let at = vec![number * (u8::MAX / shards)];
+        for at in keys.into_iter().rev() {
             numbers.push(self.change(FIRST_SHARD, Change::Split(v1::SplitShard { at: at.into() })).await?.new_shard);
         }
         // Either data replica can win the election of a new shard.
@@ -104,7 +108,7 @@ impl Cluster {
                 self.change(shard, Change::TransferLeader(v1::TransferLeader { node: other.node })).await?;
             }
         }
-        self.whole(usize::from(shards) + 1).await
+        self.whole(shards + 1).await
     }
 
     /// Gives an order to the leader of a shard.

@@ -40,7 +40,8 @@ impl Fleet {
         Self::launch(address, None, manifests, folder, Vec::new())
     }
 
-    fn launch(
+    /// Like [`start_with`](Self::start_with), with the first node at this loopback address.
+    pub fn launch(
         address: Ipv4Addr,
         thermoctl: Option<&Path>,
         manifests: &Path,

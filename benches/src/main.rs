@@ -39,7 +39,7 @@ struct Arguments {
     /// Where the stores are made; on the device to be measured.
     #[arg(long, global = true, default_value = "target/bench-data")]
     folder: PathBuf,
-    /// How often each pair is measured; medians are printed [default: 5; for `tiers`, 1; for `tuning`, 3].
+    /// How often each pair is measured; medians are printed [default: 5; for `tiers`, 1; for `tuning` and `peers`, 3].
     #[arg(long, global = true)]
     rounds: Option<usize>,
     /// The seed of keys, values and draws.
@@ -69,7 +69,7 @@ enum What {
     StallCoupling,
     /// Writes to three nodes against three members of etcd, as processes.
     Etcd(etcd::Settings),
-    /// Reads and writes through three nodes against Kvrocks and etcd, as processes.
+    /// Three nodes against one Kvrocks node on emulated devices, and the isolation of hot from cold requests.
     Peers(peers::Settings),
     /// What replication promises, on processes: gaps when leaders are killed, handed over and moved, restarts, lost disks.
     Promises(promises::Settings),
@@ -93,7 +93,7 @@ fn main() -> anyhow::Result<()> {
     std::fs::create_dir_all(&folder)?;
     let default_rounds = match what {
         What::Tiers(_) => 1,
-        What::Tuning(_) => 3,
+        What::Tuning(_) | What::Peers(_) => 3,
         _ => 5,
     };
     let bench = load::Bench { folder, rounds: rounds.unwrap_or(default_rounds).max(1), seed };
@@ -121,9 +121,8 @@ fn main() -> anyhow::Result<()> {
     if let What::Etcd(settings) = &what {
         etcd::run(&bench, &mut report, settings)?;
     }
-    if let What::Peers(settings) = &what {
-        peers::run(&bench, &mut report, settings)?;
-    }
+    // The report is printed even if requests have failed.
+    let outcome = if let What::Peers(settings) = &what { peers::run(&bench, &mut report, settings) } else { Ok(()) };
     if let What::Promises(settings) = &what {
         promises::run(&bench, &mut report, settings)?;
     }
@@ -134,5 +133,5 @@ fn main() -> anyhow::Result<()> {
     if let Some(path) = json {
         std::fs::write(path, serde_json::to_vec_pretty(&report)?)?;
     }
-    Ok(())
+    outcome
 }

@@ -44,11 +44,11 @@ impl Records {
         self.keys[random.random_range(0..self.keys.len())].clone()
     }
 
-    /// Linearizable reads of uniformly drawn keys. Each request uses one of `clients`, at random.
-    pub async fn gets(&self, clients: &[Client], load: ClosedLoop) -> anyhow::Result<Measured> {
-        let (records, clients) = (self.clone(), clients.iter().cloned().map(Arc::new).collect::<Vec<_>>());
+    /// Linearizable reads of uniformly drawn keys.
+    pub async fn gets(&self, client: &Client, load: ClosedLoop) -> anyhow::Result<Measured> {
+        let (records, client) = (self.clone(), Arc::new(client.clone()));
         load.run(NAME, move |random| {
-            let (client, key) = (Arc::clone(&clients[random.random_range(0..clients.len())]), records.draw(random));
+            let (client, key) = (Arc::clone(&client), records.draw(random));
             async move { client.get(key).await?.map(drop).context("a record is missing") }
         })
         .await

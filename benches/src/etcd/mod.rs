@@ -22,8 +22,8 @@ use crate::fleet::Fleet;
 use crate::load::Bench;
 use crate::profile::sampled;
 use crate::report::Report;
-pub use load::Load;
-pub use members::{Etcd, Members};
+use load::Load;
+use members::Members;
 use nodes::Thermocline;
 
 /// What a reader must know before the figures.

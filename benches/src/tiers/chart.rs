@@ -60,7 +60,7 @@ fn draw_header(area: &Area<'_>, results: &Results, hotspot: &Run) -> anyhow::Res
     let dataset = &hotspot.dataset;
     let title = ("sans-serif", 22, FontStyle::Bold).into_font().color(&TEXT);
     area.draw_text("Thousand operations per second, with a fast tier of 10 % of the data", &title, (12, 10))?;
-    let [fast, slow] = [Device::Fast, Device::Slow].map(|device| dataset.profile.speed(device).0);
+    let [fast, slow] = [Device::Fast, Device::Slow].map(|device| dataset.profile.speed(device).iops);
     let conditions = format!(
         "{} MiB in records of {} B, {} MiB of memory, emulated devices of {fast} and {slow} IOPS",
         dataset.bytes() / MIB,

@@ -41,7 +41,7 @@ pub fn run(job: &str, root: &Path) -> anyhow::Result<()> {
     if !runner.measures_load() {
         runner.load()?;
     }
-    runner.devices.enable_delays()?;
+    runner.devices.enable_delays(job.dataset.profile)?;
     let mut hotspot_throughput = 0.0;
     for &(phase, length) in &job.phases {
         let measured = runner.phase(phase, length, hotspot_throughput).with_context(|| name(&phase))?;

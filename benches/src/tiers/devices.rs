@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::ValueEnum;
@@ -11,8 +12,10 @@ use serde::{Deserialize, Serialize};
 
 const SHIM: &str = env!("THERMOCLINE_DEVICES_SHIM");
 const STATE_FILE: &str = "devices.state";
-/// The shim's `struct shared`: the switch, then three counters per device.
-const STATE_WORDS: usize = 1 + 3 * Device::ALL.len();
+/// The shim's `struct device`: three words of speed, three counters and the queue.
+const DEVICE_WORDS: usize = 7;
+/// The shim's `struct shared`: whether the queues are shared, then the devices.
+const STATE_WORDS: usize = 1 + DEVICE_WORDS * Device::ALL.len();
 
 /// An emulated device. Its discriminant is its index in per-device arrays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,9 +41,28 @@ impl Device {
         }
     }
 
-    /// The device's directory. The nodes of a local cluster have the same layout, so one set of markers serves both.
+    /// The device's directory. The nodes of a local cluster have the same layout, so one set of globs serves both.
     pub fn directory(self, root: &Path) -> PathBuf {
         root.join("tiers").join(self.tier())
+    }
+}
+
+/// The speed of one device.
+#[derive(Debug, Clone, Copy)]
+pub struct Speed {
+    pub iops: u32,
+    pub megabytes_per_second: u32,
+    /// The least time that a random read takes. Concurrent reads overlap it.
+    pub latency: Duration,
+}
+
+impl Speed {
+    pub const UNLIMITED: Self = Self::new(0, 0);
+    pub const NVME: Self = Self::new(83_000, 1400);
+    pub const SSD: Self = Self::new(10_000, 300);
+
+    pub const fn new(iops: u32, megabytes_per_second: u32) -> Self {
+        Self { iops, megabytes_per_second, latency: Duration::ZERO }
     }
 }
 
@@ -55,13 +77,12 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// IOPS and MB/s.
-    pub const fn speed(self, device: Device) -> (u32, u32) {
+    pub const fn speed(self, device: Device) -> Speed {
         match (self, device) {
-            (_, Device::Fast) => (83_000, 1400),
-            (Self::Ssd, Device::Middle) => (40_000, 550),
-            (Self::Ssd, Device::Slow) | (Self::Hdd, Device::Middle) => (10_000, 300),
-            (Self::Hdd, Device::Slow) => (125, 150),
+            (_, Device::Fast) => Speed::NVME,
+            (Self::Ssd, Device::Middle) => Speed::new(40_000, 550),
+            (Self::Ssd, Device::Slow) | (Self::Hdd, Device::Middle) => Speed::SSD,
+            (Self::Hdd, Device::Slow) => Speed::new(125, 150),
         }
     }
 }
@@ -75,7 +96,7 @@ pub struct Traffic {
     pub written_bytes: u64,
 }
 
-/// The switch and the counters that the shim shares through a file.
+/// The speeds and the counters that the shim shares through a file.
 pub struct Devices {
     state: File,
     path: PathBuf,
@@ -95,30 +116,45 @@ impl Devices {
         Ok(Self { state, path })
     }
 
-    /// The environment that puts a process and its children on the devices.
-    pub fn environment(&self, profile: Profile) -> Vec<(&'static str, OsString)> {
-        let line = |device: Device| {
-            let (iops, megabytes) = profile.speed(device);
-            format!("{iops} {megabytes} /tiers/{}/\n", device.tier())
-        };
+    /// The environment that puts the tiers of a process and its children on the devices.
+    pub fn environment(&self) -> Vec<(&'static str, OsString)> {
+        self.environment_with(&[])
+    }
+
+    /// Like [`environment`](Self::environment), with further files, given as globs.
+    pub fn environment_with(&self, further: &[(Device, &str)]) -> Vec<(&'static str, OsString)> {
+        let mut mounts =
+            Device::ALL.map(|device| format!("{} */tiers/{}/*\n", device as usize, device.tier())).concat();
+        mounts.extend(further.iter().map(|(device, glob)| format!("{} {glob}\n", *device as usize)));
         vec![
             ("LD_PRELOAD", SHIM.into()),
-            ("EMULATED_DEVICES", Device::ALL.map(line).concat().into()),
+            ("EMULATED_DEVICES", mounts.into()),
             ("EMULATED_DEVICES_STATE", self.path.clone().into()),
         ]
     }
 
+    /// Makes all processes compete for the same devices. By default, each has its own.
+    pub fn share_queues(&self) -> anyhow::Result<()> {
+        self.state.write_all_at(&1u64.to_ne_bytes(), 0).context("share the queues of the devices")
+    }
+
     /// Makes I/O take the devices' time from now on. The counters always count.
-    pub fn enable_delays(&self) -> anyhow::Result<()> {
-        self.state.write_all_at(&1u64.to_ne_bytes(), 0).context("enable the delays of the devices")
+    pub fn enable_delays(&self, profile: Profile) -> anyhow::Result<()> {
+        Device::ALL.into_iter().try_for_each(|device| self.set_speed(device, profile.speed(device)))
+    }
+
+    pub fn set_speed(&self, device: Device, speed: Speed) -> anyhow::Result<()> {
+        let words = [speed.iops.into(), speed.megabytes_per_second.into(), speed.latency.as_nanos() as u64];
+        let offset = 8 * (1 + DEVICE_WORDS * device as usize) as u64;
+        self.state.write_all_at(words.map(u64::to_ne_bytes).as_flattened(), offset).context("set the speed of a device")
     }
 
     pub fn traffic(&self) -> anyhow::Result<PerDevice<Traffic>> {
         let mut words = [[0; 8]; STATE_WORDS];
         self.state.read_exact_at(words.as_flattened_mut(), 0).context("read the counters of the devices")?;
         Ok(Device::ALL.map(|device| {
-            let counter = |index: usize| u64::from_ne_bytes(words[1 + 3 * device as usize + index]);
-            Traffic { reads: counter(0), read_bytes: counter(1), written_bytes: counter(2) }
+            let counter = |index: usize| u64::from_ne_bytes(words[1 + DEVICE_WORDS * device as usize + index]);
+            Traffic { reads: counter(3), read_bytes: counter(4), written_bytes: counter(5) }
         }))
     }
 }
@@ -150,9 +186,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(Device::Slow.directory(root.path())).unwrap();
         let devices = Devices::create(root.path()).unwrap();
-        devices.enable_delays().unwrap();
+        devices.enable_delays(Profile::Hdd).unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.arg("the_shim_counts_seeks").env(CHILD_ROOT, root.path()).envs(devices.environment(Profile::Hdd));
+        child.arg("the_shim_counts_seeks").env(CHILD_ROOT, root.path()).envs(devices.environment());
         let output = child.output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let counted = devices.traffic().unwrap().map(|device| (device.reads, device.read_bytes, device.written_bytes));

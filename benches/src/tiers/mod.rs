@@ -11,7 +11,7 @@ mod clients;
 pub mod dataset;
 pub mod devices;
 mod plateau;
-pub mod replicated;
+mod replicated;
 mod results;
 mod store;
 mod tables;
@@ -158,7 +158,7 @@ fn run_job(job: &Job, root: &Path, results: &mut Results) -> anyhow::Result<()> 
     let devices = Devices::create(root)?;
     let mut command = Command::new(std::env::current_exe().context("find this program")?);
     command.arg("tiers-job").arg(serde_json::to_string(job)?).arg("--folder").arg(root);
-    command.envs(devices.environment(job.dataset.profile)).stdout(Stdio::piped());
+    command.envs(devices.environment()).stdout(Stdio::piped());
     let mut child = command.spawn().context("start the child process")?;
     let read = child.stdout.take().into_iter().flat_map(|output| BufReader::new(output).lines()).try_for_each(|line| {
         results.runs.push(serde_json::from_str(&line?)?);

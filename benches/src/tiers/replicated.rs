@@ -49,7 +49,7 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
     let manifests = root.join("cluster.yaml");
     std::fs::write(&manifests, render(&dataset)).context("write the manifests")?;
     let devices = Devices::create(root)?;
-    let fleet = Fleet::start_with(thermoctl, &manifests, root, devices.environment(dataset.profile))?;
+    let fleet = Fleet::start_with(thermoctl, &manifests, root, devices.environment())?;
     tokio::runtime::Runtime::new().context("start the runtime of the clients")?.block_on(async {
         let client = fleet.client(Options { timeout: Duration::from_secs(60), ..Options::default() }).await?;
         let cluster = Cluster::new(client.clone());
@@ -57,7 +57,7 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
         load(&client, &dataset, seed).await?;
         cluster.whole(SHARDS).await?;
         settle(&devices).await?;
-        devices.enable_delays()?;
+        devices.enable_delays(dataset.profile)?;
 
         let workload = Arc::new(Workload::new(Phase::Hotspot, dataset.records)?);
         let hit_share = IDEAL_SHARE_AIM * workload.ideal_hit_share(dataset.records_above_slowest());
@@ -89,7 +89,7 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
 }
 
 /// The manifests of a cluster for this data.
-pub fn render(dataset: &Dataset) -> String {
+fn render(dataset: &Dataset) -> String {
     let [fast, _, slow] = dataset.tier_bytes().map(|bytes| format!("{}Mi", bytes.div_ceil(MIB)));
     MANIFESTS
         .replace("@FAST_SIZE@", &fast)
@@ -116,7 +116,7 @@ async fn load(client: &Client, dataset: &Dataset, seed: u64) -> anyhow::Result<(
 }
 
 /// Waits until the nodes write less than 1 MiB in 2 s.
-pub async fn settle(devices: &Devices) -> anyhow::Result<()> {
+async fn settle(devices: &Devices) -> anyhow::Result<()> {
     let written = || anyhow::Ok(devices.traffic()?.iter().map(|device| device.written_bytes).sum::<u64>());
     ensure!(written()? > 0, "the device shim saw no write: the nodes do not preload it");
     for _ in 0..150 {

@@ -1,0 +1,142 @@
+//! The steps that the parts share: starting and filling systems, warm-ups, alternating rounds and reporting.
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use tempfile::TempDir;
+
+use super::generator::{Generator, Sample};
+use super::settings::{ADDRESSES, Settings};
+use super::system::{MEMORY_MIB, Sizes, System};
+use super::workload::{CACHED_RECORDS, Command, Keys, Load};
+use crate::load::Bench;
+use crate::report::Report;
+use crate::tiers::devices::Speed;
+
+const MIN_SHARDS: usize = 8;
+const SECOND: Duration = Duration::from_secs(1);
+const FILL_TIMEOUT: Duration = Duration::from_hours(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(6);
+
+/// A goal as it is printed, and the least ratio that meets it.
+pub type Goal = (&'static str, f64);
+
+pub struct Harness<'a> {
+    pub bench: &'a Bench,
+    pub settings: &'a Settings,
+    pub report: &'a mut Report,
+    pub generator: Generator,
+}
+
+impl Harness<'_> {
+    pub async fn start_cluster(&self, address: Ipv4Addr, sizes: Sizes) -> anyhow::Result<System> {
+        System::thermocline(self.settings.thermoctl.as_deref(), self.directory()?, address, sizes).await
+    }
+
+    pub async fn start_kvrocks(&self) -> anyhow::Result<System> {
+        System::kvrocks(&self.settings.programs, self.directory()?, ADDRESSES[1], self.settings.records).await
+    }
+
+    fn directory(&self) -> anyhow::Result<TempDir> {
+        tempfile::tempdir_in(&self.bench.folder).context("create the data directory")
+    }
+
+    /// Writes the records in random key order, waits for compactions and tier moves, and then turns the delays on.
+    pub async fn fill(&self, system: &System) -> anyhow::Result<()> {
+        let (keys, start) = (Keys::Each(system.records), Instant::now());
+        let load = match system.nodes() {
+            Ok(_) => Load::new(Command::Set, keys).clients(128).depth(16),
+            // Kvrocks syncs each command of a pipeline.
+            Err(_) => Load::new(Command::MSet, keys).clients(4).depth(100),
+        };
+        let rate = self.generator.run(system, load, FILL_TIMEOUT).await?.rate;
+        ensure!(system.settle(3 * SECOND, SETTLE_TIMEOUT).await?, "{} does not settle after the fill", system.name);
+        eprintln!("{}: filled at {rate:.0} records/s, settled after {:.0?}", system.name, start.elapsed());
+        system.set_slow_device(Speed::NVME)
+    }
+
+    /// Gives the controller time to finish the splits that a fill has made due.
+    pub async fn await_splits(&self, system: &System) -> anyhow::Result<()> {
+        let end = Instant::now() + 20 * self.settings.length();
+        while system.leaders().await?.iter().sum::<usize>() < MIN_SHARDS && Instant::now() < end {
+            tokio::time::sleep(SECOND).await;
+        }
+        system.nodes()?.cluster.whole(2).await
+    }
+
+    /// Writes the hashes that [`Keys::Cached`] draws.
+    pub async fn fill_hashes(&self, system: &System) -> anyhow::Result<()> {
+        self.generator.run(system, Load::new(Command::HSet, Keys::Each(CACHED_RECORDS)), FILL_TIMEOUT).await.map(drop)
+    }
+
+    /// Runs a read load until only its cold keys reach the slow device, or until the time limit.
+    pub async fn warm_up(&self, system: &System, load: Load) -> anyhow::Result<()> {
+        let (step, cold_share) = match load.keys {
+            Keys::Hotspot => (self.settings.length(), 0.05),
+            Keys::Hot => (self.settings.length() / 2, 0.0001),
+            _ => (SECOND / 4, 0.0001),
+        };
+        let start = Instant::now();
+        loop {
+            let slow_reads = self.generator.run(system, load, step).await?.slow_reads;
+            if slow_reads <= cold_share || start.elapsed() >= 20 * step {
+                eprintln!(
+                    "{}: {slow_reads:.4} slow reads per operation after a warm-up of {:.1?}",
+                    system.name,
+                    start.elapsed()
+                );
+                return Ok(());
+            }
+        }
+    }
+
+    /// Measures each side once a round, and reverses their order in every other round. Returns each side's samples.
+    pub async fn alternate<const N: usize>(&self, sides: [(&System, Load); N]) -> anyhow::Result<[Vec<Sample>; N]> {
+        let mut samples = [const { Vec::new() }; N];
+        for round in 0..self.bench.rounds {
+            for side in order(round, N) {
+                let (system, load) = sides[side];
+                // A short burst of new keys would fit the fast tier's free space.
+                let length = self.settings.length() * if matches!(load.keys, Keys::New) { 2 } else { 1 };
+                samples[side].push(self.generator.run(system, load, length).await?);
+                if matches!(load.command, Command::Set | Command::Mixed) {
+                    // Compactions would take CPU time from the next side.
+                    system.settle(SECOND / 4, length).await?;
+                }
+            }
+        }
+        Ok(samples)
+    }
+
+    /// Reports the rates, with the servers' CPU time.
+    pub fn report_comparison(&mut self, name: &str, ours: &[Sample], reference: &[Sample], goal: Goal) {
+        self.report_rates(name, ours, reference, goal);
+        let cpu = pairs(ours, reference, |sample| sample.cpu_micros);
+        self.report.pair(&format!("{name}: server CPU"), "us/op", &cpu, "", |_| true);
+    }
+
+    pub fn report_rates(&mut self, name: &str, ours: &[Sample], reference: &[Sample], (goal, least): Goal) {
+        self.report.pair(name, "ops/s", &pairs(ours, reference, |sample| sample.rate), goal, |ratio| ratio >= least);
+    }
+
+    /// Reports the shard count and the peak memory so far.
+    pub async fn report_cluster(&mut self, when: &str, system: &System) -> anyhow::Result<()> {
+        let (leaders, peak) = (system.leaders().await?, system.peak_rss_mib()? as f64);
+        let (name, shards) = (format!("{when}: leaders by node {leaders:?}"), leaders.iter().sum::<usize>() as f64);
+        self.report.single(&name, "shards", &[shards], ">= 8", |shards| shards >= MIN_SHARDS as f64);
+        self.report
+            .single(&format!("{when}: peak RSS of a node"), "MiB", &[peak], "<= 256", |peak| peak <= MEMORY_MIB as f64);
+        Ok(())
+    }
+}
+
+/// The order of so many sides in a round.
+pub fn order(round: usize, sides: usize) -> impl Iterator<Item = usize> {
+    (0..sides).map(move |turn| if round.is_multiple_of(2) { turn } else { sides - 1 - turn })
+}
+
+/// One number of both sides, for each round.
+pub fn pairs(ours: &[Sample], reference: &[Sample], number: impl Fn(&Sample) -> f64) -> Vec<(f64, f64)> {
+    ours.iter().map(&number).zip(reference.iter().map(&number)).collect()
+}

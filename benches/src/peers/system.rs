@@ -1,0 +1,178 @@
+//! A running Thermocline cluster or Kvrocks node, with its emulated devices and its resource usage.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use tempfile::TempDir;
+use thermocline_client::Options;
+use tokio::process::Child;
+
+use super::kvrocks;
+use crate::cluster::{Cluster, FIRST_SHARD};
+use crate::fleet::Fleet;
+use crate::tiers::dataset::MIB;
+use crate::tiers::devices::{Device, Devices, Speed};
+
+/// The memory limit of a node, and the block cache of Kvrocks.
+pub const MEMORY_MIB: u64 = 256;
+const MANIFESTS: &str = include_str!("../../manifests/peers.yaml.in");
+const PORT: u16 = 26_379;
+/// A node's WAL and Raft log.
+const LOGS: &str = "*/nodes/*/root/*";
+/// The unit of CPU time in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The sizes of a cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Sizes {
+    pub records: u64,
+    pub fast_mib: u64,
+    pub slow_mib: u64,
+    pub shard_mib: u64,
+}
+
+/// Thermocline's nodes.
+pub struct Nodes {
+    pub fleet: Fleet,
+    pub cluster: Cluster,
+    pub kv: Vec<SocketAddr>,
+}
+
+enum Servers {
+    Thermocline(Nodes),
+    Kvrocks { _process: Child },
+}
+
+/// Dropping it stops the servers and removes their data.
+pub struct System {
+    pub name: &'static str,
+    pub records: u64,
+    pub redis: Vec<SocketAddr>,
+    servers: Servers,
+    /// Of Thermocline: the nodes and their supervisor.
+    processes: Vec<u64>,
+    devices: Devices,
+    _directory: TempDir,
+}
+
+impl System {
+    /// Starts three empty nodes that share one fast and one slow device.
+    pub async fn thermocline(
+        thermoctl: Option<&Path>,
+        directory: TempDir,
+        address: Ipv4Addr,
+        sizes: Sizes,
+    ) -> anyhow::Result<Self> {
+        let Sizes { records, fast_mib, slow_mib, shard_mib } = sizes;
+        let fields = [
+            ("@FAST_MIB@", fast_mib),
+            ("@SLOW_MIB@", slow_mib),
+            ("@SHARD_MIB@", shard_mib),
+            ("@MEMORY_MIB@", MEMORY_MIB),
+            ("@PORT@", PORT.into()),
+        ];
+        let text =
+            fields.iter().fold(MANIFESTS.to_owned(), |text, (name, value)| text.replace(name, &value.to_string()));
+        let (devices, manifests) = (Devices::create(directory.path())?, directory.path().join("cluster.yaml"));
+        std::fs::write(&manifests, text).context("write the manifests")?;
+        devices.share_queues()?;
+        let environment = devices.environment_with(&[(Device::Fast, LOGS)]);
+        let fleet = Fleet::launch(address, thermoctl, &manifests, directory.path(), environment)?;
+        let client = fleet.client(Options::default()).await?;
+        let kv: Result<Vec<SocketAddr>, _> = client.nodes().iter().map(|node| node.kv.parse()).collect();
+        let (kv, cluster) = (kv.context("parse a node's address")?, Cluster::new(client));
+        cluster.whole(2).await?;
+        let mut processes: Vec<u64> = fleet.processes()?.into_values().map(u64::from).collect();
+        processes.push(status_field(*processes.first().context("no node runs")?, "PPid:")?);
+        let redis = kv.iter().map(|kv| SocketAddr::new(kv.ip(), PORT)).collect();
+        let servers = Servers::Thermocline(Nodes { fleet, cluster, kv });
+        Ok(Self { name: "Thermocline", records, redis, servers, processes, devices, _directory: directory })
+    }
+
+    /// Starts an empty node with all its files on the fast device.
+    pub async fn kvrocks(programs: &Path, directory: TempDir, address: Ipv4Addr, records: u64) -> anyhow::Result<Self> {
+        let (devices, data) = (Devices::create(directory.path())?, Device::Fast.directory(directory.path()));
+        let address = SocketAddr::from((address, PORT));
+        let process = kvrocks::start(programs, &data, address, MEMORY_MIB, devices.environment()).await?;
+        let processes = vec![process.id().context("Kvrocks has exited")?.into()];
+        let servers = Servers::Kvrocks { _process: process };
+        Ok(Self { name: "Kvrocks", records, redis: vec![address], servers, processes, devices, _directory: directory })
+    }
+
+    pub fn nodes(&self) -> anyhow::Result<&Nodes> {
+        let Servers::Thermocline(nodes) = &self.servers else { bail!("{} is not a Thermocline cluster", self.name) };
+        Ok(nodes)
+    }
+
+    /// Turns the delays on, with this speed for the slow device.
+    pub fn set_slow_device(&self, speed: Speed) -> anyhow::Result<()> {
+        self.devices.set_speed(Device::Fast, Speed::NVME)?;
+        self.devices.set_speed(Device::Slow, speed)
+    }
+
+    pub fn slow_reads(&self) -> anyhow::Result<u64> {
+        Ok(self.devices.traffic()?[Device::Slow as usize].reads)
+    }
+
+    /// Waits until the servers write less than 1 MiB within `quiet`. Returns false if that takes longer than `limit`.
+    pub async fn settle(&self, quiet: Duration, limit: Duration) -> anyhow::Result<bool> {
+        let written = || anyhow::Ok(self.devices.traffic()?.iter().map(|device| device.written_bytes).sum::<u64>());
+        ensure!(written()? > 0, "the device shim saw no write: {} does not preload it", self.name);
+        let start = Instant::now();
+        while start.elapsed() < limit {
+            let before = written()?;
+            tokio::time::sleep(quiet).await;
+            if written()? - before < MIB {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The user and system time of all server processes. Fails if one of them has exited.
+    pub fn cpu_time(&self) -> anyhow::Result<Duration> {
+        let mut ticks = 0;
+        for process in &self.processes {
+            let stat = read_proc(*process, "stat")?;
+            let (_, after_name) = stat.rsplit_once(')').context("parse the statistics of a process")?;
+            for field in after_name.split_whitespace().skip(11).take(2) {
+                ticks += field.parse::<u32>().context("parse the CPU time of a process")?;
+            }
+        }
+        Ok(TICK * ticks)
+    }
+
+    /// The largest peak RSS of a server process.
+    pub fn peak_rss_mib(&self) -> anyhow::Result<u64> {
+        self.processes
+            .iter()
+            .try_fold(0, |peak, process| Ok(status_field(*process, "VmHWM:")?.div_ceil(1024).max(peak)))
+    }
+
+    /// The number of user shards that each node leads.
+    pub async fn leaders(&self) -> anyhow::Result<Vec<usize>> {
+        let statuses = self.nodes()?.cluster.statuses().await;
+        let shards = statuses.iter().map(|(_, status)| status.shards.iter());
+        Ok(shards.map(|shards| shards.filter(|shard| shard.leads && shard.shard >= FIRST_SHARD).count()).collect())
+    }
+}
+
+impl Drop for System {
+    fn drop(&mut self) {
+        // This only shortens the shutdown.
+        let _ = self.devices.set_speed(Device::Slow, Speed::UNLIMITED);
+    }
+}
+
+fn read_proc(process: u64, file: &str) -> anyhow::Result<String> {
+    std::fs::read_to_string(format!("/proc/{process}/{file}"))
+        .with_context(|| format!("inspect the server process {process}"))
+}
+
+fn status_field(process: u64, name: &str) -> anyhow::Result<u64> {
+    let status = read_proc(process, "status")?;
+    let number = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("the status of process {process} has no {name}"))
+}
