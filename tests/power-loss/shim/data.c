@@ -179,7 +179,7 @@ EXPORT ssize_t pwritev(int descriptor, const struct iovec *parts, int count, off
 #define FROM(descriptor_)                                                                                                             \
     do {                                                                                                                              \
         struct descriptor source_;                                                                                                    \
-        if (watched((descriptor_), &source_) && (device_fails(&source_) || has_mark((descriptor_), &source_, ".unreadable"))) {       \
+        if (watched((descriptor_), &source_) && (read_fails(&source_) || has_mark((descriptor_), &source_, ".unreadable"))) {         \
             errno = EIO;                                                                                                              \
             return -1;                                                                                                                \
         }                                                                                                                             \

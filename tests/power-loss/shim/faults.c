@@ -5,6 +5,7 @@
  * THERMOCLINE_THROTTLE_RATES a file of little-endian u64, one per prefix in that order, that overrides the rates while the program runs
  * THERMOCLINE_DEVICE_STATES  a file of bytes, one per prefix in that order: while it is 1, reads, writes and syncs below the prefix block,
  *                            and while it is 2 they fail with EIO
+ * THERMOCLINE_PENDING_READS  a file of u32, one per prefix in that order, in which the shim counts the reads that wait for a hung device
  * THERMOCLINE_NOSPACE_FLAG   "prefix=flag_path,..."; while the flag exists, writes below the prefix fail with ENOSPC
  * THERMOCLINE_MARKS          "prefix=on,..."; below the prefix, while a file PATH.unreadable exists, reads of the file PATH fail with EIO,
  *                            and while PATH.unsyncable exists syncs of the file or folder PATH do
@@ -30,6 +31,7 @@ static struct device {
 static int device_count;
 static const _Atomic uint64_t *rates; /* shared with whoever controls the test */
 static const _Atomic uint8_t *states; /* likewise */
+static _Atomic uint32_t *pending_reads; /* likewise */
 enum { STATE_HUNG = 1, STATE_FAILING = 2 };
 
 static struct {
@@ -57,17 +59,18 @@ static const char *next_pair(const char *list, char prefix[PATH_MAX], char value
     return list + end + (list[end] == ',');
 }
 
-static const void *map_states(const char *path)
+/* Maps a control file that has `width` bytes for each device. */
+static void *map_per_device(const char *path, int width)
 {
     struct stat status;
-    int file = raw_openat(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0);
+    int file = raw_openat(AT_FDCWD, path, O_RDWR | O_CLOEXEC, 0);
     if (file < 0 || raw_fstat(file, &status) != 0)
-        die("the file named by THERMOCLINE_DEVICE_STATES cannot be opened", errno);
-    if (status.st_size < device_count)
-        die("the file named by THERMOCLINE_DEVICE_STATES is shorter than its prefixes need", 0);
-    void *page = mmap(NULL, (size_t)device_count, PROT_READ, MAP_SHARED, file, 0);
+        die("a control file of the devices cannot be opened", errno);
+    if (status.st_size < device_count * width)
+        die("a control file of the devices is shorter than its prefixes need", 0);
+    void *page = mmap(NULL, (size_t)(device_count * width), PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     if (page == MAP_FAILED)
-        die("the file named by THERMOCLINE_DEVICE_STATES cannot be mapped", errno);
+        die("a control file of the devices cannot be mapped", errno);
     raw_close(file);
     return page;
 }
@@ -102,7 +105,10 @@ void faults_configure(void)
     }
     path = getenv("THERMOCLINE_DEVICE_STATES");
     if (path && device_count)
-        states = map_states(path);
+        states = map_per_device(path, sizeof *states);
+    path = getenv("THERMOCLINE_PENDING_READS");
+    if (path && device_count)
+        pending_reads = map_per_device(path, sizeof *pending_reads);
     list = getenv("THERMOCLINE_NOSPACE_FLAG");
     while (list && *list) {
         if (full_count == MAXIMUM_FAULTS)
@@ -182,6 +188,18 @@ bool device_fails(const struct descriptor *descriptor)
     }
     errno = saved;
     return state == STATE_FAILING;
+}
+
+/* As device_fails, and counts the read while it waits. */
+bool read_fails(const struct descriptor *descriptor)
+{
+    int index = descriptor->scope.throttle;
+    if (index < 0 || !pending_reads)
+        return device_fails(descriptor);
+    atomic_fetch_add(&pending_reads[index], 1);
+    bool fails = device_fails(descriptor);
+    atomic_fetch_sub(&pending_reads[index], 1);
+    return fails;
 }
 
 static uint64_t now(void)

@@ -125,6 +125,7 @@ int no_space_of(const char *path);
 int marks_of(const char *path);
 void throttle(const struct descriptor *descriptor, uint64_t bytes);
 bool device_fails(const struct descriptor *descriptor);
+bool read_fails(const struct descriptor *descriptor);
 bool out_of_space(const struct descriptor *descriptor);
 bool has_mark(int file, const struct descriptor *descriptor, const char *suffix);
 

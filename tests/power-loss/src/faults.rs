@@ -15,8 +15,8 @@ use crate::{SHIM_LIBRARY, power_loss::preload};
 /// Why a fault cannot be prepared or switched.
 #[derive(Debug, Error)]
 pub enum FaultError {
-    /// A control file cannot be written.
-    #[error("failed to write the control file {}", path.display())]
+    /// A control file cannot be read or written.
+    #[error("failed to access the control file {}", path.display())]
     Control {
         /// The file.
         path: PathBuf,
@@ -48,6 +48,8 @@ const STATES: &str = "device-states";
 const WORKING: u8 = 0;
 const HUNG: u8 = 1;
 const FAILING: u8 = 2;
+/// The file with a `u32` for each device.
+const PENDING_READS: &str = "pending-reads";
 
 /// Folders whose device can slow down, hang, fail or fill up at any moment, and whose files can become unreadable. At most 16.
 ///
@@ -79,6 +81,9 @@ impl DeviceFaults {
         let states = control.join(STATES);
         let written = fs::write(&states, vec![WORKING; prefixes.len()]);
         written.map_err(|source| FaultError::Control { path: states, source })?;
+        let pending = control.join(PENDING_READS);
+        let written = fs::write(&pending, vec![0; prefixes.len() * 4]);
+        written.map_err(|source| FaultError::Control { path: pending, source })?;
         Ok(Self { rates, prefixes: prefixes.to_vec(), control: control.to_owned() })
     }
 
@@ -98,6 +103,7 @@ impl DeviceFaults {
         command.env("THERMOCLINE_THROTTLE", list(&|_| "0".to_owned()));
         command.env("THERMOCLINE_THROTTLE_RATES", &self.rates);
         command.env("THERMOCLINE_DEVICE_STATES", self.control.join(STATES));
+        command.env("THERMOCLINE_PENDING_READS", self.control.join(PENDING_READS));
         command.env("THERMOCLINE_NOSPACE_FLAG", list(&|index| self.flag(index).display().to_string()));
         command.env("THERMOCLINE_MARKS", list(&|_| "on".to_owned()));
         preload(command, SHIM_LIBRARY)
@@ -120,6 +126,17 @@ impl DeviceFaults {
     /// An unknown prefix, or a switch that cannot be written.
     pub fn hang(&self, prefix: &Path, hangs: bool) -> Result<(), FaultError> {
         self.set_state(prefix, if hangs { HUNG } else { WORKING })
+    }
+
+    /// The number of reads that wait for the hung device of `prefix`. Those of a killed process stay counted.
+    ///
+    /// # Errors
+    /// An unknown prefix, or a counter that cannot be read.
+    pub fn pending_reads(&self, prefix: &Path) -> Result<u32, FaultError> {
+        let (path, offset, mut count) = (self.control.join(PENDING_READS), self.index(prefix)? as u64 * 4, [0; 4]);
+        let read = File::open(&path).and_then(|file| file.read_exact_at(&mut count, offset));
+        read.map_err(|source| FaultError::Control { path, source })?;
+        Ok(u32::from_ne_bytes(count))
     }
 
     /// Fails every read, write and sync below `prefix` with `EIO`, or lets the device work again.

@@ -15,6 +15,7 @@ mod demo;
 mod edge;
 mod expiry;
 mod full_tiers;
+mod isolation;
 mod last_copy;
 mod lost_state;
 mod mobile;

@@ -70,10 +70,26 @@ pub fn seed(prefix: &str, number: usize) -> (String, String) {
     (format!("{prefix}/seed/{number:02}"), format!("{prefix}{number:02}").repeat(1000))
 }
 
+/// Moves the keys that start with `PREFIX/seed/` to a tier, on every node.
+pub async fn move_seeds(cluster: &Cluster, prefix: &str, tier: &str) -> Result<()> {
+    cluster.settled_shards()?;
+    for node in NODES {
+        let (start, end) = (format!("{prefix}/seed/").into(), format!("{prefix}/seed0").into());
+        let request = v1::MoveRangeRequest { start, end, to_tier: tier.to_owned(), bytes_per_second: 0 };
+        let mut admin = AdminClient::new(cluster.channel(cluster.admin(node)?)?);
+        let (mut progress, mut state) = (admin.move_range(request).await?.into_inner(), String::new());
+        while let Some(next) = progress.message().await? {
+            state = next.state;
+        }
+        ensure!(state == "completed", "the move on {node} is {state}");
+    }
+    Ok(())
+}
+
 /// Writes a script that runs the node with the faults. The supervisor would drop their variables from its own environment.
-fn write_launcher(script: &Path, node: &Path, faults: &DeviceFaults) -> Result<()> {
+fn write_launcher(script: &Path, node: &Path, faults: &DeviceFaults, settings: &[(&str, &str)]) -> Result<()> {
     let mut command = Command::new(node);
-    let variables = faults.command(&mut command).get_envs();
+    let variables = faults.command(&mut command).envs(settings.iter().copied()).get_envs();
     let exports =
         variables.filter_map(|(name, value)| Some(format!("export {}='{}'\n", name.display(), value?.display())));
     fs::write(script, format!("#!/bin/sh\n{}exec '{}' \"$@\"\n", exports.collect::<String>(), node.display()))?;
@@ -98,20 +114,23 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    pub async fn start() -> Result<Self> {
-        let cluster = Cluster::start(Spec::default().redis())?;
+    /// Restarts a cluster on breakable devices, with these environment variables for its nodes.
+    pub fn restart(cluster: Cluster, settings: &[(&str, &str)]) -> Result<Self> {
         // The shim needs the directories to exist, so it comes with a second start.
         cluster.run(&["local", "down"])?;
         let of_node = |node: &str| Disk::DIRECTORIES.map(|directory| cluster.node_directory(node).join(directory));
         let prefixes: Vec<PathBuf> = NODES.into_iter().flat_map(of_node).collect();
         let faults = DeviceFaults::new(&cluster.directory().join("faults"), &prefixes)?;
         let script = cluster.directory().join("faulty-node");
-        write_launcher(&script, &cluster.supervisor.node(), &faults)?;
+        write_launcher(&script, &cluster.supervisor.node(), &faults, settings)?;
         let environment = vec![("THERMOCLINE_NODE_BINARY".to_owned(), script.display().to_string())];
         let (site, supervisor) = (cluster.site.clone(), cluster.supervisor.clone());
         Control { name: cluster.name, site, supervisor, environment }.up()?;
+        Ok(Self { faults: Devices(faults, prefixes), cluster })
+    }
 
-        let fixture = Self { faults: Devices(faults, prefixes), cluster };
+    pub async fn start() -> Result<Self> {
+        let fixture = Self::restart(Cluster::start(Spec::default().redis())?, &[])?;
         let client = fixture.cluster.client().await?;
         for (prefix, tier) in SHARDS {
             for (key, value) in (0..SEEDS).map(|number| seed(prefix, number)) {
@@ -119,7 +138,7 @@ impl Fixture {
             }
             if tier != "hot" {
                 fixture.split(prefix).await?;
-                fixture.move_to(prefix, tier).await?;
+                move_seeds(&fixture.cluster, prefix, tier).await?;
             }
         }
         Ok(fixture)
@@ -136,6 +155,12 @@ impl Fixture {
             }
         }
         Ok(())
+    }
+
+    /// The number of reads that wait for a hung disk.
+    pub fn pending_reads(&self, node: &str, disk: Disk) -> Result<u32> {
+        let prefixes = disk.directories().iter().map(|directory| self.cluster.node_directory(node).join(directory));
+        prefixes.map(|prefix| Ok(self.faults.0.pending_reads(&prefix)?)).sum()
     }
 
     pub async fn status(&self, node: &str) -> Result<v1::NodeStatus> {
@@ -180,21 +205,6 @@ impl Fixture {
             anyhow::bail!("no leader reports a shard that starts at {at}")
         })
         .await
-    }
-
-    async fn move_to(&self, prefix: &str, tier: &str) -> Result<()> {
-        self.cluster.settled_shards()?;
-        for node in NODES {
-            let (start, end) = (format!("{prefix}/seed/").into(), format!("{prefix}/seed0").into());
-            let request = v1::MoveRangeRequest { start, end, to_tier: tier.to_owned(), bytes_per_second: 0 };
-            let mut admin = AdminClient::new(self.cluster.channel(self.cluster.admin(node)?)?);
-            let (mut progress, mut state) = (admin.move_range(request).await?.into_inner(), String::new());
-            while let Some(next) = progress.message().await? {
-                state = next.state;
-            }
-            ensure!(state == "completed", "the move on {node} is {state}");
-        }
-        Ok(())
     }
 
     /// Picks a node with data of every shard. It leads the meta group and all other shards but the first, which it follows.

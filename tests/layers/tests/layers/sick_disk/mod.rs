@@ -1,7 +1,7 @@
 //! A node whose disk hangs, fails or is full steps aside, says why, and heals when the disk does.
 
 mod clients;
-mod fixture;
+pub mod fixture;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
