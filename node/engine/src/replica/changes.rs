@@ -15,6 +15,10 @@ use crate::write::batch::{check_key, check_value};
 use crate::write::stripes::Stripes;
 use crate::write::versions::check_version;
 
+/// A batch reserves this much for the headers of a change, and for the caller's records, so that it rarely has to grow.
+const CHANGE_OVERHEAD: usize = 40;
+const RECORDS_BYTES: usize = 256;
+
 /// A put or a delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordChange {
@@ -88,7 +92,9 @@ impl Inner {
     }
 
     fn stage_changes(&self, changes: &[RecordChange]) -> Result<WriteBatch> {
-        let (mut batch, mut data_key, mut buffer) = (WriteBatch::default(), Vec::new(), Vec::new());
+        let bytes = changes.iter().map(|change| change.key.len() + change.added_bytes().unwrap_or(0) + CHANGE_OVERHEAD);
+        let mut batch = WriteBatch::with_capacity_bytes(bytes.sum::<usize>() + RECORDS_BYTES);
+        let (mut data_key, mut buffer) = (Vec::new(), Vec::new());
         for RecordChange { key, value, version, attributes } in changes {
             keys::encode_into(key, &mut data_key);
             if let Some(value) = value {

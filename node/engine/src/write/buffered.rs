@@ -158,8 +158,9 @@ impl Buffered {
 
     /// Writes everything queued so far. On an error the entries stay queued and visible, in their order.
     pub(crate) fn flush(&self, database: &Database) -> Result<()> {
-        let _one = self.flush.lock();
-        if self.pending.load(Ordering::SeqCst) == 0 {
+        // Entries count as pending until their flush ends, so an empty queue needs no lock.
+        let one = (self.pending() > 0).then(|| self.flush.lock());
+        if one.is_none() || self.pending() == 0 {
             return Ok(());
         }
         let (order, bytes) = {

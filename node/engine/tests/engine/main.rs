@@ -19,6 +19,7 @@ mod moves;
 mod multi_gets;
 mod opening;
 mod placement;
+mod probes;
 mod profiles;
 mod races;
 mod range_deletes;
