@@ -4,16 +4,14 @@
 //! request goes through), [`admission`], [`cluster`] (replicas and other nodes), then [`facade`] and what reports on the node: [`health`], [`metrics`], [`http`],
 //! [`system`].
 //!
-//! Rules: the engine blocks, so it is called on blocking threads under admission only; every queue is bounded, and what
+//! Rules: an engine call that may wait for a device runs on a blocking thread, under admission; every queue is bounded, and what
 //! does not fit is refused at once; a request is checked completely before the engine sees it.
 
 // The futures of requests nest deeply.
 #![recursion_limit = "256"]
 
-pub mod admission;
 mod archive;
 pub mod args;
-pub mod byte_bound;
 mod clock;
 pub mod cluster;
 pub mod config;
@@ -30,6 +28,7 @@ mod memory;
 pub mod metrics;
 pub mod node;
 pub mod owned_range;
+mod peers;
 pub mod process;
 pub mod ready_file;
 mod redis;
@@ -37,10 +36,11 @@ mod scrub;
 mod security;
 pub mod service;
 pub mod shutdown;
-mod store;
 pub mod system;
 pub mod telemetry;
-mod value_sizes;
+
+#[doc(inline)]
+pub use thermocline_kv::{admission, byte_bound};
 
 /// The version that the node says it is: that of the sources, unless `THERMOCLINE_VERSION` named another one while it was built.
 pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {

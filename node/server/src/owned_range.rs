@@ -1,6 +1,7 @@
 //! The half-open range of keys that a node owns, and the questions a service asks of it.
 
-use std::fmt::Write;
+#[doc(inline)]
+pub use thermocline_kv::printable;
 
 /// `start <= key < end`, in byte order; an empty end means no upper bound.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,25 +47,6 @@ impl OwnedRange {
     pub fn split_point(&self, outside: &[u8]) -> &[u8] {
         if outside < self.start.as_slice() { &self.start } else { &self.end }
     }
-}
-
-/// A key for a message: its text where it is printable ASCII, otherwise with `\xNN` escapes; cut after 64 bytes.
-pub fn printable(key: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in key.iter().take(64) {
-        match byte {
-            b'\\' => text.push_str("\\\\"),
-            0x20..=0x7e => text.push(char::from(*byte)),
-            other => {
-                // Writing to a String cannot fail.
-                let _ = write!(text, "\\x{other:02x}");
-            }
-        }
-    }
-    if key.len() > 64 {
-        text.push_str("...");
-    }
-    text
 }
 
 #[cfg(test)]

@@ -179,7 +179,9 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
-        .max_blocking_threads(limits.requests.running + limits.scans.running + 64 + REPLICA_THREADS)
+        .max_blocking_threads(
+            limits.requests.running * thermocline_engine::MAX_TIERS + limits.scans.running + 64 + REPLICA_THREADS,
+        )
         .build()
         .map_err(ProcessError::Runtime)?;
     let is_replicated = configuration.settings.shards.is_some() && !crate::layers::is_selected(&configuration);

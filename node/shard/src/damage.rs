@@ -169,7 +169,8 @@ impl RecentOutcomes {
 }
 
 /// The inverse of [`answer_of`](crate::operation::answer_of).
-fn outcome_of(answer: &Answer) -> Outcome {
+/// The outcome that corresponds to the answer to a plain write.
+pub fn outcome_of(answer: &Answer) -> Outcome {
     match *answer {
         Answer::Written { version } => Outcome::Done(version),
         Answer::ConditionFailed { index, actual } => Outcome::ConditionFailed(v1::ConditionFailed {

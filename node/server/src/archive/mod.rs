@@ -19,6 +19,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use thermocline_authority_client::{Client, Error};
+use thermocline_kv::Store;
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::v1::ArchivePolicy;
 use thermocline_shard::ShardId;
@@ -33,7 +34,6 @@ use self::shipper::LedShard;
 use crate::cluster::Cluster;
 use crate::feed::Feed;
 use crate::metrics::ArchiveMetrics;
-use crate::store::Store;
 
 /// The shards of a node that ship a page at the same time.
 const CONCURRENT_SHIPMENTS: usize = 4;

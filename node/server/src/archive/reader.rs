@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thermocline_authority_client::{Client, KeyVersion};
+use thermocline_kv::visibility::ArchiveReader;
+use thermocline_kv::{ErrorKind, Result};
 use thermocline_proto::v1::Record;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
 
 use super::promotion::Promotions;
 use crate::metrics::ArchiveMetrics;
 use crate::owned_range::printable;
-use crate::store::ArchiveReader;
 
 const KEYS_PER_FETCH: usize = 512;
 const CONCURRENT_FETCHES: usize = 32;
@@ -43,12 +43,12 @@ impl Reader {
     }
 
     /// Removes the first stubs, at least one, and returns them with their values.
-    pub(super) async fn take_some(&self, stubs: &mut Vec<(Bytes, u64)>) -> Result<Vec<Record>, Status> {
+    pub(super) async fn take_some(&self, stubs: &mut Vec<(Bytes, u64)>) -> Result<Vec<Record>> {
         let values = self.look_up(stubs).await?;
         self.metrics.count_values("fetched", values.len());
         let record = |((key, version), value): ((Bytes, u64), _)| match value {
             Some(value) => Ok(Record { key, value, version }),
-            None => Err(Status::data_loss(format!(
+            None => Err(ErrorKind::DataLoss.error(format!(
                 "version {version} of key {} is archived, but the Authority layer does not have it",
                 printable(&key)
             ))),
@@ -57,17 +57,17 @@ impl Reader {
     }
 
     /// The values of the first versions, at least one. `None` where the archive lacks a version.
-    pub(super) async fn look_up(&self, versions: &[(Bytes, u64)]) -> Result<Vec<Option<Bytes>>, Status> {
+    pub(super) async fn look_up(&self, versions: &[(Bytes, u64)]) -> Result<Vec<Option<Bytes>>> {
         let wanted =
             versions.iter().take(KEYS_PER_FETCH).cloned().map(|(key, version)| KeyVersion { key, version }).collect();
         match self.fetch_detached(wanted).await {
             Ok(values) if (1..=versions.len()).contains(&values.len()) => Ok(values),
-            Ok(values) => Err(Status::internal(format!(
+            Ok(values) => Err(ErrorKind::Internal.error(format!(
                 "the archive returned {} values for {} keys",
                 values.len(),
                 versions.len()
             ))),
-            Err(cause) => Err(Status::unavailable(format!("cannot read an archived value: {cause}"))),
+            Err(cause) => Err(ErrorKind::Unavailable.error(format!("cannot read an archived value: {cause}"))),
         }
     }
 
@@ -105,7 +105,7 @@ async fn probe(authority: Client, wanted: Vec<KeyVersion>, outage: Weak<Mutex<Op
 
 #[tonic::async_trait]
 impl ArchiveReader for Reader {
-    async fn fetch_some(&self, mut stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>, Status> {
+    async fn fetch_some(&self, mut stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>> {
         let records = self.take_some(&mut stubs).await?;
         if heat {
             let (mut promotions, now) = (self.promotions.lock(), Instant::now());

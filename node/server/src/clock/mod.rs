@@ -1,9 +1,8 @@
 //! The node's trusted clock: the only source of the time by which records expire and from which TTLs count.
 //!
-//! Greetings feed it, and [`thermocline_shard::clock`] decides. `deadlines` protects writes while clocks disagree. `reset` brings back
+//! Greetings feed it, and [`thermocline_shard::clock`] decides. `reset` brings back
 //! a shard whose clock is in the future, and `service` offers that to administrators.
 
-pub(crate) mod deadlines;
 mod reset;
 mod service;
 

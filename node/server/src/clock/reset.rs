@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use thermocline_engine::{Engine, EngineError, KeyRange, ScanOptions};
+use thermocline_kv::Store;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::{Consistency, Resident};
@@ -22,7 +23,6 @@ use tonic::Status;
 
 use crate::cluster::{Cluster, Feature};
 use crate::service::status;
-use crate::store::Store;
 use crate::telemetry::chain;
 
 const PAGE_RECORDS: usize = 1024;

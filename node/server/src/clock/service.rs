@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thermocline_kv::Store;
 use thermocline_proto::v1::{self, clocks_server::Clocks};
 use thermocline_shard::clock::Standing;
 use tokio::sync::{Mutex, mpsc};
@@ -11,7 +12,6 @@ use tonic::{Request, Response, Status};
 
 use super::reset::Reset;
 use crate::cluster::Cluster;
-use crate::store::Store;
 
 pub(crate) struct ClocksService {
     cluster: Arc<Cluster>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::Engine;
+use thermocline_kv::{ErrorKind, KvError};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::repair_client::RepairClient;
 use thermocline_proto::replica::v1::repair_server::Repair;
@@ -15,7 +16,6 @@ use tonic::{Request, Response, Status};
 
 use super::lane::Lane;
 use super::{Cluster, Lines};
-use crate::service::status::is_unreadable;
 use crate::telemetry::chain;
 
 /// A follower that has not responded for this long is not waited for.
@@ -83,20 +83,21 @@ impl Cluster {
 
     /// Judges a replica's failure to serve a request. If it could not read its data, it becomes unfit to lead. Returns whether
     /// another replica can serve the request instead.
-    pub(crate) fn fails_over(&self, resident: &Resident<Engine>, status: &Status) -> bool {
-        if !is_unreadable(status) {
+    pub(crate) fn fails_over(&self, resident: &Resident<Engine>, error: &KvError) -> bool {
+        if error.kind() != ErrorKind::Unreadable {
             return false;
         }
         let replica = resident.replica();
-        replica.damage().note_failure(status.message().to_owned());
-        self.host.fitness().report_damaged(replica.id(), status.message());
+        replica.damage().note_failure(error.message().to_owned());
+        self.host.fitness().report_damaged(replica.id(), error.message());
         // A replica that knows no leader is in an election, perhaps the one that this has caused.
         self.intact_peer(resident).is_some() || replica.group().leader.is_none()
     }
 
     /// The error for a stream of a key's shard: UNAVAILABLE, which has its client resume, if it [fails over](Self::fails_over).
     pub(crate) fn resumable(&self, key: &[u8], status: Status) -> Status {
-        let fails_over = self.host.owner(key).is_some_and(|resident| self.fails_over(&resident, &status));
+        let fails_over =
+            self.host.owner(key).is_some_and(|resident| self.fails_over(&resident, &status.clone().into()));
         if fails_over { Status::unavailable(status.message()) } else { status }
     }
 

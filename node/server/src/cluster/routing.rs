@@ -123,7 +123,7 @@ impl Router {
         }
     }
 
-    fn remembered(&self, key: &[u8]) -> Option<v1::ShardRoute> {
+    pub(super) fn remembered(&self, key: &[u8]) -> Option<v1::ShardRoute> {
         let known = self.known.lock();
         let (_, (route, read)) = known.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
         let owns = route.end.is_empty() || key < route.end.as_ref();

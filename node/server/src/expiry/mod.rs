@@ -15,17 +15,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, WriteObserver};
+use thermocline_kv::KvError;
+use thermocline_kv::Store;
 use thermocline_shard::host::{Consistency, ReadError, Resident};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
 use self::schedule::Schedule;
 use self::segment::Segment;
 use self::survey::{Survey, still_orphans};
 use crate::cluster::Cluster;
 use crate::metrics::ExpiryMetrics;
-use crate::store::Store;
 use crate::telemetry::chain;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ enum SweepError {
     #[error("the reading task failed")]
     Task(#[from] JoinError),
     #[error("cannot delete the records")]
-    Reclaim(#[from] Status),
+    Reclaim(#[from] KvError),
 }
 
 struct Sweeper {

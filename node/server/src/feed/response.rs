@@ -1,14 +1,14 @@
 //! Turns the feed's changes into the events that clients see.
 
 use bytes::Bytes;
+use thermocline_kv::Store;
+use thermocline_kv::visibility::STUBS_PER_FETCH;
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind};
 use thermocline_proto::v1::{self, RecordType, WatchEventKind};
 use thermocline_shard::feed::change_bytes;
 use tonic::Status;
 
 use super::{PAGE_BYTES, Polled};
-use crate::service::kv::visibility::STUBS_PER_FETCH;
-use crate::store::Store;
 
 /// `None` for the put of a collection's element. A delete has no record type, and a client's key may look like an element's.
 pub(super) fn event_of(change: FeedChange) -> Option<v1::WatchEvent> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
+use thermocline_kv::Store;
 use thermocline_proto::watch::{self, Watch, WatchServer};
 use thermocline_proto::{MAX_KEY_BYTES, v1};
 use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
@@ -23,7 +24,6 @@ use crate::security::Caller;
 use crate::security::keys::authorized;
 use crate::service::kv::Counted;
 use crate::service::limits;
-use crate::store::Store;
 
 const INTERVALS_MS: RangeInclusive<u32> = 10..=5000;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use thermocline_kv::Store;
 use thermocline_redis::Frontend;
 use tokio::net::TcpListener;
 
 use super::descriptors::ConnectionLimits;
 use super::{Node, connections, seed};
 use crate::redis::{self, Listening};
-use crate::store::Store;
 
 impl Node {
     /// The listener takes half of the client connections from `limits`.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use thermocline_engine::Durability;
+use thermocline_kv::Store;
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
@@ -42,16 +43,15 @@ use crate::clock::ClocksService;
 use crate::cluster::{FeaturesService, FitnessService, RepairService, ReplicasService, only_for};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
+use crate::peers::ShardCallsService;
 use crate::redis::PeersService;
 use crate::scrub::Scrubber;
 use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
-use crate::service::kv::ShardCallsService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
 use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::service::records::RecordsService;
-use crate::store::Store;
 use crate::{health, http};
 
 /// Calls of one connection that are read at once. What they all hold together is bounded by [`Counted`] while they
@@ -94,10 +94,10 @@ impl Node {
             Plane::Alone(_) => None,
             Plane::Shards(plane) => Some(Arc::clone(plane)),
         };
-        let store = shards.clone().map(|plane| Arc::new(Store::new(plane)));
+        let store = shards.as_ref().map(|plane| Arc::clone(&plane.store));
         let redis = listeners.redis.zip(store.clone());
         let redis = redis.and_then(|(listener, store)| self.serve_redis(listener, store, &mut limits));
-        let reads = shards.clone().map(|plane| ReadsServer::new(ReadsService(plane)));
+        let reads = shards.map(|plane| ReadsServer::new(ReadsService(plane)));
         let transfer = TransferService::new(plane.clone(), store.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let transfer = Counted::new(transfer, facade.requests.clone(), ARRIVAL);
@@ -142,15 +142,15 @@ impl Node {
             let reads = Counted::new(reads, facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(reads, Arc::clone(&facade.metrics)));
         }
-        if let (Some(plane), Some(store)) = (shards.clone(), store.clone()) {
-            let resolving = self.running.clone().run_until_cancelled_owned(Arc::clone(&plane).resolve_transactions());
+        if let Some(store) = store.clone() {
+            let resolving = self.running.clone().run_until_cancelled_owned(Arc::clone(&store).resolve_transactions());
             self.background.spawn(resolving.map(drop));
-            let records = RecordsServer::new(RecordsService { plane, store, metrics: Arc::clone(&facade.metrics) });
+            let records = RecordsServer::new(RecordsService { store, metrics: Arc::clone(&facade.metrics) });
             let records =
                 Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
         }
-        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store) {
+        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store.clone()) {
             let watch = WatchService::new(Feed::new(cluster), store, &facade, self.accepting.clone());
             routes = watch.add_to(routes, &facade, ARRIVAL);
         }
@@ -170,14 +170,14 @@ impl Node {
         let acceptor = self.acceptor("admin", limits.admin, &self.accepting);
         self.listen(acceptor, listeners.admin, self.grpc(Port::Members, server(), routes));
 
-        if let (Some(cluster), Some(plane), Some(listener)) = (&facade.cluster, shards, listeners.peer) {
+        if let (Some(cluster), Some(store), Some(listener)) = (&facade.cluster, store, listeners.peer) {
             let service =
                 ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book))
                     .with_clock(Arc::clone(&cluster.clock));
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let only_ours = only_for(cluster.id.clone(), cluster.host.node());
             let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
-            let calls = ShardCallsServer::new(ShardCallsService { plane, stop: self.running.clone() });
+            let calls = ShardCallsServer::new(ShardCallsService { store, stop: self.running.clone() });
             let calls =
                 InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
             let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thermocline_kv::Store;
+use thermocline_kv::deadlines;
 use thermocline_redis::{Failure, Frontend, Host, HostStatus, Pending};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
-use crate::clock::deadlines;
 use crate::cluster::Cluster;
 use crate::facade::Facade;
 use crate::memory;
-use crate::store::Store;
 
 /// Leaves room for a largest value in a request, a reply and a subscriber's queue.
 const MIN_BUFFER_BYTES: u64 = 32 << 20;

@@ -5,23 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt;
+use thermocline_kv::{ErrorKind, KvError, Store};
 use thermocline_proto::v1::{self, condition::Expected};
-use thermocline_proto::{FIRST_OWN_KEY, MISROUTED_METADATA, UNDER_RESERVE, device_marker};
+use thermocline_proto::{FIRST_OWN_KEY, device_marker};
 use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
 use thermocline_shard::operation::Change;
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::{Entry, Kind};
 use tokio::time::{Instant, sleep};
-use tonic::{Code, Status};
 
 use crate::cluster::Cluster;
-use crate::store::Store;
 use crate::telemetry::chain;
 
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
-/// In the message of `EngineError::Full`. Only the code and the message of a refusal pass between nodes.
-const TIERS_FULL: &str = "is full at its size";
 
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
@@ -55,8 +52,8 @@ impl Storage for ClusterStorage {
 
     fn get_leading(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
         Box::pin(async move {
-            let records = retry_overload(|| self.store.get_leading(keys.clone())).await.map_err(failed_read)?;
-            Ok(records.into_iter().map(|record| record.map(entry_of)).collect())
+            let records = self.store.get_in_order(&keys).await.into_iter().map_while(Result::ok);
+            Ok(records.map(|record| record.map(entry_of)).collect())
         })
     }
 
@@ -108,11 +105,11 @@ impl Storage for ClusterStorage {
 
 /// Repeats a call that was refused before it began. gRPC clients do that themselves, but most Redis clients do not.
 /// Full tiers stay full for long, and waiting would delay the commands behind it that free space.
-async fn retry_overload<T, F: Future<Output = Result<T, Status>>>(call: impl Fn() -> F) -> Result<T, Status> {
+async fn retry_overload<T, F: Future<Output = Result<T, KvError>>>(call: impl Fn() -> F) -> Result<T, KvError> {
     let (mut first_refusal, mut backoff) = (None, Duration::from_millis(5));
     loop {
         let refusal = match call().await {
-            Err(status) if status.code() == Code::ResourceExhausted && !status.message().contains(TIERS_FULL) => status,
+            Err(error) if matches!(error.kind(), ErrorKind::Overloaded | ErrorKind::UnderReserve) => error,
             result => return result,
         };
         if first_refusal.get_or_insert_with(Instant::now).elapsed() >= OVERLOAD_TIMEOUT {
@@ -123,40 +120,38 @@ async fn retry_overload<T, F: Future<Output = Result<T, Status>>>(call: impl Fn(
     }
 }
 
-fn failed_read(status: Status) -> Failure {
-    let is_transient = matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted);
-    let reason = status.message().to_owned();
-    if is_transient || is_misrouted(&status) { Failure::Unavailable(reason) } else { Failure::Final(reason) }
-}
-
-/// Only a write that is known to have had no effect may be repeated.
-fn failed_write(status: Status) -> Failure {
-    let reason = status.message().to_owned();
-    match status.code() {
-        _ if is_misrouted(&status) => Failure::Unavailable(reason),
-        Code::ResourceExhausted if reason.contains(TIERS_FULL) || reason.contains(UNDER_RESERVE) => {
-            Failure::Full(reason)
-        }
-        Code::DataLoss => Failure::Final(reason),
-        Code::InvalidArgument | Code::FailedPrecondition | Code::ResourceExhausted => Failure::Final(reason),
-        _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
+fn failed_read(error: KvError) -> Failure {
+    let is_transient =
+        matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Overloaded);
+    if is_transient || error.had_no_effect() {
+        Failure::Unavailable(error.to_string())
+    } else {
+        Failure::Final(error.to_string())
     }
 }
 
-fn is_misrouted(status: &Status) -> bool {
-    status.metadata().get_bin(MISROUTED_METADATA).is_some()
+/// Only a write that is known to have had no effect may be repeated.
+fn failed_write(error: KvError) -> Failure {
+    let reason = error.to_string();
+    match error.kind() {
+        _ if error.had_no_effect() => Failure::Unavailable(reason),
+        ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Full(reason),
+        ErrorKind::Unreadable | ErrorKind::DataLoss => Failure::Final(reason),
+        ErrorKind::Invalid | ErrorKind::Precondition | ErrorKind::Overloaded => Failure::Final(reason),
+        _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::kv::with_routes;
 
     #[test]
     fn a_failed_write_is_retryable_only_if_it_had_no_effect() {
-        let (lost, retryable) = (Status::unavailable("no leader"), Failure::Unavailable("no leader".to_owned()));
+        let (lost, retryable) =
+            (ErrorKind::Unavailable.error("no leader"), Failure::Unavailable("no leader".to_owned()));
         assert_eq!(failed_read(lost.clone()), retryable);
-        assert_eq!(failed_write(with_routes(lost.clone(), Vec::new())), retryable);
+        assert_eq!(failed_write(lost.clone().without_effect()), retryable);
         assert_eq!(failed_write(lost), Failure::Final("the outcome of the write is unknown: no leader".to_owned()));
     }
 }

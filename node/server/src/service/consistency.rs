@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+#[doc(inline)]
+pub use thermocline_kv::staleness_ms;
 use thermocline_proto::v1;
 use thermocline_shard::host::Consistency;
 
@@ -32,12 +34,6 @@ pub fn of(options: Option<v1::ReadOptions>) -> Result<Consistency, Rejection> {
         (v1::Consistency::Unspecified | v1::Consistency::Leader, 0) => Ok(Consistency::Leader),
         (v1::Consistency::Follower, 0) => Ok(Consistency::Follower),
     }
-}
-
-/// As an answer says it: rounded up, and never 0, which says that nothing is missing.
-pub fn staleness_ms(staleness: Option<Duration>) -> u64 {
-    let whole = |age: Duration| u64::try_from(age.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-    staleness.map_or(0, |age| whole(age).max(1))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub const MAX_MUTATIONS: usize = 250_000;
 pub const MAX_CONDITIONS: usize = 10_000;
 /// The largest message the node decodes: a batch of the largest size with the framing of its mutations. Over it the
 /// transport itself answers OUT_OF_RANGE.
-pub const MAX_MESSAGE_BYTES: usize = 72 << 20;
+pub const MAX_MESSAGE_BYTES: usize = thermocline_kv::limits::MAX_MESSAGE_BYTES;
 
 /// Runs a check, and formats the name of its field only if it fails. A batch has thousands of fields.
 pub(crate) fn named(
@@ -40,13 +40,6 @@ pub fn key(field: &str, key: &[u8]) -> Result<(), Rejection> {
 /// A value of up to 8 MiB.
 pub fn value(field: &str, value: &[u8]) -> Result<(), Rejection> {
     at_most(field, "bytes", value.len(), MAX_VALUE_BYTES)
-}
-
-/// A replicated batch that a node with so much memory survives. Leader and followers hold about eight copies of a batch at once, and
-/// one that kills them does so again when they replay their logs. One value of the largest size always passes.
-pub(crate) fn fits_memory(bytes: usize, memory: u64) -> Result<(), Rejection> {
-    let most = usize::try_from(memory / 16).unwrap_or(usize::MAX).max(2 * MAX_VALUE_BYTES);
-    at_most("mutations", "bytes in memory, too many for the memory limit of this node", bytes, most)
 }
 
 /// `actual` is not over `limit`.

@@ -48,11 +48,3 @@ fn only_shard_zero_of_epoch_zero_is_known() {
         assert_eq!(Status::from(header(Some(&bad)).unwrap_err()).code(), code);
     }
 }
-
-#[test]
-fn a_replicated_batch_is_refused_where_its_copies_would_not_fit_in_memory() {
-    assert_eq!(fits_memory(MAX_VALUE_BYTES + MAX_KEY_BYTES, 64 << 20), Ok(()));
-    assert_eq!(fits_memory(MAX_MESSAGE_BYTES, 2 << 30), Ok(()));
-    let refused = fits_memory(MAX_BATCH_BYTES, 512 << 20).unwrap_err().to_string();
-    assert!(refused.contains("memory limit") && refused.ends_with("the limit is 33554432"), "{refused}");
-}

@@ -2,30 +2,29 @@
 
 use std::sync::Arc;
 
+use thermocline_kv::{Context, Store};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::records_server::Records;
 use thermocline_proto::{MAX_KEY_BYTES, v1};
 use tonic::{Request, Response, Status};
 
-use super::kv::{ShardPlane, request_id};
-use super::limits;
+use super::kv::{request_id, update_of};
+use super::{consistency, limits};
 use crate::metrics::{NodeMetrics, Rpc};
 use crate::security::keys::authorized;
-use crate::store::Store;
 
 /// The end of the year 9999.
 const LATEST_MS: u64 = 253_402_300_799_999;
 
 pub(crate) struct RecordsService {
-    pub(crate) plane: Arc<ShardPlane>,
     pub(crate) store: Arc<Store>,
     pub(crate) metrics: Arc<NodeMetrics>,
 }
 
 impl RecordsService {
-    async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = thermocline_kv::Result<T>>) -> Result<T, Status> {
         let timer = self.metrics.start(rpc);
-        let result = call.await;
+        let result = call.await.map_err(Status::from);
         timer.finish(result.as_ref().err().map(Status::code));
         result
     }
@@ -36,7 +35,9 @@ impl Records for RecordsService {
     async fn inspect(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::InspectResponse>, Status> {
         let request = authorized(request)?.into_inner();
         limits::key("key", &request.key)?;
-        let mut page = self.timed(Rpc::Get, self.plane.inspect(request)).await?;
+        consistency::of(request.read)?;
+        let context = Context { zone: request.header.unwrap_or_default().zone, ..Context::unrouted() };
+        let mut page = self.timed(Rpc::Get, self.store.inspect(&context, request.key, request.read)).await?;
         let record = page.records.pop().filter(|record| record.r#type() != v1::RecordType::Element);
         let ttl_ms = record.as_ref().map_or(0, |record| record.expires_at_ms.saturating_sub(page.now_ms));
         Ok(Response::new(v1::InspectResponse { record, staleness_ms: page.staleness_ms, ttl_ms }))
@@ -47,14 +48,17 @@ impl Records for RecordsService {
         request: Request<v1::WriteExpiringRequest>,
     ) -> Result<Response<v1::WriteResponse>, Status> {
         let v1::WriteExpiringRequest { write, expiry } = authorized(request)?.into_inner();
-        let write = self.plane.write_anywhere(write.unwrap_or_default(), checked(expiry)?);
+        let v1::WriteRequest { header, conditions, mutations, .. } = write.unwrap_or_default();
+        let write =
+            self.store.update(update_of(conditions, mutations, checked(expiry)?)?, request_id(header.as_ref())?);
         self.timed(Rpc::Write, write).await.map(Response::new)
     }
 
     async fn set_expiry(&self, request: Request<v1::SetExpiryRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let v1::SetExpiryRequest { header, key, expiry } = authorized(request)?.into_inner();
         limits::key("key", &key)?;
-        let set = self.store.set_expiry(wire::SetExpiry { key, expiry: checked(expiry)? }, request_id(header)?);
+        let set =
+            self.store.set_expiry(wire::SetExpiry { key, expiry: checked(expiry)? }, request_id(header.as_ref())?);
         self.timed(Rpc::Write, set).await.map(Response::new)
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::Engine;
+use thermocline_kv::deadlines::{RESET_ADVICE, ahead};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 use thermocline_shard::command::{Command, Split};
@@ -16,7 +17,6 @@ use thermocline_shard::raft::{GroupView, ProposeError};
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 use tonic::Status;
 
-use crate::clock::deadlines::{RESET_ADVICE, ahead};
 use crate::cluster::{Cluster, ClusterError, Copies, SplitKey};
 use crate::scrub;
 use crate::service::limits;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, RangeSnapshot, RecordType, TieredRecord};
+use thermocline_kv::Store;
+use thermocline_kv::visibility::STUBS_PER_FETCH;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::{api_type, is_expired};
@@ -16,8 +18,6 @@ use tonic::Status;
 
 use super::{BackupsService, blocking, unavailable};
 use crate::cluster::Cluster;
-use crate::service::kv::visibility::STUBS_PER_FETCH;
-use crate::store::Store;
 
 const MESSAGE_BYTES: usize = 2 << 20;
 const FAILOVER: Duration = Duration::from_secs(5);
@@ -67,7 +67,7 @@ impl BackupsService {
 
 /// Has the caller export a shard again if an intact replica can take over. It does so at once, so this waits for the new leader.
 async fn after_failover(cluster: &Cluster, resident: &Resident<Engine>, status: Status) -> Status {
-    if !cluster.fails_over(resident, &status) {
+    if !cluster.fails_over(resident, &status.clone().into()) {
         return status;
     }
     let deadline = Instant::now() + FAILOVER;

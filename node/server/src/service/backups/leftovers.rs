@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use thermocline_engine::{Engine, EngineError, KeyRange};
+use thermocline_kv::Store;
 use thermocline_proto::v1;
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_structures::elements_end;
@@ -14,7 +15,6 @@ use tonic::Status;
 use super::{blocking, unavailable};
 use crate::cluster::Cluster;
 use crate::expiry::survey::{Survey, still_orphans};
-use crate::store::Store;
 
 /// Expired heads go first, and then their elements. A further pass shows that nothing is left.
 const MAX_PASSES: usize = 4;

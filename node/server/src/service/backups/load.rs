@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::Engine;
+use thermocline_kv::deadlines::{RESET_ADVICE, ahead};
+use thermocline_kv::throttle;
 use thermocline_proto::v1::{self, RecordType};
 use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::Resident;
@@ -12,9 +14,7 @@ use thermocline_shard::operation::is_expired;
 use tonic::Status;
 
 use super::{unavailable, user_key};
-use crate::clock::deadlines::{RESET_ADVICE, ahead};
 use crate::cluster::{Cluster, Feature};
-use crate::service::kv::throttle;
 use crate::service::limits;
 
 /// Leaves a shard half of all versions.

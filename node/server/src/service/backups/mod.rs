@@ -14,6 +14,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use thermocline_engine::{Engine, EngineError};
+use thermocline_kv::Store;
 use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::v1::backups_server::Backups;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
@@ -28,7 +29,6 @@ use self::last_backup::LastBackup;
 use super::status;
 use crate::cluster::Cluster;
 use crate::metrics::NodeMetrics;
-use crate::store::Store;
 use crate::telemetry::chain;
 
 /// Exports and loads that a node runs at a time. Each holds a few messages in memory.

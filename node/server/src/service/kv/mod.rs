@@ -1,9 +1,7 @@
 //! `thermocline.v1.Kv`: the data plane.
 //!
-//! Every call goes the same way: header, limits and ownership are checked here, then the engine is called on a blocking
-//! thread under admission. Reads too: a read that misses the row cache may wait for a disk, and one slow device must
-//! not hold the threads that serve all connections. What the row cache answers is the exception: it never blocks, so it
-//! is asked in place, which saves the two thread switches that would cost more than the read itself.
+//! Every call goes the same way: header, limits and ownership are checked here, and the request core (`thermocline_kv`) does the rest.
+//! A standalone node uses only its reader.
 
 mod counted;
 pub(crate) mod message_size;
@@ -11,9 +9,7 @@ mod prime;
 mod read;
 mod scan;
 mod sharded;
-pub(super) mod throttle;
 mod transfer;
-pub(crate) mod visibility;
 mod write;
 
 use std::sync::Arc;
@@ -34,8 +30,10 @@ use crate::service::{deadline, status};
 use counted::AnswerHeld;
 pub use counted::Counted;
 use sharded::Outcomes;
-pub use sharded::{ReadsService, ShardPlane, with_routes};
-pub(crate) use sharded::{ShardCallsService, request_id, status_of};
+pub use sharded::{ReadsService, ShardPlane};
+pub(crate) use sharded::{request_id, update_of};
+#[doc(inline)]
+pub use thermocline_kv::with_routes;
 pub(crate) use transfer::TransferService;
 
 /// The answer to a Get is counted from this size on; a smaller one is a part of what its call costs.
@@ -161,7 +159,10 @@ impl Kv for KvService {
         let request = authorized(request)?;
         match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::Write, plane.write(request)).await,
-            Plane::Shards(plane) => self.timed(Rpc::Write, plane.write(request)).await,
+            Plane::Shards(plane) => {
+                let deadline = deadline::of(request.metadata());
+                self.timed(Rpc::Write, plane.write(request.into_inner(), deadline)).await
+            }
         }
     }
 

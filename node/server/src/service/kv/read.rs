@@ -2,17 +2,16 @@
 
 use bytes::Bytes;
 use thermocline_engine::{Attributes, Record};
+use thermocline_kv::{KvError, PAGE_BYTES, ReadPlan, Reader};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::{DataPlane, message_size};
 use crate::byte_bound::HeldBytes;
-use crate::service::{Rejection, consistency, deadline, limits, status};
+use crate::service::{Rejection, consistency, deadline, limits};
 
-/// Values that one call of the engine may bring, in bytes, however much memory the node has.
-const GROUP_BYTES: usize = 32 << 20;
-/// Reserved for each key of a group while recent values were small.
+/// Reserved for each key of a page while recent values were small.
 const SMALL_RECORD_BYTES: usize = 16 << 10;
 
 /// The encoded size of a BatchGet response as it grows, and its limit.
@@ -30,20 +29,6 @@ impl ResponseSize {
         Ok(Self { bytes: message_size::ENVELOPE_BYTES, limit, is_single: request.get_ref().keys.len() == 1 })
     }
 
-    pub(super) const fn limit(&self) -> usize {
-        self.limit
-    }
-
-    /// The limit for a response that holds the results still to come.
-    pub(super) const fn room(&self) -> usize {
-        self.limit.saturating_sub(self.bytes) + message_size::ENVELOPE_BYTES
-    }
-
-    /// The same size under a limit of at most `limit`.
-    pub(super) fn at_most(self, limit: usize) -> Self {
-        Self { limit: self.limit.min(limit), ..self }
-    }
-
     /// Adds results, and returns their size.
     pub(super) fn add(&mut self, results: &[v1::GetResponse]) -> Result<usize, Rejection> {
         let more: usize = results.iter().map(message_size::of_element).sum();
@@ -56,6 +41,10 @@ impl ResponseSize {
 }
 
 impl DataPlane {
+    pub(super) fn reader(&self) -> Reader {
+        Reader::new(self.engine.clone(), self.requests.clone())
+    }
+
     pub(super) async fn get(&self, request: Request<v1::GetRequest>) -> Result<v1::GetResponse, Status> {
         let deadline = deadline::of(request.metadata());
         let request = request.into_inner();
@@ -63,19 +52,8 @@ impl DataPlane {
         // There is no other copy: it has everything.
         consistency::of(request.read)?;
         limits::owned_key("key", &request.key, &self.range)?;
-        let key = request.key;
-        if let Some(record) = self.engine.get_cached(&key) {
-            return Ok(answer(key, Some(record)));
-        }
-        let engine = self.engine.clone();
-        let asked = key.clone();
-        let record = self
-            .requests
-            .run(key.len(), deadline, move || engine.get(&asked))
-            .await
-            .map_err(|error| status::of_admission(&error))?
-            .map_err(|error| status::of_engine(&error))?;
-        Ok(answer(key, record))
+        let record = self.reader().get(&request.key, deadline).await?;
+        Ok(answer(request.key, record))
     }
 
     /// The answer, and what it holds.
@@ -92,65 +70,47 @@ impl DataPlane {
             limits::named(format_args!("keys[{index}]"), |name| limits::key(name, key))?;
         }
         limits::owned_keys(request.keys.iter().map(AsRef::as_ref), &self.range)?;
-        let mut held = self.requests.answer_bytes();
-        let (results, _) = self.read_groups(request.keys, size, deadline, &mut held).await?;
-        Ok((v1::BatchGetResponse { results, staleness_ms: 0 }, held))
+        let read_page = |keys| async move {
+            let records = self.reader().get_many(ReadPlan { keys, heats: true, deadline }).await?;
+            let results = keys.iter().zip(records).map(|(key, record)| answer(key.clone(), record)).collect();
+            Ok(v1::BatchGetResponse { results, staleness_ms: 0 })
+        };
+        self.read_pages(&request.keys, size, deadline, read_page).await
     }
 
-    /// Reads group by group, so that an answer that grows too large, or that all answers have no room for, is noticed
-    /// before all of it is in memory. Also returns the attributes of the records that have some, by index.
-    pub(super) async fn read_groups(
+    /// Builds a response page by page, so that one which grows too large for its limit or for the node is refused before all of it
+    /// is in memory. `read_page` answers the first keys, at least one.
+    pub(super) async fn read_pages<'a, Page>(
         &self,
-        mut keys: Vec<Bytes>,
+        keys: &'a [Bytes],
         mut size: ResponseSize,
         deadline: Option<Instant>,
-        held: &mut HeldBytes,
-    ) -> Result<(Vec<v1::GetResponse>, Vec<(usize, Attributes)>), Status> {
-        let (mut results, mut special) = (Vec::with_capacity(keys.len()), Vec::new());
-        while !keys.is_empty() {
-            let room = size.limit.saturating_sub(size.bytes).min(GROUP_BYTES).min(self.requests.bytes_per_call());
-            let reserved = room.min(keys.len() * SMALL_RECORD_BYTES).max(self.requests.value_sizes().expected());
-            self.requests.grow_soon(held, reserved, deadline).await.map_err(|error| status::of_admission(&error))?;
-            let mut records = if results.is_empty() { self.leading_cached(&keys, room) } else { Vec::new() };
-            if records.is_empty() {
-                (keys, records) = self.read_stored(keys, room, deadline).await?;
+        read_page: impl Fn(&'a [Bytes]) -> Page,
+    ) -> Result<(v1::BatchGetResponse, HeldBytes), Status>
+    where
+        Page: Future<Output = Result<v1::BatchGetResponse, KvError>>,
+    {
+        let (requests, sizes) = (&self.requests, self.requests.value_sizes());
+        let (mut response, mut held, mut page_keys) =
+            (v1::BatchGetResponse::default(), requests.answer_bytes(), keys.len());
+        while let rest @ [_, ..] = &keys[response.results.len()..] {
+            // The reservation covers one large value.
+            let wanted = &rest[..if sizes.expected() > 0 { 1 } else { page_keys.min(rest.len()) }];
+            let reserved = PAGE_BYTES.min(wanted.len() * SMALL_RECORD_BYTES).max(sizes.expected());
+            requests.grow_soon(&mut held, reserved, deadline).await.map_err(KvError::from)?;
+            let page = Box::pin(read_page(wanted)).await?;
+            for result in &page.results {
+                sizes.read(result.record.as_ref().map_or(0, |record| record.key.len() + record.value.len()));
             }
-            let before = results.len();
-            for (key, record) in keys.drain(..records.len()).zip(records) {
-                self.requests.value_sizes().read(record.as_ref().map_or(0, |found| key.len() + found.value.len()));
-                special.extend(attributes_of(record.as_ref()).map(|attributes| (results.len(), attributes)));
-                results.push(answer(key, record));
-            }
-            let bytes = size.add(&results[before..])?;
-            // The last value of a group may reach beyond what was reserved.
+            let bytes = size.add(&page.results)?;
             held.release(reserved.saturating_sub(bytes));
-            let beyond = bytes.saturating_sub(reserved);
-            self.requests.grow_soon(held, beyond, deadline).await.map_err(|error| status::of_admission(&error))?;
+            requests.grow_soon(&mut held, bytes.saturating_sub(reserved), deadline).await.map_err(KvError::from)?;
+            // Other shards may have read keys beyond the end of a short page, in vain.
+            page_keys = if page.results.len() < wanted.len() { page.results.len() } else { 2 * wanted.len() };
+            response.staleness_ms = response.staleness_ms.max(page.staleness_ms);
+            response.results.extend(page.results);
         }
-        Ok((results, special))
-    }
-
-    /// Reads the first keys on a storage thread, until their values fill `room`. Gives all keys back.
-    async fn read_stored(
-        &self,
-        keys: Vec<Bytes>,
-        room: usize,
-        deadline: Option<Instant>,
-    ) -> Result<(Vec<Bytes>, Vec<Option<Record>>), Status> {
-        let (engine, key_bytes) = (self.engine.clone(), keys.iter().map(Bytes::len).sum());
-        let read = move || engine.multi_get_within(&keys, room).map(|records| (keys, records));
-        let admitted = self.requests.run(key_bytes, deadline, read).await;
-        admitted.map_err(|error| status::of_admission(&error))?.map_err(|error| status::of_engine(&error))
-    }
-
-    /// The records up to the first key that the row cache lacks, or until they fill `room`. They need no storage thread.
-    fn leading_cached(&self, keys: &[Bytes], mut room: usize) -> Vec<Option<Record>> {
-        let cached = keys.iter().map_while(|key| {
-            let record = (room > 0).then(|| self.engine.get_cached(key))??;
-            room = room.saturating_sub(record.value.len());
-            Some(Some(record))
-        });
-        cached.collect()
+        Ok((response, held))
     }
 }
 

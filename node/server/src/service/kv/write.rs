@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Batch, Condition, Durability, EngineError, WriteOutcome};
+use thermocline_kv::limits::WRITE_OVERHEAD_BYTES;
+use thermocline_kv::throttle;
 use thermocline_proto::v1;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::mutation::Kind;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use super::{DataPlane, throttle};
+use super::DataPlane;
 use crate::service::{Rejection, deadline, limits, status};
-
-/// Memory of a write that waits, beside its keys and values, and of each of its mutations.
-const WRITE_OVERHEAD_BYTES: usize = 1024;
-const MUTATION_OVERHEAD_BYTES: usize = 128;
 
 impl DataPlane {
     pub(super) async fn put(&self, request: Request<v1::PutRequest>) -> Result<v1::WriteResponse, Status> {
@@ -84,7 +82,7 @@ impl DataPlane {
         }
         let mut holding = self.requests.request_bytes();
         self.requests.grow(&mut holding, held + WRITE_OVERHEAD_BYTES).map_err(|error| status::of_admission(&error))?;
-        throttle::wait(&self.engine, Duration::ZERO, deadline).await
+        Ok(throttle::wait(&self.engine, Duration::ZERO, deadline).await?)
     }
 
     async fn written(
@@ -143,11 +141,6 @@ impl Parts {
 
     pub(super) fn largest_value(&self) -> usize {
         self.mutations.iter().filter_map(|(_, value)| value.as_ref()).map(Bytes::len).max().unwrap_or(0)
-    }
-
-    /// The memory that the write holds until a shard answers it.
-    pub(super) const fn memory(&self) -> usize {
-        self.held + WRITE_OVERHEAD_BYTES + (self.mutations.len() + self.conditions.len()) * MUTATION_OVERHEAD_BYTES
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::{Cancel, EngineError, Scan, ScanOptions, Snapshot};
+use thermocline_kv::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
 use thermocline_proto::{device_marker, v1};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -17,7 +18,6 @@ use super::snapshot::OwnedSnapshot;
 use super::{DataPlane, Position};
 use crate::admission::{AdmissionError, AdmissionPool};
 use crate::byte_bound::HeldBytes;
-use crate::service::kv::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
 use crate::service::status;
 
 /// Records of one chunk, at most.

@@ -9,24 +9,23 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, Stream, StreamExt};
-use thermocline_engine::{Engine, Record};
+use thermocline_engine::{Probe, Record};
+use thermocline_kv::visibility::Visibility;
+use thermocline_kv::{Context, Permit, Served};
 use thermocline_proto::v1::reads_server::Reads;
 use thermocline_proto::{MAX_GET_MANY_KEYS, v1};
-use thermocline_shard::host::{Reading, Resident};
+use thermocline_shard::operation::hull;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
-use super::attempts::{Access, Attempts};
-use super::read::{Source, hull};
-use super::{Routed, ShardPlane};
+use super::{ShardPlane, check_key, context_of};
 use crate::byte_bound::HeldBytes;
 use crate::metrics::Rpc;
 use crate::security::keys::authorized;
 use crate::service::kv::prime::primed;
 use crate::service::kv::read::{answer, attributes_of};
-use crate::service::kv::visibility::Visibility;
 use crate::service::{consistency, deadline, limits};
 
 /// The values that one call serves, which keeps its responses under gRPC's default limit.
@@ -47,7 +46,6 @@ impl Reads for ReadsService {
         let call = Call {
             plane: Arc::clone(&self.0),
             arrived: Instant::now(),
-            deadline,
             steps: FuturesUnordered::new(),
             outcomes: Vec::new(),
             held: self.0.local.requests.answer_bytes(),
@@ -76,9 +74,8 @@ struct Get {
 
 /// A local replica that may serve a group of reads.
 struct Confirmed {
-    routed: Routed,
-    resident: Arc<Resident<Engine>>,
-    reading: Reading<Engine>,
+    context: Context,
+    permit: Permit,
 }
 
 /// The result of something that reads waited for.
@@ -96,29 +93,27 @@ async fn confirm(
     gets: Vec<Get>,
     deadline: Option<Instant>,
 ) -> Step {
-    let (Ok(routed), Ok(consistency), Some(keys)) =
-        (Routed::parse(header), consistency::of(read), hull(gets.iter().map(|get| &get.key)))
+    let keys: Vec<Bytes> = gets.iter().map(|get| get.key.clone()).collect();
+    let (Ok(context), Ok(consistency), Some(range)) =
+        (context_of(header, deadline), consistency::of(read), hull(keys.iter()))
     else {
         return Step::Declined(gets, None);
     };
-    if gets.iter().any(|get| routed.key("key", &get.key).is_err()) {
+    if keys.iter().any(|key| check_key(&context, "key", key).is_err()) {
         return Step::Declined(gets, None);
     }
-    match plane.source(&Attempts::new(&routed, &keys, Access::Read, deadline), consistency).await {
-        Ok(Source::Local(resident, reading)) => {
-            Step::Confirmed(Arc::new(Confirmed { routed, resident, reading }), gets)
-        }
-        Ok(Source::Remote(Some(_))) => Step::Declined(gets, plane.cluster.router.here(keys.start())),
-        Ok(Source::Remote(None)) | Err(_) => Step::Declined(gets, None),
+    match plane.replicas().permit(&context, &range, Some(&keys), consistency).await {
+        Ok(Served::Here(permit)) => Step::Confirmed(Arc::new(Confirmed { context, permit }), gets),
+        Ok(Served::Elsewhere(Some(_))) => Step::Declined(gets, plane.cluster.router.here(range.start())),
+        Ok(Served::Elsewhere(None)) | Err(_) => Step::Declined(gets, None),
     }
 }
 
-/// Reads a key that the row cache does not have, on a storage thread.
-async fn read_stored(plane: Arc<ShardPlane>, confirmed: Arc<Confirmed>, get: Get, deadline: Option<Instant>) -> Step {
-    let (engine, key) = (plane.local.engine.clone(), get.key.clone());
-    match plane.local.requests.run(key.len(), deadline, move || engine.get(&key)).await {
-        Ok(Ok(record)) => Step::Read(confirmed, get, record),
-        Ok(Err(_)) | Err(_) => Step::Declined(vec![get], None),
+/// Reads a key that needs a tier's device.
+async fn fetch(plane: Arc<ShardPlane>, confirmed: Arc<Confirmed>, get: Get, tier: usize) -> Step {
+    match plane.replicas().reader().fetch(get.key.clone(), tier, true, confirmed.context.deadline).await {
+        Ok(record) => Step::Read(confirmed, get, record),
+        Err(_) => Step::Declined(vec![get], None),
     }
 }
 
@@ -126,7 +121,6 @@ async fn read_stored(plane: Arc<ShardPlane>, confirmed: Arc<Confirmed>, get: Get
 struct Call {
     plane: Arc<ShardPlane>,
     arrived: Instant,
-    deadline: Option<Instant>,
     steps: FuturesUnordered<BoxFuture<'static, Step>>,
     outcomes: Vec<v1::GetOutcome>,
     /// The memory of the values that were served.
@@ -166,24 +160,19 @@ impl Call {
     }
 
     fn read(&mut self, confirmed: &Arc<Confirmed>, get: Get) {
-        let local = &self.plane.local;
-        match local.engine.get_cached(&get.key) {
-            Some(record) => self.serve(confirmed, &get, Some(record)),
+        let reader = self.plane.replicas().reader();
+        match reader.get_in_place(&get.key) {
+            Ok(Probe::Ready(record)) => self.serve(confirmed, &get, record),
             // `Kv.Get` reserves memory before it reads a value that may be large.
-            None if local.requests.value_sizes().expected() > 0 => self.decline(&get, None),
-            None => {
-                self.steps.push(Box::pin(read_stored(
-                    Arc::clone(&self.plane),
-                    Arc::clone(confirmed),
-                    get,
-                    self.deadline,
-                )));
+            Ok(Probe::Needs(tier)) if reader.pool().value_sizes().expected() == 0 => {
+                self.steps.push(Box::pin(fetch(Arc::clone(&self.plane), Arc::clone(confirmed), get, tier)));
             }
+            Ok(Probe::Needs(_)) | Err(_) => self.decline(&get, None),
         }
     }
 
     fn serve(&mut self, confirmed: &Confirmed, get: &Get, record: Option<Record>) {
-        let judge = |attributes| self.plane.filter(&confirmed.reading).judge(attributes);
+        let judge = |attributes| self.plane.replicas().filter(&confirmed.permit).judge(attributes);
         let record = match attributes_of(record.as_ref()).map(judge) {
             None | Some(Visibility::Visible) => record,
             Some(Visibility::Hidden) => None,
@@ -193,11 +182,11 @@ impl Call {
         plane.local.requests.value_sizes().read(bytes);
         let fits =
             self.value_bytes + bytes <= MAX_VALUE_BYTES && plane.local.requests.grow(&mut self.held, bytes).is_ok();
-        let (true, Ok(staleness_ms)) = (fits, plane.confirm(&confirmed.reading, &get.key)) else {
+        let (true, Ok(staleness_ms)) = (fits, plane.replicas().confirm(&confirmed.permit, &get.key)) else {
             return self.decline(get, None);
         };
         self.value_bytes += bytes;
-        plane.count_read(&confirmed.routed, &confirmed.resident, std::iter::once(get.key.as_ref()));
+        plane.replicas().count_read(&confirmed.context, &confirmed.permit, [get.key.as_ref()]);
         let response = v1::GetResponse { staleness_ms, ..answer(Bytes::new(), record) };
         self.outcomes.push(v1::GetOutcome { index: get.index, response: Some(response), route: None });
     }

@@ -6,20 +6,19 @@
 
 use std::sync::Arc;
 
-use thermocline_engine::{Engine, KeyRange};
+use futures::TryFutureExt;
+use thermocline_engine::KeyRange;
+use thermocline_kv::{Access, Attempts, Context, ErrorKind, KvError, Permit, Served, with_routes};
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
-use thermocline_shard::host::{Consistency, Reading, Resident};
+use thermocline_shard::host::Consistency;
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
-use super::attempts::{Access, Attempts};
-use super::misrouted::{self, with_routes};
-use super::read::Source;
 use super::streams::STREAM_WINDOW;
-use super::{Routed, ShardPlane};
+use super::{ShardPlane, context_of};
 use crate::metrics::RequestTimer;
 use crate::service::kv::scan::{Position, ScanStream, Sink, local, respond};
 use crate::service::limits::MAX_MESSAGE_BYTES;
@@ -28,7 +27,7 @@ use crate::service::{Rejection, consistency, deadline};
 /// What the parts of a scan share.
 struct Call {
     plane: Arc<ShardPlane>,
-    routed: Routed,
+    context: Context,
     read: Option<v1::ReadOptions>,
     consistency: Consistency,
     sink: Sink,
@@ -46,19 +45,19 @@ impl ShardPlane {
     }
 
     async fn produce_scan(self: Arc<Self>, request: v1::ScanRequest, sink: Sink) -> Result<(), Status> {
-        let routed = Routed::parse(request.header.clone())?;
+        let context = context_of(request.header.clone(), sink.deadline())?;
         let consistency = consistency::of(request.read)?;
-        let position = visible(Position::parse(&request)?, &routed)?;
+        let position = visible(Position::parse(&request)?, &context)?;
         // Routing depends on scans of the shard index, so idle clients must not keep those out.
-        let _slot = if routed.header.own_keys { None } else { Some(sink.open()?) };
-        let call = Call { plane: self, routed, read: request.read, consistency, sink };
-        if call.routed.is_unrouted() { call.across_shards(position).await } else { call.in_one_shard(position).await }
+        let _slot = if context.own_keys { None } else { Some(sink.open()?) };
+        let call = Call { plane: self, context, read: request.read, consistency, sink };
+        if call.context.is_unrouted() { call.across_shards(position).await } else { call.in_one_shard(position).await }
     }
 }
 
 /// Restricts a client's scan to the keys before the reserved range.
-fn visible(position: Position, routed: &Routed) -> Result<Position, Rejection> {
-    if routed.header.own_keys || position.keys().end().is_some_and(|end| end <= FIRST_OWN_KEY) {
+fn visible(position: Position, context: &Context) -> Result<Position, Rejection> {
+    if context.own_keys || position.keys().end().is_some_and(|end| end <= FIRST_OWN_KEY) {
         return Ok(position);
     }
     let keys = KeyRange::new(position.keys().start(), FIRST_OWN_KEY);
@@ -66,13 +65,16 @@ fn visible(position: Position, routed: &Routed) -> Result<Position, Rejection> {
 }
 
 impl Call {
+    async fn permit(&self, keys: &KeyRange) -> Result<Served<Permit>, KvError> {
+        self.plane.store.dispatcher().scan_permit(&self.context, keys, self.consistency).await
+    }
+
     async fn in_one_shard(&self, mut position: Position) -> Result<(), Status> {
         let keys = position.keys().clone();
-        let attempts = Attempts::new(&self.routed, &keys, Access::Read, self.sink.deadline());
-        if let Source::Local(resident, reading) = self.plane.scan_source(&attempts, self.consistency).await? {
-            return self.read_local(&resident, reading, &mut position).await.map(drop);
+        if let Served::Here(permit) = self.permit(&keys).await? {
+            return Ok(self.read_local(permit, &mut position).await.map(drop)?);
         }
-        let route = self.plane.locate(keys.start(), self.sink.deadline()).await;
+        let route = self.plane.router().locate(&self.context, keys.start()).await;
         let status = Status::unavailable("this node is not the shard's leader; send the scan to the leader");
         Err(with_routes(status, route.into_iter().collect()))
     }
@@ -92,7 +94,7 @@ impl Call {
         let keys = position.keys();
         // An attempt finds the first boundary. A reverse scan needs the last one, and would otherwise visit all the others.
         if position.is_reverse()
-            && let Ok(route) = self.plane.locate(&just_below(keys), self.sink.deadline()).await
+            && let Ok(route) = self.plane.router().locate(&self.context, &just_below(keys)).await
             && keys.contains(&route.start)
         {
             return keys.from_key(&route.start);
@@ -101,57 +103,55 @@ impl Call {
     }
 
     /// Scans a part until it is complete, or is interrupted after some progress. If it spans shards, returns a smaller one instead.
-    async fn scan_part(&self, position: &mut Position, part: &KeyRange) -> Result<Option<KeyRange>, Status> {
-        let mut attempts = Attempts::new(&self.routed, part, Access::Read, self.sink.deadline());
+    async fn scan_part(&self, position: &mut Position, part: &KeyRange) -> Result<Option<KeyRange>, KvError> {
+        let mut attempts = Attempts::new(self.plane.router(), &self.context, part, Access::Read);
         let before = position.keys().clone();
         loop {
-            let outcome = match self.plane.scan_source(&attempts, self.consistency).await {
-                Ok(Source::Local(resident, reading)) => {
+            let outcome = match self.permit(part).await {
+                Ok(Served::Here(permit)) => {
                     let mut rest = position.within(part.clone());
-                    self.read_local(&resident, reading, &mut rest).await.inspect_err(|_| position.follow(&rest))
+                    self.read_local(permit, &mut rest).await.inspect_err(|_| position.follow(&rest))
                 }
-                Ok(Source::Remote(leader)) => Box::pin(self.relay(&mut attempts, leader, position)).await.map(|()| 0),
-                Err(status) => Err(status),
+                Ok(Served::Elsewhere(leader)) => {
+                    Box::pin(self.relay(&mut attempts, leader, position)).await.map(|()| 0)
+                }
+                Err(error) => Err(error),
             };
-            let status = match outcome {
+            let error = match outcome {
                 Ok(records) => {
                     position.pass(part, records);
                     return Ok(None);
                 }
-                Err(status) => status,
+                Err(error) => error,
             };
             if *position.keys() != before || position.is_done() {
-                return if misrouted::of(&status).is_some() { Ok(None) } else { Err(status) };
+                return if error.had_no_effect() { Ok(None) } else { Err(error) };
             }
-            if let Some(boundary) = misrouted::split_point(&status, part) {
+            if let Err(error) = attempts.retry(error).await {
+                let Some(boundary) = error.boundary() else { return Err(error) };
                 return Ok(if position.is_reverse() {
-                    Some(part.from_key(&boundary))
+                    Some(part.from_key(boundary))
                 } else {
                     KeyRange::new(part.start(), boundary.as_ref())
                 });
             }
-            attempts.retry(&self.plane, status).await?;
         }
     }
 
-    /// Returns the number of records. After an error with the `Misrouted` trailer, the scan can resume from `position`.
-    async fn read_local(
-        &self,
-        resident: &Resident<Engine>,
-        reading: Reading<Engine>,
-        position: &mut Position,
-    ) -> Result<u64, Status> {
-        let (plane, start) = (Arc::clone(&self.plane), position.keys().start().to_vec());
-        plane.count_read(&self.routed, resident, std::iter::once(start.as_slice()));
-        let presentation =
-            local::Presentation { clock_ms: plane.filter(&reading).clock_ms, archive: plane.archive.clone() };
-        let confirm = Box::new(move || plane.confirm(&reading, &start));
+    /// Returns the number of records. After an error without effect, the scan can resume from `position`.
+    async fn read_local(&self, permit: Permit, position: &mut Position) -> Result<u64, KvError> {
+        let (replicas, permit, start) = (self.plane.replicas(), Arc::new(permit), position.keys().start().to_vec());
+        replicas.count_read(&self.context, &permit, [start.as_slice()]);
+        let archive = self.plane.store.archived().clone();
+        let presentation = local::Presentation { clock_ms: replicas.filter(&permit).clock_ms, archive };
+        let (plane, confirmed) = (Arc::clone(&self.plane), Arc::clone(&permit));
+        let confirm = Box::new(move || Ok(plane.replicas().confirm(&confirmed, &start)?));
         let scanned = tokio::select! {
             biased;
-            scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink) => scanned,
-            () = resident.replica().withdrawal() => Err(super::sickness::withdrawn()),
+            scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink).err_into() => scanned,
+            error = permit.withdrawal() => Err(error),
         };
-        scanned.map_err(|status| self.plane.unless_readable_elsewhere(status, position.keys().start()))
+        scanned.map_err(|error| replicas.unless_readable_elsewhere(error, position.keys().start()))
     }
 
     /// Relays a part from another node, and advances the position with each chunk.
@@ -160,31 +160,32 @@ impl Call {
         attempts: &mut Attempts<'_>,
         leader: Option<NodeId>,
         position: &mut Position,
-    ) -> Result<(), Status> {
+    ) -> Result<(), KvError> {
         let (plane, sink) = (&*self.plane, &self.sink);
         // The other node should not take its snapshot before the client is ready for it.
         sink.ready(sink.snapshot_deadline()).await?;
-        let node = attempts.next_node(plane, leader).await?;
+        let node = attempts.next_node(leader).await?;
         let _window = sink.open_buffer(STREAM_WINDOW as usize)?;
-        let no_effect = |status| with_routes(status, Vec::new());
         let lease = plane.scan_connections.lease(&plane.cluster, node);
-        let lease = lease.ok_or_else(|| no_effect(Status::unavailable(format!("the address of {node} is unknown"))))?;
+        let lease = lease.ok_or_else(|| {
+            ErrorKind::Unavailable.error(format!("the address of {node} is unknown")).without_effect()
+        })?;
         let remainder = position.within(attempts.keys.clone());
-        let mut request = Request::new(remainder.request(self.routed.forwarded_header(), self.read));
+        let mut request = Request::new(remainder.request(self.context.forwarded_header(), self.read));
         if let Some(deadline) = sink.deadline() {
             request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         }
         let mut client = KvClient::new(Channel::clone(&lease)).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let until = sink.snapshot_deadline();
-        let mut chunks = match plane.await_peer(attempts, node, until, client.scan(request)).await {
+        let mut chunks = match attempts.response_of(node, until, client.scan(request).err_into()).await {
             Ok(response) => response.into_inner(),
             // An older node sends no trailer if its replica is replaced before the first chunk.
-            Err(status) if status.code() == Code::Unavailable && misrouted::of(&status).is_none() => {
-                return Err(no_effect(status));
+            Err(error) if error.kind() == ErrorKind::Unavailable && !error.had_no_effect() => {
+                return Err(error.without_effect());
             }
-            Err(status) => return Err(status),
+            Err(error) => return Err(error),
         };
-        while let Some(chunk) = plane.await_peer(attempts, node, until, chunks.message()).await? {
+        while let Some(chunk) = attempts.response_of(node, until, chunks.message().err_into()).await? {
             position.advance(&chunk.records);
             sink.relay(chunk).await?;
             sink.ready(until).await?;

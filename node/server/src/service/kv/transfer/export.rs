@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use prost::Message;
+use thermocline_kv::visibility::Archive;
 use thermocline_proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -16,7 +17,6 @@ use tonic::{Status, Streaming};
 use super::pages::{PAGE_BYTES, Page, Pages};
 use crate::admission::AdmissionPool;
 use crate::byte_bound::HeldBytes;
-use crate::service::kv::visibility::Archive;
 use crate::service::status;
 
 /// A snapshot keeps deleted data on disk. After this time, only a collection that is being read keeps it open.

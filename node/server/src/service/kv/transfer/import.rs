@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thermocline_kv::Store;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
@@ -18,7 +19,6 @@ use super::COLLECTION_TYPES;
 use crate::owned_range::printable;
 use crate::service::kv::{ShardPlane, request_id, with_routes};
 use crate::service::{Rejection, limits, status};
-use crate::store::Store;
 use crate::telemetry::chain;
 
 /// The TTL of an incomplete collection: twice as long as a client retries one write.
@@ -48,7 +48,7 @@ impl Importer<'_> {
         let random = self.random;
         let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, random)).await;
         let (length, changes) = computed.map_err(|error| status::of_admission(&error))??;
-        self.plane.update(Update { changes, ..Update::default() }, request_id(header)?).await?;
+        self.store.update(Update { changes, ..Update::default() }, request_id(header.as_ref())?).await?;
         Ok(length)
     }
 

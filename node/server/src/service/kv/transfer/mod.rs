@@ -9,6 +9,8 @@ pub(super) mod pages;
 use std::sync::Arc;
 
 use thermocline_engine::KeyRange;
+use thermocline_kv::Store;
+use thermocline_kv::visibility::Archive;
 use thermocline_proto::v1;
 use thermocline_proto::v1::transfer_server::Transfer;
 use thermocline_structures::portable::Type;
@@ -19,12 +21,10 @@ use self::export::Exporter;
 use self::import::Importer;
 use self::pages::Pages;
 use super::scan::Position;
-use super::visibility::Archive;
 use super::{DataPlane, Plane};
 use crate::metrics::Rpc;
 use crate::security::keys::authorized;
 use crate::service::{Rejection, deadline, status};
-use crate::store::Store;
 
 const COLLECTION_TYPES: [(Type, v1::ValueType); 4] = [
     (Type::Hash, v1::ValueType::Hash),

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{EngineError, KeyRange, RangeSnapshot, Record, RecordType, ScanOptions};
+use thermocline_kv::visibility::STUBS_PER_FETCH;
 use thermocline_proto::{device_marker, v1};
 use thermocline_shard::operation::is_expired;
 use thermocline_structures::portable::{Element, Head};
 
 use super::COLLECTION_TYPES;
-use crate::service::kv::visibility::STUBS_PER_FETCH;
 
 /// A page ends once it has read this much.
 pub(super) const PAGE_BYTES: usize = 256 << 10;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use thermocline_shard::NodeId;
 use tokio::time::Instant;
 
@@ -13,23 +13,26 @@ const SUSPECT_TIME: Duration = Duration::from_secs(2);
 const MAX_SHARDS: usize = 10_000;
 
 #[derive(Default)]
-pub(super) struct Peers {
-    failures: Mutex<BTreeMap<NodeId, Instant>>,
+pub(super) struct PeerHealth {
+    failures: RwLock<BTreeMap<NodeId, Instant>>,
     /// By shard. The shard index does not follow leader changes.
-    servers: Mutex<BTreeMap<u64, NodeId>>,
+    servers: RwLock<BTreeMap<u64, NodeId>>,
 }
 
-impl Peers {
+impl PeerHealth {
     pub(super) fn suspect(&self, node: NodeId) {
-        self.failures.lock().insert(node, Instant::now());
+        self.failures.write().insert(node, Instant::now());
     }
 
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
-        self.failures.lock().get(&node).is_some_and(|failed| failed.elapsed() < SUSPECT_TIME)
+        self.failures.read().get(&node).is_some_and(|failed| failed.elapsed() < SUSPECT_TIME)
     }
 
     pub(super) fn served(&self, shard: u64, node: NodeId) {
-        let mut servers = self.servers.lock();
+        if self.last_server(shard) == Some(node) {
+            return;
+        }
+        let mut servers = self.servers.write();
         if servers.len() >= MAX_SHARDS && !servers.contains_key(&shard) {
             servers.clear();
         }
@@ -38,6 +41,6 @@ impl Peers {
 
     /// The node that last served a forwarded request for a shard.
     pub(super) fn last_server(&self, shard: u64) -> Option<NodeId> {
-        self.servers.lock().get(&shard).copied()
+        self.servers.read().get(&shard).copied()
     }
 }

@@ -10,10 +10,11 @@ use thermocline_proto::v1::Expiry;
 use thermocline_shard::clock::Time;
 use thermocline_shard::operation::{Kind, Update};
 use thermocline_structures::DeadlineRules;
-use tonic::Status;
+
+use crate::{ErrorKind, Result};
 
 /// The rules for a write to a shard with this clock. `None` if all clocks agree.
-pub(crate) fn rules(time: Time, shard_clock_ms: u64) -> Option<DeadlineRules> {
+pub fn rules(time: Time, shard_clock_ms: u64) -> Option<DeadlineRules> {
     let applied_at_ms = shard_clock_ms.max(time.earliest_ms);
     let ttl_origin_ms = (time.latest_ms > applied_at_ms).then_some(time.latest_ms);
     let refused = time.is_before(applied_at_ms).then(|| {
@@ -24,10 +25,10 @@ pub(crate) fn rules(time: Time, shard_clock_ms: u64) -> Option<DeadlineRules> {
 }
 
 /// The remedy for a shard whose clock is in the future.
-pub(crate) const RESET_ADVICE: &str = "correct the nodes' clocks and run `thermoctl clocks reset`";
+pub const RESET_ADVICE: &str = "correct the nodes' clocks and run `thermoctl clocks reset`";
 
 /// Says how far a shard's clock is in the future.
-pub(crate) fn ahead(time: Time, shard_clock_ms: u64) -> String {
+pub fn ahead(time: Time, shard_clock_ms: u64) -> String {
     let lead = Duration::from_secs(shard_clock_ms.saturating_sub(time.past_ms) / 1000);
     format!("the shard's clock is {} in the future", humantime::format_duration(lead))
 }
@@ -46,7 +47,7 @@ pub(crate) fn sets_expiry(kind: &Kind) -> bool {
 }
 
 /// Applies the rules to an operation.
-pub(crate) fn enforce(rules: &DeadlineRules, kind: &mut Kind) -> Result<(), Status> {
+pub(crate) fn enforce(rules: &DeadlineRules, kind: &mut Kind) -> Result<()> {
     let enforce_in = |update: &mut Update| {
         let mut puts = update.changes.iter_mut().filter(|change| change.value.is_some());
         puts.try_for_each(|put| enforce_on(rules, &mut put.expiry))
@@ -63,10 +64,10 @@ pub(crate) fn enforce(rules: &DeadlineRules, kind: &mut Kind) -> Result<(), Stat
     }
 }
 
-fn enforce_on(rules: &DeadlineRules, expiry: &mut Option<Expiry>) -> Result<(), Status> {
+fn enforce_on(rules: &DeadlineRules, expiry: &mut Option<Expiry>) -> Result<()> {
     match (expiry.unwrap_or_default(), rules.ttl_origin_ms) {
         (Expiry { ttl_ms: 0, at_ms }, _) => {
-            return rules.refusal(at_ms).map_or(Ok(()), |reason| Err(Status::failed_precondition(reason)));
+            return rules.refusal(at_ms).map_or(Ok(()), |reason| Err(ErrorKind::Precondition.error(reason)));
         }
         (Expiry { ttl_ms, .. }, Some(origin_ms)) => {
             *expiry = Some(Expiry { ttl_ms: 0, at_ms: origin_ms.saturating_add(ttl_ms) });

@@ -4,18 +4,21 @@
 //! before them grow until memory ends; here at most `running` calls run, at most `waiting` wait, holding at most
 //! `bytes` of request data, and everything beyond that is refused at once so that a client backs off instead of
 //! piling up. A call whose deadline passes while it waits never starts.
+//!
+//! Each tier has its own `running` and `waiting` calls, so that a slow device holds up only the calls that read it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use thermocline_engine::MAX_TIERS;
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
-use crate::service::limits::MAX_MESSAGE_BYTES;
+use crate::limits::MAX_MESSAGE_BYTES;
 use crate::value_sizes::ValueSizes;
 
 /// How long a read waits for memory for its answer before it is refused, and how often it checks.
@@ -73,8 +76,8 @@ pub struct AdmissionPool {
 #[derive(Debug)]
 struct Inner {
     limits: Limits,
-    permits: Arc<Semaphore>,
-    waiting: AtomicUsize,
+    /// By tier. Calls that read no particular tier use the first.
+    queues: [Queue; MAX_TIERS],
     bytes: ByteBound,
     /// Apart from requests: clients that are slow to take their answers must not keep others from writing.
     answers: ByteBound,
@@ -84,6 +87,12 @@ struct Inner {
     answer_turn: tokio::sync::Mutex<()>,
     value_sizes: ValueSizes,
     refused: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Queue {
+    permits: Arc<Semaphore>,
+    waiting: AtomicUsize,
 }
 
 /// What a pool is doing.
@@ -105,7 +114,8 @@ impl AdmissionPool {
 
     /// As [`new`](Self::new); where the limits have no room for a message of the largest size, one message at a time may exceed
     /// them. One answer always may: answers wait for room while they hold some, and would otherwise wait for each other.
-    pub(crate) fn for_any_message(limits: Limits) -> Self {
+    #[doc(hidden)]
+    pub fn for_any_message(limits: Limits) -> Self {
         Self::bounded_by(
             limits,
             if limits.bytes < MAX_MESSAGE_BYTES { ByteBound::with_overdraft } else { ByteBound::new },
@@ -121,8 +131,10 @@ impl AdmissionPool {
         Self {
             inner: Arc::new(Inner {
                 limits,
-                permits: Arc::new(Semaphore::new(limits.running)),
-                waiting: AtomicUsize::new(0),
+                queues: std::array::from_fn(|_| Queue {
+                    permits: Arc::new(Semaphore::new(limits.running)),
+                    waiting: AtomicUsize::new(0),
+                }),
                 bytes: bound("in-flight requests", limits.bytes),
                 answers: answers("in-flight responses", limits.bytes),
                 streams: ByteBound::new("open scans", limits.bytes),
@@ -139,6 +151,21 @@ impl AdmissionPool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
+        self.run_on(0, bytes, deadline, call).await
+    }
+
+    /// As [`run`](Self::run), for a call that may wait for a tier's device.
+    pub(crate) async fn run_on<T, F>(
+        &self,
+        tier: usize,
+        bytes: usize,
+        deadline: Option<Instant>,
+        call: F,
+    ) -> Result<T, AdmissionError>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
         let mut held = self.request_bytes();
         self.grow(&mut held, bytes)?;
         // Held by the call itself, so that a client that goes away does not free what its running call still uses.
@@ -146,22 +173,24 @@ impl AdmissionPool {
             let _held = held;
             call()
         };
-        let task = self.spawn(self.inner.limits.waiting, deadline, call).await?;
+        let task = self.spawn(tier, self.inner.limits.waiting, deadline, call).await?;
         until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(lost)
     }
 
     /// Runs a step of a stream that [`open_stream`](Self::open_stream) has admitted. The limit on open streams bounds the queue,
     /// so a stream is never refused halfway. The deadline applies only to the wait.
-    pub(crate) async fn run_admitted<T, F>(&self, deadline: Option<Instant>, call: F) -> Result<T, AdmissionError>
+    #[doc(hidden)]
+    pub async fn run_admitted<T, F>(&self, deadline: Option<Instant>, call: F) -> Result<T, AdmissionError>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        self.spawn(usize::MAX, deadline, call).await?.await.map_err(lost)
+        self.spawn(0, usize::MAX, deadline, call).await?.await.map_err(lost)
     }
 
     /// Counts the memory that an open stream holds even while it is idle.
-    pub(crate) fn open_stream(&self, bytes: usize) -> Result<HeldBytes, AdmissionError> {
+    #[doc(hidden)]
+    pub fn open_stream(&self, bytes: usize) -> Result<HeldBytes, AdmissionError> {
         let mut held = self.inner.streams.nothing();
         self.grow(&mut held, bytes)?;
         Ok(held)
@@ -170,6 +199,7 @@ impl AdmissionPool {
     /// Waits for a permit, unless `limit` calls wait already, and starts `call` on a blocking thread.
     async fn spawn<T, F>(
         &self,
+        tier: usize,
         limit: usize,
         deadline: Option<Instant>,
         call: F,
@@ -178,13 +208,13 @@ impl AdmissionPool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let inner = &self.inner;
-        let permit = match Arc::clone(&inner.permits).try_acquire_owned() {
+        let queue = &self.inner.queues[tier.min(MAX_TIERS - 1)];
+        let permit = match Arc::clone(&queue.permits).try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => {
-                let _waiting = WaitingSlot::take(inner, limit)
+                let _waiting = WaitingSlot::take(queue, limit)
                     .ok_or_else(|| self.refuse(AdmissionError::QueueFull { waiting: limit }))?;
-                let acquire = Arc::clone(&inner.permits).acquire_owned();
+                let acquire = Arc::clone(&queue.permits).acquire_owned();
                 until(deadline, acquire).await.ok_or(AdmissionError::ExpiredWaiting)?.map_err(lost)?
             }
         };
@@ -215,11 +245,8 @@ impl AdmissionPool {
     }
 
     /// Reserves memory for an answer, in the order of arrival. Other answers leave soon, so it waits for them a while.
-    pub(crate) async fn reserve_answer(
-        &self,
-        bytes: usize,
-        deadline: Option<Instant>,
-    ) -> Result<HeldBytes, AdmissionError> {
+    #[doc(hidden)]
+    pub async fn reserve_answer(&self, bytes: usize, deadline: Option<Instant>) -> Result<HeldBytes, AdmissionError> {
         let mut held = self.answer_bytes();
         let until = answer_deadline(deadline);
         let _turn = timeout_at(until, self.inner.answer_turn.lock()).await;
@@ -228,7 +255,8 @@ impl AdmissionPool {
     }
 
     /// As [`grow`](Self::grow), but waits a while for room. Of those that wait, one can always take the overdraft.
-    pub(crate) async fn grow_soon(
+    #[doc(hidden)]
+    pub async fn grow_soon(
         &self,
         held: &mut HeldBytes,
         bytes: usize,
@@ -245,37 +273,34 @@ impl AdmissionPool {
     }
 
     /// Corrects a reservation to the size that the answer turned out to have.
-    pub(crate) async fn settle(
-        &self,
-        held: &mut HeldBytes,
-        reserved: usize,
-        actual: usize,
-    ) -> Result<(), AdmissionError> {
+    #[doc(hidden)]
+    pub async fn settle(&self, held: &mut HeldBytes, reserved: usize, actual: usize) -> Result<(), AdmissionError> {
         held.release(reserved.saturating_sub(actual));
         self.grow_soon(held, actual.saturating_sub(reserved), None).await
     }
 
     /// Whether responses hold more than half of their memory.
-    pub(crate) fn answers_are_scarce(&self) -> bool {
+    #[doc(hidden)]
+    pub fn answers_are_scarce(&self) -> bool {
         self.inner.answers.is_half_full()
     }
 
     /// The sizes of recent values.
-    pub(crate) fn value_sizes(&self) -> &ValueSizes {
+    #[doc(hidden)]
+    pub fn value_sizes(&self) -> &ValueSizes {
         &self.inner.value_sizes
-    }
-
-    /// An equal share of the byte limit for each call that may run.
-    pub(crate) fn bytes_per_call(&self) -> usize {
-        self.inner.limits.bytes / self.inner.limits.running.max(1)
     }
 
     /// What the pool is doing.
     pub fn state(&self) -> AdmissionState {
         let inner = &self.inner;
         AdmissionState {
-            running: inner.limits.running.saturating_sub(inner.permits.available_permits()),
-            waiting: inner.waiting.load(Ordering::Relaxed),
+            running: inner
+                .queues
+                .iter()
+                .map(|queue| inner.limits.running.saturating_sub(queue.permits.available_permits()))
+                .sum(),
+            waiting: inner.queues.iter().map(|queue| queue.waiting.load(Ordering::Relaxed)).sum(),
             refused: inner.refused.load(Ordering::Relaxed),
         }
     }
@@ -285,7 +310,8 @@ impl AdmissionPool {
     /// A call whose client has gone runs on, so the end of the connections does not mean the end of the calls.
     pub async fn drained(&self, within: Duration) -> bool {
         let all = u32::try_from(self.inner.limits.running).unwrap_or(u32::MAX);
-        tokio::time::timeout(within, self.inner.permits.acquire_many(all)).await.is_ok()
+        let idle = self.inner.queues.iter().map(|queue| queue.permits.acquire_many(all));
+        tokio::time::timeout(within, futures::future::join_all(idle)).await.is_ok()
     }
 
     fn refuse(&self, error: AdmissionError) -> AdmissionError {
@@ -303,18 +329,18 @@ fn answer_deadline(deadline: Option<Instant>) -> Instant {
     deadline.map_or(latest, |deadline| deadline.min(latest))
 }
 
-async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
+pub(crate) async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
     match deadline {
         Some(deadline) => timeout_at(deadline, future).await.ok(),
         None => Some(future.await),
     }
 }
 
-struct WaitingSlot<'a>(&'a Inner);
+struct WaitingSlot<'a>(&'a Queue);
 
 impl<'a> WaitingSlot<'a> {
-    fn take(inner: &'a Inner, limit: usize) -> Option<Self> {
-        add_within(&inner.waiting, 1, limit).then(|| Self(inner))
+    fn take(queue: &'a Queue, limit: usize) -> Option<Self> {
+        add_within(&queue.waiting, 1, limit).then(|| Self(queue))
     }
 }
 

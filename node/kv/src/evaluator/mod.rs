@@ -1,4 +1,4 @@
-//! Requests that meet data which the local replica cannot read.
+//! Has a leader's write applied.
 
 use std::sync::Arc;
 
@@ -6,24 +6,33 @@ use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, RecordType};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1;
-use thermocline_shard::host::Resident;
-use thermocline_shard::operation::{Kind, Update};
+use thermocline_shard::command::Write;
+use thermocline_shard::host::{Resident, WriteError};
+use thermocline_shard::operation::{Kind, Operation, Outcome, Update};
 use thermocline_shard::program;
 use thermocline_structures::{elements_end, elements_start};
-use tonic::Status;
+use tokio::time::Instant;
 
-use super::ShardPlane;
-use super::attempts::Attempts;
-use crate::service::status;
+use crate::{KvError, Reader};
+
+/// Why a write has no outcome.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EvaluationError {
+    /// Nothing was proposed.
+    #[error("cannot read the records that the write depends on")]
+    Read(#[from] KvError),
+    #[error("cannot replicate the write")]
+    Propose(#[from] WriteError),
+}
 
 /// What the apply of a write reads.
-pub(super) enum Reads {
+enum Reads {
     Keys(Vec<Bytes>),
     Program(wire::Program),
 }
 
 impl Reads {
-    pub(super) fn of(kind: &Kind) -> Self {
+    fn of(kind: &Kind) -> Self {
         let conditions =
             |update: &Update| update.conditions.iter().map(|one: &v1::Condition| one.key.clone()).collect();
         Self::Keys(match kind {
@@ -67,38 +76,44 @@ impl Reads {
     }
 }
 
-impl ShardPlane {
-    /// Turns a failed read of the local replica into a refusal that is retried, if an intact replica can take over.
-    pub(super) fn unless_readable_elsewhere(&self, status: Status, key: &[u8]) -> Status {
-        let resident = status::is_unreadable(&status).then(|| self.cluster.host.owner(key)).flatten();
-        if !resident.is_some_and(|resident| self.cluster.fails_over(&resident, &status)) {
-            return status;
+pub(crate) struct Evaluator {
+    reader: Reader,
+}
+
+impl Evaluator {
+    pub(crate) const fn new(reader: Reader) -> Self {
+        Self { reader }
+    }
+
+    pub(crate) async fn execute(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        operation: Operation,
+        deadline: Instant,
+    ) -> Result<Outcome, EvaluationError> {
+        if let Some(kind) = operation.kind.as_ref().filter(|_| resident.replica().damage().screens_writes()) {
+            Box::pin(self.screen(resident, Reads::of(kind), deadline)).await?;
         }
-        let message = format!("the shard is failing over to an intact replica; try again: {}", status.message());
-        self.misrouted(Status::unavailable(message), key)
+        // A plain write needs no feature, and does not start the shard's clock.
+        if resident.ledger().clock_ms() == 0
+            && let Some(write) = Write::of_plain(&operation)
+        {
+            drop(operation);
+            return Ok(thermocline_shard::damage::outcome_of(&resident.write(write).await?));
+        }
+        Ok(resident.execute(operation).await?)
     }
 
     /// Refuses a write whose apply would fail to read a record, before it is in the log.
-    pub(super) async fn screen(
-        &self,
-        attempts: &Attempts<'_>,
-        resident: &Arc<Resident<Engine>>,
-        reads: impl FnOnce() -> Reads,
-    ) -> Result<(), Status> {
-        if !resident.replica().damage().screens_writes() || !resident.replica().leads() {
-            return Ok(());
-        }
-        let (reads, Some(descriptor)) = (reads(), resident.descriptor()) else { return Ok(()) };
+    async fn screen(&self, resident: &Resident<Engine>, reads: Reads, deadline: Instant) -> Result<(), KvError> {
+        let Some(descriptor) = resident.descriptor() else { return Ok(()) };
         if matches!(&reads, Reads::Keys(keys) if keys.is_empty()) {
             return Ok(());
         }
-        let (engine, now_ms) = (self.local.engine.clone(), resident.ledger().clock_ms());
+        let (engine, now_ms) = (self.reader.engine().clone(), resident.ledger().clock_ms());
         let attempt = move || reads.attempt(&engine, &descriptor.range, now_ms);
-        let attempted = Box::pin(self.local.requests.run(0, attempts.deadline, attempt)).await;
-        match attempted.map_err(|error| status::of_admission(&error))? {
-            Err(error @ EngineError::Corrupt { .. }) => {
-                Err(self.unless_readable_elsewhere(status::of_engine(&error), attempts.keys.start()))
-            }
+        match self.reader.pool().run(0, Some(deadline), attempt).await? {
+            Err(error @ EngineError::Corrupt { .. }) => Err(error.into()),
             // Apply judges everything else.
             _ => Ok(()),
         }

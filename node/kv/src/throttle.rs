@@ -6,9 +6,8 @@ use std::time::Duration;
 use thermocline_engine::{Engine, Health};
 use thermocline_proto::UNDER_RESERVE;
 use tokio::time::Instant;
-use tonic::Status;
 
-use crate::service::status;
+use crate::{ErrorKind, KvError, Result};
 
 /// How often a stalled write checks for room.
 const POLL: Duration = Duration::from_millis(4);
@@ -16,25 +15,21 @@ const POLL: Duration = Duration::from_millis(4);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// Charges so many bytes of puts to the engine's throttle. Returns the delay for [`wait`]; `None` where the write may go at once.
-pub(super) fn charge(engine: &Engine, put_bytes: u64) -> Result<Option<Duration>, Status> {
+pub(crate) fn charge(engine: &Engine, put_bytes: u64) -> Result<Option<Duration>> {
     if put_bytes == 0 {
         return Ok(None);
     }
-    let delay = engine.admit(put_bytes).map_err(|error| status::of_engine(&error))?;
+    let delay = engine.admit(put_bytes)?;
     Ok((!delay.is_zero() || engine.is_write_stalled()).then_some(delay))
 }
 
 /// Whether writes wait for demotion. A store that refuses writes, as on a device under its reserve, has nothing to wait for.
-pub(super) fn is_stalled(engine: &Engine) -> bool {
+pub fn is_stalled(engine: &Engine) -> bool {
     engine.is_write_stalled() && matches!(engine.health(), Health::Serving)
 }
 
 /// Waits for the delay and then for the end of a write stall. A refusal is RESOURCE_EXHAUSTED: nothing was written.
-pub(in crate::service) async fn wait(
-    engine: &Engine,
-    delay: Duration,
-    deadline: Option<Instant>,
-) -> Result<(), Status> {
+pub async fn wait(engine: &Engine, delay: Duration, deadline: Option<Instant>) -> Result<()> {
     let latest = Instant::now() + LONGEST_WAIT;
     let room = async {
         tokio::time::sleep(delay).await;
@@ -43,27 +38,24 @@ pub(in crate::service) async fn wait(
         }
     };
     tokio::time::timeout_at(deadline.map_or(latest, |deadline| deadline.min(latest)), room).await.map_err(|_| {
-        Status::resource_exhausted(
-            "demotion did not make room in the fastest tier in time; nothing was written, retry later",
-        )
+        ErrorKind::Overloaded
+            .error("demotion did not make room in the fastest tier in time; nothing was written, retry later")
     })?;
     // A stall also ends when storage fails or the slower tiers have become full.
     has_room(engine)?;
-    engine.admit(0).map(drop).map_err(|error| status::of_engine(&error))
+    engine.admit(0).map(drop).map_err(KvError::from)
 }
 
 /// A write that is in the log has to be applied; so room for it is looked for before.
-pub(super) fn has_room(engine: &Engine) -> Result<(), Status> {
+pub(crate) fn has_room(engine: &Engine) -> Result<()> {
     match engine.health() {
         Health::Serving => Ok(()),
-        Health::ReadOnly { device } => Err(Status::resource_exhausted(format!(
-            "{device} {UNDER_RESERVE}; free space, or wait until data has been demoted"
-        ))),
+        Health::ReadOnly { device } => Err(ErrorKind::UnderReserve
+            .error(format!("{device} {UNDER_RESERVE}; free space, or wait until data has been demoted"))),
         Health::Damaged { tier, reason } => {
-            Err(Status::failed_precondition(format!("tier {tier} is corrupt and accepts no more writes: {reason}")))
+            Err(ErrorKind::Precondition.error(format!("tier {tier} is corrupt and accepts no more writes: {reason}")))
         }
-        Health::Failed { reason } => Err(Status::failed_precondition(format!(
-            "the node accepts no writes until it has restarted after a storage failure: {reason}"
-        ))),
+        Health::Failed { reason } => Err(ErrorKind::Precondition
+            .error(format!("the node accepts no writes until it has restarted after a storage failure: {reason}"))),
     }
 }

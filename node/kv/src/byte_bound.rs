@@ -34,7 +34,8 @@ impl ByteBound {
     }
 
     /// As [`new`](Self::new), but one holder at a time may go over the limit, so that a message larger than the limit passes.
-    pub(crate) fn with_overdraft(what: &'static str, limit: usize) -> Self {
+    #[doc(hidden)]
+    pub fn with_overdraft(what: &'static str, limit: usize) -> Self {
         Self::of(what, limit, true)
     }
 
@@ -48,7 +49,8 @@ impl ByteBound {
     }
 
     /// Whether more than half of the limit is held.
-    pub(crate) fn is_half_full(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_half_full(&self) -> bool {
         self.inner.held.load(Ordering::Relaxed) > self.inner.limit / 2
     }
 }
@@ -60,7 +62,8 @@ impl HeldBytes {
     }
 
     /// The bytes that count against the limit. The holder of the overdraft has none.
-    pub(crate) const fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -87,13 +90,15 @@ impl HeldBytes {
     }
 
     /// Holds exactly this many, if they fit.
-    pub(crate) fn resize(&mut self, bytes: usize) -> bool {
+    #[doc(hidden)]
+    pub fn resize(&mut self, bytes: usize) -> bool {
         self.release(self.bytes.saturating_sub(bytes));
         self.grow(bytes - self.bytes)
     }
 
     /// Holds up to so many fewer.
-    pub(crate) fn release(&mut self, bytes: usize) {
+    #[doc(hidden)]
+    pub fn release(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         self.inner.held.fetch_sub(bytes, Ordering::Relaxed);

@@ -1,0 +1,71 @@
+//! What a request says about itself, apart from its keys and values.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_proto::v1;
+use thermocline_shard::{Epoch, ShardId};
+use tokio::time::Instant;
+
+/// The deadline of a call whose client sets none, with its retries.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The features that a request depends on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Api {
+    /// Plain keys and values, which every released node serves. Its clients back off after an overload error.
+    Kv,
+    /// Records with types and expiry times.
+    #[default]
+    Records,
+}
+
+/// The routing and the deadline of a request.
+///
+/// A *routed* request names its shard, or comes from another node. It gets one attempt, and its sender handles refusals. This node
+/// routes and retries an *unrouted* one.
+#[derive(Debug, Clone, Default)]
+pub struct Context {
+    pub api: Api,
+    /// The shard that the client expects to own the keys.
+    pub shard: Option<(ShardId, Epoch)>,
+    /// A forwarded request is not forwarded again, so there are no loops.
+    pub is_forwarded: bool,
+    /// Allows the keys of the meta shard.
+    pub own_keys: bool,
+    /// The client's zone, for the shard's load statistics.
+    pub zone: Bytes,
+    pub deadline: Option<Instant>,
+}
+
+impl Context {
+    /// An unrouted request with the default deadline.
+    pub fn unrouted() -> Self {
+        Self { deadline: Some(Instant::now() + CALL_TIMEOUT), ..Self::default() }
+    }
+
+    /// A request of the `Kv` service.
+    pub fn of_header(header: v1::RequestHeader, deadline: Option<Instant>) -> Self {
+        let v1::RequestHeader { shard, epoch, forwarded, own_keys, zone, .. } = header;
+        // Shard 0 is the meta shard, which no request names.
+        let shard = (shard != 0).then_some((ShardId(shard), Epoch(epoch)));
+        Self { api: Api::Kv, shard, is_forwarded: forwarded, own_keys, zone, deadline }
+    }
+
+    pub const fn is_unrouted(&self) -> bool {
+        self.shard.is_none() && !self.is_forwarded && !self.own_keys
+    }
+
+    /// The header for the node that the request is forwarded to.
+    pub fn forwarded_header(&self) -> v1::RequestHeader {
+        let (shard, epoch) = self.shard.map_or((0, 0), |(shard, epoch)| (shard.0, epoch.0));
+        let (own_keys, zone) = (self.own_keys, self.zone.clone());
+        v1::RequestHeader { shard, epoch, forwarded: true, own_keys, zone, ..v1::RequestHeader::default() }
+    }
+
+    /// The end of a timeout that starts now, or the deadline if that comes first.
+    pub(crate) fn deadline_within(&self, timeout: Duration) -> Instant {
+        let end = Instant::now() + timeout;
+        self.deadline.map_or(end, |deadline| deadline.min(end))
+    }
+}

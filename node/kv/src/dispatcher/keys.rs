@@ -1,0 +1,276 @@
+//! Reads keys of any shards with one call to each node, and finds out which records belong to one moment.
+//!
+//! Every engine stamps its writes with a counter. A page carries the counter's value, its *mark*, and the stamp of each key. Before a
+//! round of calls starts, the reader notes the latest mark that it has from each node. A key whose stamp is not above that mark has
+//! not been written since before the round, so it is *stable*: its record is the one that it had when the round started. This needs
+//! neither a clock nor a second round trip.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use thermocline_proto::replica::v1::{self as wire, WriteMark};
+use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_shard::NodeId;
+use thermocline_shard::operation::Outcome;
+
+use super::Dispatcher;
+use crate::environment::Feature;
+use crate::{Call, Context, ErrorKind, PAGE_KEYS, Result};
+
+/// The calls that one read has in flight.
+const CONCURRENCY: usize = 8;
+/// A round starts no further call once it has this much.
+const ROUND_BYTES: usize = 4 << 20;
+/// The rounds in which an atomic read tries to find all its keys stable.
+const ATOMIC_ROUNDS: usize = 3;
+
+/// The latest mark from each peer.
+#[derive(Default)]
+pub(super) struct Marks(Mutex<BTreeMap<NodeId, WriteMark>>);
+
+/// The result of reading one key.
+#[derive(Debug, Clone)]
+pub struct Found {
+    /// The live record. A stub has no value.
+    pub record: Option<v1::DetailedRecord>,
+    pub staleness_ms: u64,
+    is_stable: bool,
+}
+
+/// The positions of keys that one call reads.
+struct Part {
+    /// The node that seems to lead all their shards. `None`: the call is for one shard, and is routed like any other.
+    node: Option<NodeId>,
+    positions: Vec<usize>,
+}
+
+/// One pass over some keys.
+struct Round<'a> {
+    dispatcher: &'a Dispatcher,
+    context: &'a Context,
+    keys: &'a [Bytes],
+    /// A call without its keys.
+    template: wire::ReadKeys,
+    /// From before the first call.
+    marks: Option<Vec<WriteMark>>,
+    /// By position. `None`: not read yet.
+    results: Vec<Option<Result<Found>>>,
+}
+
+impl Dispatcher {
+    /// Reads the first keys, at least one, each at a moment of its own.
+    pub async fn read_each(
+        &self,
+        context: &Context,
+        keys: &[Bytes],
+        read: Option<v1::ReadOptions>,
+    ) -> Result<Vec<Found>> {
+        let mut round = Round::new(self, context, &keys[..keys.len().min(PAGE_KEYS)]);
+        round.template.read = read;
+        round.advance().await;
+        round.results.into_iter().map_while(|result| result).collect()
+    }
+
+    /// Reads the first keys, at least one, as if one after the other.
+    pub(crate) async fn read_in_order(&self, keys: &[Bytes]) -> Vec<Result<Option<v1::DetailedRecord>>> {
+        let context = Context::unrouted();
+        let mut round = Round::new(self, &context, keys);
+        round.advance().await;
+        ordered_prefix(round.results)
+    }
+
+    /// Reads all keys at one moment. `None` if writers kept changing them. Fails if the values exceed `max_bytes`.
+    pub async fn read_atomically(
+        &self,
+        keys: &[Bytes],
+        omit_plain_values: bool,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<Option<v1::DetailedRecord>>>> {
+        let (context, mut earlier) = (Context::unrouted(), Vec::new());
+        for _ in 0..ATOMIC_ROUNDS {
+            let mut round = Round::new(self, &context, keys);
+            round.template.omit_plain_values = omit_plain_values;
+            let found = round.complete(max_bytes).await?;
+            if is_snapshot(&found, &earlier) {
+                return Ok(Some(found.into_iter().map(|found| found.record).collect()));
+            }
+            earlier = found.iter().map(Found::version).collect();
+        }
+        Ok(None)
+    }
+}
+
+impl Found {
+    fn version(&self) -> Option<u64> {
+        self.record.as_ref().map(|record| record.version)
+    }
+}
+
+/// The stable records were read when the round started, and the first other one later. Those behind it may have been read before it.
+fn ordered_prefix(results: Vec<Option<Result<Found>>>) -> Vec<Result<Option<v1::DetailedRecord>>> {
+    let mut is_ordered = true;
+    let prefix = results.into_iter().map_while(|result| {
+        let result = result.filter(|_| is_ordered)?;
+        is_ordered = result.as_ref().map_or(true, |found| found.is_stable);
+        Some(result.map(|found| found.record))
+    });
+    prefix.collect()
+}
+
+/// Whether all records were current when their round started. A version that the round before saw too has lasted across that moment.
+fn is_snapshot(found: &[Found], earlier: &[Option<u64>]) -> bool {
+    let held = |(position, found): (usize, &Found)| found.is_stable || earlier.get(position) == Some(&found.version());
+    found.len() == 1 || found.iter().enumerate().all(held)
+}
+
+impl<'a> Round<'a> {
+    fn new(dispatcher: &'a Dispatcher, context: &'a Context, keys: &'a [Bytes]) -> Self {
+        let template = wire::ReadKeys { any_order: true, ..wire::ReadKeys::default() };
+        Self { dispatcher, context, keys, template, marks: None, results: vec![None; keys.len()] }
+    }
+
+    async fn complete(mut self, max_bytes: usize) -> Result<Vec<Found>> {
+        let mut bytes = 0;
+        while self.results.iter().any(Option::is_none) && self.results.iter().flatten().all(Result::is_ok) {
+            bytes += self.advance().await;
+            if bytes > max_bytes {
+                return Err(ErrorKind::TooLarge.error(format!("the values exceed the limit of {max_bytes} bytes")));
+            }
+        }
+        self.results.into_iter().flatten().collect()
+    }
+
+    /// Reads the first unread key, and as many others as fit into the pages. Returns the size of their values.
+    async fn advance(&mut self) -> usize {
+        let (mut parts, mut running, mut bytes) = (self.parts(), FuturesUnordered::new(), 0);
+        let first = parts.iter().filter_map(|part| part.positions.first().copied()).min();
+        self.note_marks(&parts);
+        loop {
+            while running.len() < CONCURRENCY
+                && let Some(part) = parts.pop()
+            {
+                if bytes < ROUND_BYTES || part.positions.first().copied() == first {
+                    let keys = part.positions.iter().map(|position| self.keys[*position].clone()).collect();
+                    let read = wire::ReadKeys { keys, any_shard: part.node.is_some(), ..self.template.clone() };
+                    running.push(read_part(self.dispatcher, self.context, part, read));
+                }
+            }
+            match running.next().await {
+                None => return bytes,
+                Some((part, Ok(page))) => bytes += self.accept(&part.positions, page),
+                Some((Part { node: Some(_), positions }, Err(_))) => parts.push(Part { node: None, positions }),
+                Some((Part { positions, .. }, Err(error))) => {
+                    match error.boundary().filter(|_| self.context.is_unrouted()) {
+                        Some(boundary) => {
+                            let (left, right) =
+                                positions.into_iter().partition(|position| self.keys[*position] < *boundary);
+                            parts.extend([right, left].map(|positions| Part { node: None, positions }));
+                        }
+                        None => {
+                            positions.into_iter().for_each(|position| self.results[position] = Some(Err(error.clone())))
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Groups the next unread keys by their leaders' nodes.
+    fn parts(&self) -> Vec<Part> {
+        let Dispatcher { node, router, .. } = self.dispatcher;
+        let needs_leader = self.template.read.is_none_or(|read| read.consistency() <= v1::Consistency::Leader);
+        let by_node = needs_leader && self.context.is_unrouted() && node.require(Feature::RequestCore).is_ok();
+        let mut parts = Vec::<Part>::new();
+        for position in (0..self.keys.len()).filter(|position| self.results[*position].is_none()).take(PAGE_KEYS) {
+            let key = self.keys[position].as_ref();
+            let node = (by_node && key < FIRST_OWN_KEY).then(|| router.leader_of(key)).flatten();
+            match parts.iter_mut().find(|part| part.node == node) {
+                Some(part) => part.positions.push(position),
+                None => parts.push(Part { node, positions: vec![position] }),
+            }
+        }
+        parts
+    }
+
+    fn note_marks(&mut self, parts: &[Part]) {
+        self.marks.get_or_insert_with(|| {
+            let of_peers = self.dispatcher.marks.0.lock();
+            let of_peers = parts.iter().filter_map(|part| of_peers.get(&part.node?).copied());
+            of_peers.chain([self.dispatcher.replicas.mark()]).collect()
+        });
+    }
+
+    /// Returns the size of the page's values.
+    fn accept(&mut self, positions: &[usize], page: wire::Page) -> usize {
+        // A page with all keys is a round of its own.
+        let is_whole = page.records.len() == self.keys.len();
+        let noted =
+            |own: WriteMark| self.marks.iter().flatten().copied().find(|mark| mark.incarnation == own.incarnation);
+        let mark = if is_whole { page.mark } else { page.mark.and_then(noted) };
+        let mut bytes = 0;
+        for (index, (position, record)) in positions.iter().zip(page.records).enumerate() {
+            bytes += record.value.len();
+            let is_stable = mark.zip(page.stamps.get(index)).is_some_and(|(mark, stamp)| *stamp <= mark.stamp);
+            let record =
+                (record.version != 0).then(|| v1::DetailedRecord { key: self.keys[*position].clone(), ..record });
+            self.results[*position] = Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable }));
+        }
+        bytes
+    }
+}
+
+async fn read_part(
+    dispatcher: &Dispatcher,
+    context: &Context,
+    part: Part,
+    read: wire::ReadKeys,
+) -> (Part, Result<wire::Page>) {
+    let Dispatcher { router, replicas, marks, .. } = dispatcher;
+    let peer = part.node.filter(|node| *node != router.topology().me());
+    let outcome = match peer {
+        Some(peer) => router.try_read(context, peer, &Call::GetMany(read)).await,
+        None if read.any_shard => replicas.read_led_keys(context, &read).await,
+        None => dispatcher.dispatch(context, &Call::GetMany(read)).await,
+    };
+    let page = outcome.and_then(|outcome| match outcome {
+        Outcome::Page(page) if (1..=part.positions.len()).contains(&page.records.len()) => Ok(page),
+        _ => Err(ErrorKind::Internal.error("the shard's replica did not answer a read with a record for each key")),
+    });
+    if let (Some(peer), Ok(wire::Page { mark: Some(mark), .. })) = (peer, &page) {
+        marks.0.lock().insert(peer, *mark);
+    }
+    (part, page)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(version: u64, is_stable: bool) -> Found {
+        let record = Some(v1::DetailedRecord { version, ..v1::DetailedRecord::default() });
+        Found { record, staleness_ms: 0, is_stable }
+    }
+
+    #[test]
+    fn an_ordered_read_ends_with_the_first_record_that_may_have_changed() {
+        let answered = |stable: &[Option<bool>]| {
+            ordered_prefix(stable.iter().map(|is_stable| Some(Ok(found(1, (*is_stable)?)))).collect()).len()
+        };
+        assert_eq!(answered(&[Some(true), Some(true), Some(true)]), 3);
+        assert_eq!(answered(&[Some(true), Some(false), Some(true)]), 2);
+        assert_eq!(answered(&[Some(false), Some(true)]), 1);
+        assert_eq!(answered(&[Some(true), None, Some(true)]), 1);
+    }
+
+    #[test]
+    fn a_snapshot_needs_each_record_stable_or_seen_in_the_round_before() {
+        assert!(is_snapshot(&[found(1, true), found(2, true)], &[]));
+        let doubtful = [found(1, true), found(2, false)];
+        assert!(!is_snapshot(&doubtful, &[]));
+        assert!(!is_snapshot(&doubtful, &[Some(1), Some(1)]));
+        assert!(is_snapshot(&doubtful, &[None, Some(2)]));
+    }
+}

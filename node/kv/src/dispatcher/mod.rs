@@ -1,0 +1,145 @@
+//! Takes a call to the leader of its shard, on this node or a peer, and retries whatever had no effect.
+
+mod keys;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use thermocline_engine::KeyRange;
+use thermocline_proto::FIRST_OWN_KEY;
+use thermocline_shard::host::Consistency;
+use thermocline_shard::operation::{self, Kind, Operation, Outcome};
+use thermocline_shard::transaction::{Failure, Shards};
+
+pub use self::keys::Found;
+use self::keys::Marks;
+use crate::byte_bound::HeldBytes;
+use crate::environment::{Feature, Node};
+use crate::visibility::Filter;
+use crate::{Access, Api, Attempts, Call, Context, ErrorKind, KvError, Permit, Replicas, Result, Router, Served};
+
+/// A new cluster enables its features within this many polls.
+const NEGOTIATION_POLLS: usize = 100;
+const NEGOTIATION_POLL: Duration = Duration::from_millis(50);
+/// A scan may return records that expired up to this long ago. Otherwise every scan would write a log entry.
+const SCAN_CLOCK_LAG_MS: u64 = 100;
+
+/// Reaches every shard of the cluster.
+pub struct Dispatcher {
+    node: Arc<dyn Node>,
+    router: Arc<Router>,
+    replicas: Replicas,
+    marks: Marks,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, replicas: Replicas) -> Self {
+        Self { node, router, replicas, marks: Marks::default() }
+    }
+
+    pub fn router(&self) -> &Router {
+        &self.router
+    }
+
+    pub const fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    /// Serves a call whose keys share a shard. If they do not, the error of an unrouted request has a
+    /// [`boundary`](KvError::boundary).
+    pub fn dispatch<'a>(&'a self, context: &'a Context, call: &'a Call) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let (keys, access) = extent(context, call)?;
+            let mut attempts = Attempts::new(&self.router, context, &keys, access);
+            loop {
+                let (result, _held) = match self.replicas.serve(context, &keys, call).await {
+                    Ok(Served::Here(outcome)) => return Ok(outcome),
+                    Ok(Served::Elsewhere(leader)) => {
+                        let held = self.hold(context, call)?;
+                        (attempts.forward(leader, call).await, held)
+                    }
+                    Err(error) => (Err(error), self.hold(context, call).unwrap_or_default()),
+                };
+                match result {
+                    Ok(outcome) => return Ok(outcome),
+                    Err(error) => Box::pin(attempts.retry(error)).await?,
+                }
+            }
+        })
+    }
+
+    /// Counts a write's memory while it waits for a peer or a retry. The callers of the other APIs count their own.
+    fn hold(&self, context: &Context, call: &Call) -> Result<Option<HeldBytes>> {
+        match call {
+            Call::Operation(operation) if context.api == Api::Kv => self.replicas.hold(operation).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Dispatches an unrouted call with the default deadline.
+    pub(crate) async fn call(&self, call: &Call) -> Result<Outcome, Failure<KvError>> {
+        if matches!(call, Call::Operation(_)) {
+            self.await_feature(Feature::Operations).await.map_err(Failure::Refused)?;
+        }
+        self.dispatch(&Context::unrouted(), call).await.map_err(|error| match error.boundary() {
+            Some(boundary) => Failure::SpansShards(boundary.clone()),
+            None if error.had_no_effect() || error.kind() == ErrorKind::Invalid => Failure::Refused(error),
+            None => Failure::Unknown(error),
+        })
+    }
+
+    /// Waits for as long as a new cluster takes to enable a feature.
+    pub(crate) async fn await_feature(&self, feature: Feature) -> Result<()> {
+        for _ in 0..NEGOTIATION_POLLS {
+            if self.node.require(feature).is_ok() {
+                return Ok(());
+            }
+            Box::pin(tokio::time::sleep(NEGOTIATION_POLL)).await;
+        }
+        self.node.require(feature)
+    }
+
+    /// A permit for a streamed scan. That cannot start over when it meets a record that has just expired, so it logs the time first.
+    pub async fn scan_permit(
+        &self,
+        context: &Context,
+        range: &KeyRange,
+        consistency: Consistency,
+    ) -> Result<Served<Permit>> {
+        let served = self.replicas.permit(context, range, None, consistency).await?;
+        let Served::Here(permit) = &served else { return Ok(served) };
+        let Filter { clock_ms, wall_ms } = self.replicas.filter(permit);
+        if permit.resident.ledger().last_expiry_ms() <= clock_ms
+            || wall_ms.saturating_sub(clock_ms) <= SCAN_CLOCK_LAG_MS
+        {
+            return Ok(served);
+        }
+        let ticked = self.execute(operation::new(Kind::Tick(Bytes::copy_from_slice(range.start())), None)).await;
+        ticked.map_err(|failure| self.router.misrouted(failure.into(), range.start()))?;
+        self.replicas.permit(context, range, None, consistency).await
+    }
+}
+
+impl Shards for Dispatcher {
+    type Error = KvError;
+
+    async fn execute(&self, operation: Operation) -> Result<Outcome, Failure<KvError>> {
+        self.call(&Call::Operation(operation)).await
+    }
+}
+
+/// The smallest range that has a call's keys, and whether the call may change them.
+fn extent(context: &Context, call: &Call) -> Result<(KeyRange, Access)> {
+    let (keys, access) = match call {
+        Call::Operation(operation) => (operation.kind.as_ref().and_then(operation::extent), Access::Write),
+        Call::Get(get) => (Some(KeyRange::single(&get.key)), Access::Read),
+        Call::GetMany(many) => (operation::hull(many.keys.iter()), Access::Read),
+        Call::Scan(scan) => (scan.span.as_ref().and_then(operation::range_of), Access::Read),
+        Call::Query(program) => (operation::hull(program.keys.iter()), Access::Read),
+    };
+    let keys = keys.filter(|keys| context.own_keys || keys.end().is_some_and(|end| end <= FIRST_OWN_KEY));
+    let invalid = || ErrorKind::Invalid.error("the request names no key, or a reserved key from 0xFF 0xFF onwards");
+    Ok((keys.ok_or_else(invalid)?, access))
+}

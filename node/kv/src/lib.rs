@@ -1,0 +1,51 @@
+//! The request core: it routes, reads, evaluates and coordinates. gRPC, Redis, expiry, the archive and backups call it, and it knows
+//! none of them. `docs/request-path.md` follows a read and a write through it.
+//!
+//! This crate is internal to Thermocline, and its API may change in any commit.
+//!
+//! Each part uses only those below it:
+//!
+//! | Part | Job |
+//! |---|---|
+//! | [`Store`] | The records of the whole cluster |
+//! | `coordinator` | Atomic commands across shards |
+//! | [`Dispatcher`] | Takes a call to its shard's leader, and retries what had no effect |
+//! | [`Replicas`] | Serves a call on this node |
+//! | `evaluator` | Turns a write into a log entry |
+//! | [`Router`] | Knows where shards are, and which peers respond |
+//! | [`Reader`] | Reads the engine: memory in place, each tier through its own queue |
+//! | [`environment`] | The traits that the server implements |
+
+#![doc(hidden)]
+#![allow(missing_docs)]
+// The futures of requests nest deeply.
+#![recursion_limit = "256"]
+
+pub mod admission;
+pub mod byte_bound;
+mod context;
+mod coordinator;
+pub mod deadlines;
+mod dispatcher;
+pub mod environment;
+mod error;
+mod evaluator;
+pub mod limits;
+mod reader;
+mod replicas;
+mod router;
+mod status;
+mod store;
+pub mod throttle;
+pub mod value_sizes;
+pub mod visibility;
+
+pub use context::{Api, Context};
+pub use dispatcher::{Dispatcher, Found};
+pub use error::{ErrorKind, KvError, Result, printable};
+pub use reader::{PAGE_BYTES, PAGE_KEYS, ReadPlan, Reader, View};
+pub use replicas::{Permit, Replicas, Served, staleness_ms};
+pub use router::{Access, Attempts, FORWARD_TIMEOUT, Router, ShardHint};
+pub use status::with_routes;
+pub use store::Store;
+pub use thermocline_proto::replica::v1::shard_call::Kind as Call;

@@ -1,0 +1,184 @@
+//! A consistent view of several records, normally without a snapshot.
+//!
+//! A view reads the live engine, so the row cache answers and each read counts as heat once. Afterwards, the write stamps show whether
+//! any of its keys changed meanwhile. Ranges need no check: they hold a collection's elements, and every write to those rewrites the
+//! head. After a conflict, or once it grows large, the read starts over on a snapshot.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use thermocline_engine::{Engine, EngineError, KeyRange, Probe, Record, Snapshot};
+use thermocline_proto::v1::DetailedRecord;
+use thermocline_shard::operation::detailed;
+use thermocline_shard::program::RecordSource;
+
+/// The memory of a record besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 256;
+/// A read of more than this leaves the async worker.
+const IN_PLACE_BYTES: usize = 256 << 10;
+/// A read of more than this waits for [`LARGE_READ`].
+const LARGE_BYTES: usize = 1 << 20;
+
+/// Large reads run one at a time in a process, because each can use tens of MiB.
+static LARGE_READ: Mutex<()> = Mutex::new(());
+
+/// The records that the attempts of one read have found.
+pub(super) struct ReadSet {
+    /// The engine's write stamp before the first of them.
+    began: u64,
+    heats: bool,
+    records: BTreeMap<Bytes, Option<DetailedRecord>>,
+    needs_snapshot: bool,
+}
+
+/// Why an attempt stopped early.
+#[derive(Clone, Copy)]
+enum Interruption {
+    Needs(usize),
+    NeedsSnapshot,
+}
+
+impl ReadSet {
+    pub(super) fn new(engine: &Engine, heats: bool) -> Self {
+        Self { began: engine.write_stamp(), heats, records: BTreeMap::new(), needs_snapshot: false }
+    }
+
+    /// The keys that are worth reading ahead.
+    pub(super) fn unread(&self, keys: &[Bytes]) -> Vec<Bytes> {
+        let unread = keys.iter().filter(|key| !self.needs_snapshot && !self.records.contains_key(*key));
+        let mut unread: Vec<Bytes> = unread.take(super::PAGE_KEYS).cloned().collect();
+        unread.sort_unstable();
+        unread.dedup();
+        unread
+    }
+
+    pub(super) fn extend(&mut self, keys: &[Bytes], records: Vec<Option<Record>>) {
+        for (key, record) in keys.iter().zip(records) {
+            self.records.insert(key.clone(), record.map(|record| detailed(key.clone(), record)));
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        footprint(self.records.values().flatten())
+    }
+
+    /// Runs `read` with the devices of the first `reach` tiers.
+    pub(super) fn attempt<T>(
+        &mut self,
+        engine: &Engine,
+        reach: usize,
+        read: &impl Fn(&View<'_>) -> Result<T, EngineError>,
+    ) -> Result<Probe<T>, EngineError> {
+        loop {
+            let view = View {
+                engine,
+                reach,
+                reads: RefCell::new(self),
+                snapshot: OnceCell::new(),
+                bytes: Cell::new(0),
+                turn: OnceCell::new(),
+                interruption: Cell::new(None),
+            };
+            let result = read(&view);
+            let (interruption, has_scanned) = (view.interruption.get(), view.snapshot.get().is_some());
+            drop(view);
+            match interruption {
+                Some(Interruption::Needs(tier)) => return Ok(Probe::Needs(tier)),
+                None if (self.records.len() <= 1 && !has_scanned) || self.is_current(engine) => {
+                    return result.map(Probe::Ready);
+                }
+                None | Some(Interruption::NeedsSnapshot) => {
+                    (self.records, self.needs_snapshot) = (BTreeMap::new(), true)
+                }
+            }
+        }
+    }
+
+    fn is_current(&self, engine: &Engine) -> bool {
+        self.records.keys().all(|key| engine.last_written(key) <= self.began)
+    }
+}
+
+/// The records as one attempt of [`Reader::run`](super::Reader::run) sees them.
+pub struct View<'a> {
+    engine: &'a Engine,
+    reach: usize,
+    reads: RefCell<&'a mut ReadSet>,
+    snapshot: OnceCell<Snapshot<'a>>,
+    bytes: Cell<usize>,
+    turn: OnceCell<MutexGuard<'static, ()>>,
+    interruption: Cell<Option<Interruption>>,
+}
+
+impl<'a> View<'a> {
+    /// Returns the error that unwinds the attempt.
+    fn interrupt(&self, interruption: Interruption) -> EngineError {
+        self.interruption.set(self.interruption.get().or(Some(interruption)));
+        EngineError::Cancelled
+    }
+
+    fn ready<T>(&self, probe: Probe<T>) -> Result<T, EngineError> {
+        match probe {
+            Probe::Ready(found) => Ok(found),
+            Probe::Needs(tier) => Err(self.interrupt(Interruption::Needs(tier))),
+        }
+    }
+
+    /// Taking a snapshot may wait for RocksDB's mutex, so an async worker does not.
+    fn snapshot(&self) -> Result<&Snapshot<'a>, EngineError> {
+        match self.snapshot.get() {
+            Some(snapshot) => Ok(snapshot),
+            None if self.reach == 0 => Err(self.interrupt(Interruption::Needs(0))),
+            None => self.engine.snapshot().map(|snapshot| self.snapshot.get_or_init(|| snapshot)),
+        }
+    }
+
+    fn count(&self, records: &[DetailedRecord]) -> Result<(), EngineError> {
+        let bytes = self.bytes.get() + footprint(records).max(RECORD_OVERHEAD_BYTES);
+        self.bytes.set(bytes);
+        if self.reach == 0 && bytes > IN_PLACE_BYTES {
+            return Err(self.interrupt(Interruption::Needs(0)));
+        }
+        if bytes > LARGE_BYTES {
+            self.turn.get_or_init(|| LARGE_READ.lock());
+        }
+        Ok(())
+    }
+
+    fn find(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        let mut reads = self.reads.borrow_mut();
+        if let Some(known) = reads.records.get(key) {
+            return Ok(known.clone());
+        }
+        let key = Bytes::copy_from_slice(key);
+        if reads.needs_snapshot {
+            return Ok(self.ready(self.snapshot()?.probe(&key, self.reach)?)?.map(|record| detailed(key, record)));
+        }
+        if self.bytes.get() > LARGE_BYTES {
+            return Err(self.interrupt(Interruption::NeedsSnapshot));
+        }
+        let record = self.ready(super::probe(self.engine, &key, self.reach, reads.heats)?)?;
+        let record = record.map(|record| detailed(key.clone(), record));
+        reads.records.insert(key, record.clone());
+        Ok(record)
+    }
+}
+
+impl RecordSource for View<'_> {
+    fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        let record = self.find(key)?;
+        self.count(record.as_slice()).map(|()| record)
+    }
+
+    fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        let found = self.ready(self.snapshot()?.probe_range(range, reverse, limit, self.reach)?)?;
+        let records: Vec<_> = found.into_iter().map(|(key, record)| detailed(key, record)).collect();
+        self.count(&records).map(|()| records)
+    }
+}
+
+fn footprint<'a>(records: impl IntoIterator<Item = &'a DetailedRecord>) -> usize {
+    records.into_iter().map(|record| record.key.len() + record.value.len() + RECORD_OVERHEAD_BYTES).sum()
+}

@@ -1,0 +1,61 @@
+//! Serves calls on the replicas of this node. It never forwards or retries.
+
+mod permit;
+mod read;
+mod write;
+
+use std::sync::Arc;
+
+use thermocline_engine::KeyRange;
+use thermocline_shard::NodeId;
+use thermocline_shard::operation::Outcome;
+
+pub use self::permit::{Permit, staleness_ms};
+use crate::environment::Node;
+use crate::evaluator::Evaluator;
+use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Router};
+
+/// The result of asking this node.
+pub enum Served<T> {
+    Here(T),
+    /// Another node has to serve the request: the leader's, if the local replica knows it.
+    Elsewhere(Option<NodeId>),
+}
+
+/// The replicas of this node, as requests use them.
+pub struct Replicas {
+    node: Arc<dyn Node>,
+    router: Arc<Router>,
+    reader: Reader,
+    evaluator: Evaluator,
+}
+
+impl Replicas {
+    pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, reader: Reader) -> Self {
+        Self { evaluator: Evaluator::new(reader.clone()), node, router, reader }
+    }
+
+    pub const fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// `keys` is the smallest range that has the call's keys.
+    pub(crate) async fn serve(&self, context: &Context, keys: &KeyRange, call: &Call) -> Result<Served<Outcome>> {
+        match call {
+            Call::Operation(operation) => self.write(context, keys, operation).await,
+            Call::GetMany(read) if read.any_shard => {
+                Box::pin(self.read_led_keys(context, read)).await.map(Served::Here)
+            }
+            read => self.read(context, keys, read).await,
+        }
+    }
+
+    /// Turns a failed read of the local replica into a refusal that is retried, if an intact replica can take over.
+    pub fn unless_readable_elsewhere(&self, error: KvError, key: &[u8]) -> KvError {
+        let resident = (error.kind() == ErrorKind::Unreadable).then(|| self.router.topology().resident(key)).flatten();
+        if !resident.is_some_and(|resident| self.node.fail_over(&resident, &error)) {
+            return error;
+        }
+        self.router.unavailable(format!("the shard is failing over to an intact replica; try again: {error}"), key)
+    }
+}

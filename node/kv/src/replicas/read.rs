@@ -1,0 +1,239 @@
+//! Reads of local replicas: keys, pages of a range, and read-only programs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{select_all, try_join_all};
+use prost::Message;
+use thermocline_engine::{Engine, EngineError, KeyRange, ScanOptions};
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1::{self, DetailedRecord};
+use thermocline_shard::host::Consistency;
+use thermocline_shard::operation::{self, Kind, Outcome, detailed, is_expired, span_of};
+use thermocline_shard::program;
+
+use super::{Permit, Replicas, Served};
+use crate::{Call, Context, ErrorKind, ReadPlan, Result};
+
+/// A page of a scan ends once it has read this much.
+const SCAN_PAGE_BYTES: usize = 1 << 20;
+/// The memory of a record besides its encoding.
+const OVERHEAD_BYTES: usize = 256;
+
+/// A read's outcome, and the latest expiry among the records that it hid.
+type Read = (Outcome, u64);
+
+impl Replicas {
+    /// Reads by this node's trusted clock. If that hides a record which the shard's clock does not, logs the time and reads again, so
+    /// that a leader with a slower clock cannot bring the record back.
+    pub(super) async fn read(&self, context: &Context, range: &KeyRange, call: &Call) -> Result<Served<Outcome>> {
+        let (keys, mut consistency) = match call {
+            Call::Get(get) => (Some(std::slice::from_ref(&get.key)), consistency_of(get.read)),
+            Call::GetMany(many) => (Some(&many.keys[..]), consistency_of(many.read)),
+            Call::Query(query) => (Some(&query.keys[..]), Consistency::Leader),
+            _ => (None, Consistency::Leader),
+        };
+        let (key, mut has_ticked) = (range.start(), false);
+        loop {
+            let mark = self.mark();
+            let permit = match self.permit(context, range, keys, consistency).await? {
+                Served::Here(permit) => permit,
+                Served::Elsewhere(leader) => return Ok(Served::Elsewhere(leader)),
+            };
+            let clock_ms = permit.reading.clock_ms();
+            let now_ms = clock_ms.max(if has_ticked { 0 } else { self.node.time().earliest_ms });
+            let (mut outcome, hidden_until_ms) = tokio::select! {
+                biased;
+                read = self.read_at(context, &permit, range, call, mark, now_ms) => {
+                    read.map_err(|error| self.unless_readable_elsewhere(error, key))?
+                }
+                error = permit.withdrawal() => return Err(self.router.misrouted(error, key)),
+            };
+            let staleness_ms = self.confirm(&permit, key)?;
+            if hidden_until_ms <= clock_ms || matches!(consistency, Consistency::Stale(_)) {
+                if let Outcome::Page(page) = &mut outcome {
+                    (page.staleness_ms, page.now_ms) = (staleness_ms, now_ms);
+                }
+                if let (Call::GetMany(many), Outcome::Page(page)) = (call, &outcome) {
+                    self.count_read(context, &permit, many.keys.iter().take(page.records.len()).map(Bytes::as_ref));
+                } else {
+                    self.count_read(context, &permit, [key]);
+                }
+                return Ok(Served::Here(outcome));
+            }
+            if let elsewhere @ Served::Elsewhere(_) = Box::pin(self.tick(context, range)).await? {
+                return Ok(elsewhere);
+            }
+            (has_ticked, consistency) = (true, Consistency::Leader);
+        }
+    }
+
+    /// Advances a shard's clock to this node's.
+    async fn tick(&self, context: &Context, range: &KeyRange) -> Result<Served<Outcome>> {
+        let tick = operation::new(Kind::Tick(Bytes::copy_from_slice(range.start())), None);
+        self.write(context, range, &tick).await.map_err(|error| self.router.misrouted(error, range.start()))
+    }
+
+    async fn read_at(
+        &self,
+        context: &Context,
+        permit: &Permit,
+        range: &KeyRange,
+        call: &Call,
+        mark: wire::WriteMark,
+        now_ms: u64,
+    ) -> Result<Read> {
+        match call {
+            Call::Get(get) => {
+                let record = self.reader.get(&get.key, context.deadline).await?;
+                Ok(page_of(record.map(|record| detailed(get.key.clone(), record)).into_iter().collect(), None, now_ms))
+            }
+            Call::GetMany(many) => {
+                let mut page = self.read_keys(context, many, mark).await?;
+                let hidden_until_ms = (0..page.records.len()).filter_map(|index| hide(&mut page, index, now_ms)).max();
+                Ok((Outcome::Page(page), hidden_until_ms.unwrap_or(0)))
+            }
+            Call::Query(query) => {
+                let shard = permit.resident.descriptor().map(|descriptor| descriptor.range);
+                let shard =
+                    shard.filter(|shard| shard.covers(range)).ok_or_else(|| self.router.changed(range.start()))?;
+                let (plan, query) =
+                    (ReadPlan { keys: &query.keys, heats: true, deadline: context.deadline }, query.clone());
+                let ran = self.reader.run(plan, move |view| program::run(&query, &shard, now_ms, view)).await?;
+                Ok((ran.outcome, ran.hidden_until_ms))
+            }
+            Call::Scan(scan) => {
+                let (engine, range, scan) = (self.reader.engine().clone(), range.clone(), scan.clone());
+                // A scan seeks in every tier.
+                let slowest = engine.tier_count().saturating_sub(1);
+                let read = move || scan_page(&engine, &range, &scan, now_ms);
+                Ok(Box::pin(self.reader.pool().run_on(slowest, OVERHEAD_BYTES, context.deadline, read)).await??)
+            }
+            _ => Err(ErrorKind::Invalid.error("the call is not a read")),
+        }
+    }
+
+    /// The engine's current write stamp.
+    pub(crate) fn mark(&self) -> wire::WriteMark {
+        wire::WriteMark { incarnation: self.node.incarnation(), stamp: self.reader.engine().write_stamp() }
+    }
+
+    /// The stored records of the first keys, with their write stamps. `mark` is from before the permits.
+    async fn read_keys(&self, context: &Context, read: &wire::ReadKeys, mark: wire::WriteMark) -> Result<wire::Page> {
+        let mut found =
+            self.reader.get_many(ReadPlan { keys: &read.keys, heats: true, deadline: context.deadline }).await?;
+        let mut stamps: Vec<u64> =
+            read.keys.iter().take(found.len()).map(|key| self.reader.engine().last_written(key)).collect();
+        if !read.any_order
+            && let Some(changed) = stamps.iter().position(|stamp| *stamp > mark.stamp)
+        {
+            found.truncate(changed + 1);
+            stamps.truncate(changed + 1);
+        }
+        let present = |found| {
+            let record = detailed(Bytes::new(), found);
+            let is_omitted = read.omit_plain_values && record.r#type() == v1::RecordType::Plain;
+            if is_omitted { DetailedRecord { value: Bytes::new(), ..record } } else { record }
+        };
+        let records = found.into_iter().map(|found| found.map(present).unwrap_or_default()).collect();
+        Ok(wire::Page { records, stamps, mark: Some(mark), ..wire::Page::default() })
+    }
+
+    /// Reads keys of any shards that this node leads. After an error, the caller reads them shard by shard.
+    pub(crate) async fn read_led_keys(&self, context: &Context, read: &wire::ReadKeys) -> Result<Outcome> {
+        let mark = self.mark();
+        let (permits, permit_of_key) = self.permits(context, &read.keys).await?;
+        let withdrawal = async { select_all(permits.iter().map(|permit| Box::pin(permit.withdrawal()))).await.0 };
+        let mut page = tokio::select! {
+            biased;
+            page = self.read_keys(context, read, mark) => page?,
+            error = withdrawal, if !permits.is_empty() => return Err(error),
+        };
+        page.now_ms = self.node.time().earliest_ms;
+        for (index, (key, permit)) in read.keys.iter().zip(permit_of_key).take(page.records.len()).enumerate() {
+            let permit = &permits[permit];
+            self.confirm(permit, key)?;
+            hide(&mut page, index, permit.reading.clock_ms());
+            if is_expired(page.records[index].expires_at_ms, page.now_ms) {
+                return Err(self
+                    .router
+                    .unavailable("a record has expired, and its shard has not logged the time", key));
+            }
+            self.count_read(context, permit, [key.as_ref()]);
+        }
+        Ok(Outcome::Page(page))
+    }
+
+    /// Permits for keys of several shards, and the index of each key's permit. The shards without a lease confirm together.
+    async fn permits(&self, context: &Context, keys: &[Bytes]) -> Result<(Vec<Permit>, Vec<usize>)> {
+        let not_led = |key: &[u8]| self.router.unavailable("the node is not the shard's leader", key);
+        let (mut permits, mut permit_of_key) = (Vec::with_capacity(keys.len()), vec![0; keys.len()]);
+        let mut waiting = BTreeMap::<_, Vec<usize>>::new();
+        for (index, key) in keys.iter().enumerate() {
+            let resident = self.router.topology().resident(key).ok_or_else(|| not_led(key))?;
+            if let Some(reading) = resident.try_begin_read(std::iter::once(key.as_ref())) {
+                permit_of_key[index] = permits.len();
+                permits.push(Permit { resident, reading });
+            } else {
+                waiting.entry(resident.shard()).or_default().push(index);
+            }
+        }
+        let confirmations = waiting.into_values().map(|indexes| async {
+            let keys: Vec<Bytes> = indexes.iter().map(|index| keys[*index].clone()).collect();
+            let range = operation::hull(keys.iter()).unwrap_or_else(KeyRange::all);
+            match self.permit(context, &range, Some(&keys), Consistency::Leader).await? {
+                Served::Here(permit) => Ok((indexes, permit)),
+                Served::Elsewhere(_) => Err(not_led(range.start())),
+            }
+        });
+        for (indexes, permit) in try_join_all(confirmations).await? {
+            indexes.into_iter().for_each(|index| permit_of_key[index] = permits.len());
+            permits.push(permit);
+        }
+        Ok((permits, permit_of_key))
+    }
+}
+
+/// The service that received the options has validated them.
+fn consistency_of(options: Option<v1::ReadOptions>) -> Consistency {
+    let options = options.unwrap_or_default();
+    match options.consistency() {
+        v1::Consistency::Unspecified | v1::Consistency::Leader => Consistency::Leader,
+        v1::Consistency::Follower => Consistency::Follower,
+        v1::Consistency::Stale => Consistency::Stale(Duration::from_millis(options.max_staleness_ms)),
+    }
+}
+
+/// Makes an expired record of a page absent, and returns its expiry.
+fn hide(page: &mut wire::Page, index: usize, now_ms: u64) -> Option<u64> {
+    is_expired(page.records[index].expires_at_ms, now_ms).then(|| {
+        // Expiry changes a record without a write, perhaps only just now.
+        page.stamps[index] = u64::MAX;
+        std::mem::take(&mut page.records[index]).expires_at_ms
+    })
+}
+
+fn page_of(mut records: Vec<DetailedRecord>, rest: Option<wire::Span>, now_ms: u64) -> Read {
+    let expired = records.extract_if(.., |record| is_expired(record.expires_at_ms, now_ms));
+    let hidden_until_ms = expired.map(|record| record.expires_at_ms).max().unwrap_or(0);
+    (Outcome::Page(wire::Page { records, rest, ..wire::Page::default() }), hidden_until_ms)
+}
+
+fn scan_page(engine: &Engine, keys: &KeyRange, scan: &wire::ReadPage, now_ms: u64) -> Result<Read, EngineError> {
+    let wire::ReadPage { reverse, keys_only, limit, .. } = *scan;
+    let snapshot = engine.snapshot()?;
+    let (mut records, mut bytes, mut live) = (Vec::new(), 0, 0);
+    for found in snapshot.scan(keys, ScanOptions { reverse, keys_only, ..ScanOptions::default() }) {
+        let (key, record) = found?;
+        let record = detailed(key.clone(), record);
+        bytes += record.encoded_len() + OVERHEAD_BYTES;
+        live += u64::from(!is_expired(record.expires_at_ms, now_ms));
+        records.push(record);
+        if bytes >= SCAN_PAGE_BYTES || live >= limit {
+            let rest = if reverse { keys.until_key(&key) } else { keys.from_key(&[&key[..], &[0]].concat()) };
+            return Ok(page_of(records, Some(span_of(&rest)), now_ms));
+        }
+    }
+    Ok(page_of(records, None, now_ms))
+}

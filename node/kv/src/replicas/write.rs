@@ -1,0 +1,145 @@
+//! Admits a write at its shard's leader, and hands it to the evaluator. An entry in the log has to be applied, so memory and space
+//! are checked before.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thermocline_engine::{Engine, KeyRange};
+use thermocline_proto::LONGEST_WRITE;
+use thermocline_shard::ShardId;
+use thermocline_shard::host::{Resident, WriteError};
+use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
+
+use super::{Replicas, Served};
+use crate::byte_bound::HeldBytes;
+use crate::evaluator::EvaluationError;
+use crate::{Api, Context, ErrorKind, Result, deadlines, limits, throttle};
+
+/// How often a throttled write checks that its replica still leads.
+const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
+
+impl Replicas {
+    pub(super) async fn write(
+        &self,
+        context: &Context,
+        keys: &KeyRange,
+        operation: &Operation,
+    ) -> Result<Served<Outcome>> {
+        let (resident, epoch) = match self.router.place(context, keys)? {
+            Some((resident, epoch)) if resident.replica().leads() => (resident, epoch),
+            other => return Ok(Served::Elsewhere(other.and_then(|(resident, _)| resident.replica().leader_node()))),
+        };
+        let put_bytes = operation.kind.as_ref().and_then(operation::put_bytes);
+        let proposal = Operation { epoch: epoch.0, ..operation.clone() };
+        let served = Box::pin(self.propose(context, &resident, keys.start(), proposal, put_bytes)).await?;
+        if matches!(served, Served::Here(_)) && put_bytes.is_some() {
+            let count =
+                |keys: &mut dyn Iterator<Item = &[u8]>| self.node.count(resident.shard(), true, &context.zone, keys);
+            match &operation.kind {
+                Some(Kind::Update(update)) => count(&mut update.changes.iter().map(|change| change.key.as_ref())),
+                _ => count(&mut std::iter::once(keys.start())),
+            }
+        }
+        Ok(served)
+    }
+
+    /// An operation without `put_bytes` frees space or locks, and needs no admission.
+    async fn propose(
+        &self,
+        context: &Context,
+        resident: &Arc<Resident<Engine>>,
+        key: &[u8],
+        mut operation: Operation,
+        put_bytes: Option<usize>,
+    ) -> Result<Served<Outcome>> {
+        if let Some(kind) = &mut operation.kind {
+            self.protect_expiries(resident, kind).await?;
+        }
+        let _held = put_bytes.map(|_| self.admit(&operation)).transpose()?;
+        // The cluster's own records are few, and a full cluster needs them to recover.
+        if resident.shard() != ShardId::META
+            && let Some(delay) = throttle::charge(self.reader.engine(), put_bytes.unwrap_or(0) as u64)?
+        {
+            Box::pin(self.await_room(context, resident, key, delay)).await?;
+        }
+        let deadline = context.deadline_within(LONGEST_WRITE);
+        let executed = tokio::time::timeout_at(deadline, self.evaluator.execute(resident, operation, deadline)).await;
+        let late = "the write did not reach a quorum before the deadline; it may still take effect";
+        let error = match executed.map_err(|_| ErrorKind::DeadlineExceeded.error(late))? {
+            Ok(outcome) => return self.unless_blocked(outcome, key).map(Served::Here),
+            Err(EvaluationError::Read(error)) => return Err(self.unless_readable_elsewhere(error, key)),
+            Err(EvaluationError::Propose(error)) => error,
+        };
+        match error {
+            WriteError::NotLeader { .. } => Ok(Served::Elsewhere(resident.replica().leader_node())),
+            WriteError::Busy { .. } if context.api == Api::Kv => Err(ErrorKind::Overloaded.error(error.to_string())),
+            WriteError::Busy { .. } => Err(self.router.unavailable(error.to_string(), key)),
+            WriteError::Stopped { .. } => Err(ErrorKind::Unavailable.error(error.to_string())),
+        }
+    }
+
+    /// Keeps a wrong or unknown time from expiring the records of a write early.
+    async fn protect_expiries(&self, resident: &Resident<Engine>, kind: &mut Kind) -> Result<()> {
+        if !self.node.has_time() && deadlines::sets_expiry(kind) {
+            self.node.await_time().await;
+        }
+        // The shard's clock first: a later reading of it could be ahead of the time.
+        let shard_clock_ms = resident.ledger().clock_ms();
+        deadlines::rules(self.node.time(), shard_clock_ms).map_or(Ok(()), |rules| deadlines::enforce(&rules, kind))
+    }
+
+    /// Refuses a write that this node could not store, and reserves its memory.
+    fn admit(&self, operation: &Operation) -> Result<HeldBytes> {
+        throttle::has_room(self.reader.engine())?;
+        if let Some(reason) = self.node.full_device() {
+            return Err(ErrorKind::UnderReserve.error(reason));
+        }
+        if let Some(Kind::Update(update)) = &operation.kind {
+            let values = update.changes.iter().filter_map(|change| change.value.as_ref());
+            values.for_each(|value| self.reader.pool().value_sizes().saw(value.len()));
+        }
+        self.hold(operation)
+    }
+
+    /// Reserves the memory of a write.
+    pub(crate) fn hold(&self, operation: &Operation) -> Result<HeldBytes> {
+        let (bytes, mut held) = (limits::memory_of(operation), self.reader.pool().request_bytes());
+        limits::fits_memory(bytes, self.node.memory_limit())?;
+        self.reader.pool().grow(&mut held, bytes)?;
+        Ok(held)
+    }
+
+    /// Waits for the write throttle, unless another replica takes over.
+    async fn await_room(
+        &self,
+        context: &Context,
+        resident: &Resident<Engine>,
+        key: &[u8],
+        delay: Duration,
+    ) -> Result<()> {
+        let deposed = async {
+            while resident.replica().leads() {
+                tokio::time::sleep(LEADERSHIP_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            room = throttle::wait(self.reader.engine(), delay, context.deadline) => room,
+            () = deposed => Err(self.router.unavailable("this node no longer leads the shard", key)),
+        }
+    }
+
+    /// Turns the outcomes that call for another attempt into refusals.
+    fn unless_blocked(&self, outcome: Outcome, key: &[u8]) -> Result<Outcome> {
+        let is = |obstacle| outcome == blocked(obstacle);
+        if is(Obstacle::OutOfRange) || matches!(outcome, Outcome::WrongEpoch(_)) {
+            Err(self.router.changed(key))
+        } else if is(Obstacle::Frozen) || is(Obstacle::Locked) {
+            Err(self.router.frozen(key))
+        } else if is(Obstacle::Invalid) {
+            Err(ErrorKind::Invalid.error("a key is empty or over 4 KiB, or a value is over 8 MiB; nothing was written"))
+        } else {
+            Ok(outcome)
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! `thermocline.replica.v1.ShardCalls`: serves the calls of other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
+use thermocline_kv::{Call, Context, ErrorKind, KvError, Store};
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::replica::v1::shard_calls_server::ShardCalls;
+use thermocline_shard::operation::Outcome;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{MAX_CALLS, gathered};
+use crate::byte_bound::HeldBytes;
+
+/// An answer, and its memory until the connection takes it.
+type Counted = (wire::ShardAnswer, HeldBytes);
+
+pub(crate) struct ShardCallsService {
+    pub(crate) store: Arc<Store>,
+    /// Ends the open streams.
+    pub(crate) stop: CancellationToken,
+}
+
+#[tonic::async_trait]
+impl ShardCalls for ShardCallsService {
+    type ExchangeStream = BoxStream<'static, Result<wire::ShardAnswer, Status>>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<wire::ShardCall>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        // A task drives the calls: a response stream is not polled while its reader is slow, and calls share read barriers.
+        let (answers, answered) = mpsc::channel(MAX_CALLS);
+        let serving = serve_all(Arc::clone(&self.store), request.into_inner(), answers);
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(serving));
+        Ok(Response::new(gathered(answered).map(|(answer, _held): Counted| Ok(answer)).boxed()))
+    }
+}
+
+async fn serve_all(store: Arc<Store>, mut calls: Streaming<wire::ShardCall>, answers: mpsc::Sender<Counted>) {
+    let (mut running, mut is_open) = (FuturesUnordered::new(), true);
+    loop {
+        tokio::select! {
+            biased;
+            call = calls.next(), if is_open && running.len() < MAX_CALLS => match call {
+                Some(Ok(call)) => running.push(answer(&store, call)),
+                Some(Err(_)) | None => is_open = false,
+            },
+            Some(answer) = running.next() => {
+                // The sender keeps at most `MAX_CALLS` in flight, so the channel is never full.
+                if answers.try_send(answer).is_err() {
+                    return;
+                }
+            }
+            else => return,
+        }
+    }
+}
+
+async fn answer(store: &Store, call: wire::ShardCall) -> Counted {
+    let pool = store.dispatcher().replicas().reader().pool();
+    let (mut answer, mut held) =
+        (wire::ShardAnswer { id: call.id, ..wire::ShardAnswer::default() }, pool.answer_bytes());
+    let is_read = matches!(call.kind, Some(Call::Get(_) | Call::GetMany(_) | Call::Scan(_) | Call::Query(_)));
+    // The outcome of a write must reach its sender even if there is no room.
+    let counted = serve(store, call).await.and_then(|outcome| match pool.grow(&mut held, outcome.encoded_len()) {
+        Err(error) if is_read => Err(error.into()),
+        _ => Ok(outcome),
+    });
+    match counted {
+        Ok(outcome) => answer.outcome = Some(wire::Outcome { kind: Some(outcome) }),
+        Err(error) => (answer.refusal, answer.shortage) = (Some(error.to_refusal()), error.kind().shortage().into()),
+    }
+    (answer, held)
+}
+
+async fn serve(store: &Store, call: wire::ShardCall) -> Result<Outcome, KvError> {
+    let kind = call.kind.ok_or_else(|| ErrorKind::Unsupported.error("this version does not support the call"))?;
+    let deadline = match call.timeout_ms {
+        0 => Context::unrouted().deadline,
+        timeout_ms => Some(Instant::now() + Duration::from_millis(timeout_ms.into())),
+    };
+    let context = call.header.map(|header| Context::of_header(header, None)).unwrap_or_default();
+    store.serve_peer(&Context { is_forwarded: true, own_keys: false, deadline, ..context }, &kind).await
+}
