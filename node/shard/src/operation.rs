@@ -1,5 +1,7 @@
 //! The log command of operations (`thermocline/replica/v1/operations.proto`), and pure functions over its messages.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use prost::Message;
 use thermocline_engine::{KeyRange, RecordType};
@@ -70,6 +72,23 @@ pub fn keys_of(update: &Update) -> impl Iterator<Item = &Bytes> + Clone {
     update.conditions.iter().map(|one| &one.key).chain(update.changes.iter().map(|one| &one.key))
 }
 
+/// The keys that a prepare locks, with repeats.
+#[doc(hidden)]
+pub fn locked_by(prepare: &wire::Prepare) -> impl Iterator<Item = &Bytes> + Clone {
+    prepare.update.iter().flat_map(keys_of).chain(&prepare.lock_keys)
+}
+
+/// How long an operation that [`yields`] waits for its keys. That usually outlasts the locks of a committed transaction.
+#[doc(hidden)]
+pub const YIELD_AFTER: Duration = Duration::from_millis(25);
+
+/// Whether an operation could deadlock if it kept waiting for its keys. Its outcome is then [`Obstacle::Locked`].
+#[doc(hidden)]
+#[must_use]
+pub fn yields(kind: &Kind) -> bool {
+    matches!(kind, Kind::Prepare(prepare) if prepare.mode() == wire::PrepareMode::Yield)
+}
+
 /// The smallest range that has all keys. `None` without keys.
 pub fn hull<'a>(keys: impl Iterator<Item = &'a Bytes> + Clone) -> Option<KeyRange> {
     let (first, last) = (keys.clone().min()?, keys.max()?);
@@ -81,7 +100,7 @@ pub fn hull<'a>(keys: impl Iterator<Item = &'a Bytes> + Clone) -> Option<KeyRang
 pub fn extent(kind: &Kind) -> Option<KeyRange> {
     match kind {
         Kind::Update(update) => hull(keys_of(update)),
-        Kind::Prepare(prepare) => hull(keys_of(prepare.update.as_ref()?)),
+        Kind::Prepare(prepare) => hull(locked_by(prepare)),
         Kind::Program(program) => hull(program.keys.iter()),
         Kind::SetExpiry(wire::SetExpiry { key, .. })
         | Kind::Tick(key)

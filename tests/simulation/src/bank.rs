@@ -12,7 +12,7 @@ use thermocline_proto::v1::condition::Expected;
 use thermocline_shard::machine::StoredRecord;
 use thermocline_shard::operation::{Outcome, Update, plain};
 use thermocline_shard::session::{ClientId, RequestId};
-use thermocline_shard::transaction::{Failure, commit};
+use thermocline_shard::transaction::{Failure, Order, Transaction};
 
 use crate::clients::SLOTS;
 use crate::dispatch::Dispatcher;
@@ -73,7 +73,14 @@ impl Bank {
                 Duration::from_millis(if chance.random_bool(0.05) { chance.random_range(1..200) } else { 20_000 });
             request.sequence += 1;
             self.unknown.fetch_add(1, Ordering::SeqCst);
-            match tokio::time::timeout(lifetime, commit(&shards, update, Some(request))).await {
+            let order = if request.sequence.is_multiple_of(2) { Order::Parallel } else { Order::ByKey };
+            let commit = async {
+                let mut transaction = Transaction::new(Some(request));
+                let result = transaction.write(&shards, &update, order).await;
+                transaction.clean_up(&shards).await;
+                result
+            };
+            match tokio::time::timeout(lifetime, commit).await {
                 Ok(Ok(Outcome::Done(_))) => drop(self.committed.fetch_add(1, Ordering::SeqCst)),
                 Ok(Err(Failure::Unknown(()))) | Err(_) => continue,
                 Ok(_) => {}
@@ -108,5 +115,8 @@ async fn transfer(shards: &Dispatcher, chance: &mut ChaCha8Rng) -> Update {
         update.conditions.push(v1::Condition { key: Account::key(slot), expected: Some(expected) });
         update.changes.push(plain(Account::key(slot), Some(Account::of(record.as_ref()).credited(amount))));
     }
+    // Prepares run in parallel only from three shards on.
+    let key = format!("{:02}/unused", chance.random_range(0..SLOTS)).into();
+    update.conditions.push(v1::Condition { key, expected: Some(Expected::Absent(true)) });
     update
 }

@@ -188,8 +188,10 @@ impl Service {
             return Some(Answer::SpansShards(Bytes::copy_from_slice(end)));
         }
         let passing = [Obstacle::Frozen, Obstacle::Locked, Obstacle::OutOfRange].map(blocked);
+        let yields = operation.kind.as_ref().is_some_and(operation::yields);
         match resident.execute(Operation { epoch: descriptor.epoch.0, ..operation }).await {
             Ok(Outcome::WrongEpoch(_)) | Err(WriteError::Busy { .. }) => None,
+            Ok(outcome) if yields && outcome == blocked(Obstacle::Locked) => Some(Answer::Executed(outcome)),
             Ok(outcome) => (!passing.contains(&outcome)).then_some(Answer::Executed(outcome)),
             Err(WriteError::NotLeader { leader, .. }) => Some(Answer::NotLeader(node_of(&resident, leader))),
             Err(error @ WriteError::Stopped { .. }) => Some(stopped(error)),

@@ -79,7 +79,11 @@ impl Ledger {
         let state = &self.published.read().0;
         let mut all = BTreeMap::new();
         for (key, lock) in state.locks_in(&KeyRange::all()) {
-            let (single, timeout) = (KeyRange::single(key), Duration::from_millis(lock.timeout_ms));
+            let (mut single, timeout) = (KeyRange::single(key), Duration::from_millis(lock.timeout_ms));
+            if lock.change.is_none() {
+                // The transaction may still stage elements, which must be finished together with their head.
+                single = single.hull(&KeyRange::single(&thermocline_structures::elements_end(key)));
+            }
             let known = all.entry(transaction_key(lock.transaction.as_ref()));
             if let Unfinished::Locks { keys, .. } =
                 known.or_insert_with(|| Unfinished::Locks { keys: single.clone(), timeout })

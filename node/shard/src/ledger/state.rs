@@ -11,7 +11,7 @@ use thermocline_engine::{CallerRecord, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 
 use super::{TransactionKey, bounds, transaction_key};
-use crate::operation::{Kind, keys_of, range_of};
+use crate::operation::{Kind, keys_of, locked_by, range_of};
 
 /// The length of the sessions' key prefix.
 const PREFIX_BYTES: usize = 9;
@@ -94,7 +94,7 @@ impl LedgerState {
             Kind::DeleteRange(span) => range_of(span).is_some_and(|range| self.locks_in(&range).next().is_some()),
             Kind::Prepare(prepare) => {
                 let is_foreign = |lock: &wire::Lock| lock.transaction != prepare.transaction;
-                prepare.update.iter().flat_map(keys_of).filter_map(|key| self.locks.get(key)).any(is_foreign)
+                locked_by(prepare).filter_map(|key| self.locks.get(key)).any(is_foreign)
                     || (self.lock_bytes >= MAX_LOCK_BYTES && self.locks.values().all(is_foreign))
             }
             _ => false,

@@ -1,8 +1,10 @@
 //! Atomic batches across shards, by two-phase commit through the shards' own logs.
 //!
-//! 1. **Prepare.** Shard by shard, in key order, a part's conditions are checked, its keys locked and its changes staged. The order
-//!    rules out deadlocks. The smallest key is the *anchor*; it and the version of its lock identify the transaction.
-//! 2. **Commit.** The anchor's shard records the decision, if the anchor is still locked.
+//! 1. **Prepare.** Each shard checks its part's conditions, locks its keys and stages its changes. The smallest key is the *anchor*. Its
+//!    part goes first, because it and the version of its lock identify the transaction. Only a prepare that is sent in key order may
+//!    keep waiting for a lock, which rules out deadlocks.
+//! 2. **Commit.** The anchor's shard records the decision, if the anchor is still locked. The client can be answered now, since reads
+//!    wait for the locks.
 //! 3. **Finish.** Each shard applies its staged changes and releases its locks. Then the decision is dropped.
 //!
 //! The coordinator stores nothing. A leader that sees a lock for too long aborts the transaction at its anchor, or learns there that
@@ -10,6 +12,7 @@
 //! any step.
 
 mod coordinator;
+mod part;
 mod resolver;
 
 use bytes::Bytes;
@@ -18,11 +21,13 @@ use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1 as wire;
 
 pub use self::coordinator::commit;
+#[doc(hidden)]
+pub use self::coordinator::{LOCK_TIMEOUTS_MS, Order, Transaction};
 pub use self::resolver::Resolver;
 use crate::operation::{self, Kind, Operation, Outcome, range_of, span_of};
 
-/// Shards that one transaction finishes at once.
-const CONCURRENCY: usize = 16;
+/// Shards that one transaction prepares or finishes at once.
+const CONCURRENCY: usize = 64;
 
 /// Why an operation has no outcome.
 #[derive(Debug)]
@@ -41,8 +46,13 @@ pub trait Shards: Sync {
     type Error: Send;
 
     /// Applies an operation in the shard of its keys. It retries for a while if the shard has changed, is frozen or has a lock
-    /// in the way, so those are never the outcome.
+    /// in the way, so those are never the outcome, except for a prepare that yields.
     fn execute(&self, operation: Operation) -> impl Future<Output = Result<Outcome, Failure<Self::Error>>> + Send;
+
+    /// The exclusive end of the key's shard, if it is known and bounded. It may be outdated.
+    fn shard_end(&self, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
 }
 
 /// Sends an idempotent operation again if its outcome is unknown.
@@ -77,8 +87,10 @@ async fn finish_range<S: Shards>(shards: &S, decision: &wire::Decision, range: K
 }
 
 /// Finishes a committed transaction and drops its decision. After a failure the anchor's leader does the rest.
-async fn complete<S: Shards>(shards: &S, decision: wire::Decision) {
-    if finish(shards, &decision).await {
+async fn complete<S: Shards>(shards: &S, decision: wire::Decision, finished: impl FnOnce()) {
+    let is_finished = finish(shards, &decision).await;
+    finished();
+    if is_finished {
         drop(shards.execute(operation::new(Kind::Forget(decision.transaction.unwrap_or_default()), None)).await);
     }
 }

@@ -74,7 +74,7 @@ async fn resolve(shards: &impl Shards, leftover: Leftover, state: Unfinished) ->
     let (shard, (anchor, version)) = leftover.clone();
     tracing::debug!(shard = shard.0, version, "resolving an abandoned transaction");
     match state {
-        Unfinished::Decided(decision) => complete(shards, decision).await,
+        Unfinished::Decided(decision) => complete(shards, decision, || ()).await,
         Unfinished::Locks { keys, .. } => {
             let transaction = wire::TransactionId { anchor, version };
             let version = match shards.execute(operation::new(Kind::Abort(transaction.clone()), None)).await {

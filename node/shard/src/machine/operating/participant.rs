@@ -13,7 +13,12 @@ use crate::operation::{Change, Obstacle, Outcome, blocked, range_of};
 impl<S: ShardStore> Scope<'_, S> {
     /// No other transaction holds a lock on the keys.
     pub(super) fn prepare(&mut self, prepare: wire::Prepare) -> Result<Outcome, EngineError> {
-        let wire::Prepare { transaction, update, timeout_ms, condition_indexes } = prepare;
+        // Locking the keys again would let an aborted transaction commit.
+        let is_lost = |key: &Bytes| self.ledger.lock_of(key).is_none();
+        if prepare.mode() == wire::PrepareMode::Stage && prepare.lock_keys.iter().any(is_lost) {
+            return Ok(blocked(Obstacle::Aborted));
+        }
+        let wire::Prepare { transaction, update, timeout_ms, condition_indexes, lock_keys, .. } = prepare;
         let update = update.unwrap_or_default();
         if let Some(mut refusal) = self.check(&update)? {
             if let Outcome::ConditionFailed(failed) = &mut refusal {
@@ -21,7 +26,7 @@ impl<S: ShardStore> Scope<'_, S> {
             }
             return Ok(refusal);
         }
-        let mut keys: BTreeMap<Bytes, Option<Change>> = BTreeMap::new();
+        let mut keys: BTreeMap<Bytes, Option<Change>> = lock_keys.into_iter().map(|key| (key, None)).collect();
         keys.extend(update.conditions.into_iter().map(|condition| (condition.key, None)));
         keys.extend(update.changes.into_iter().map(|change| (change.key.clone(), Some(change))));
         let version = self.version;
@@ -29,9 +34,12 @@ impl<S: ShardStore> Scope<'_, S> {
             transaction.or_else(|| Some(wire::TransactionId { anchor: keys.keys().next()?.clone(), version }));
         for (key, change) in keys {
             // A repeated prepare keeps the first version: the decision may already depend on it.
-            if self.ledger.lock_of(&key).is_none() {
-                self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms });
-            }
+            let version = match self.ledger.lock_of(&key) {
+                None => version,
+                Some(lock) if lock.change.is_none() && change.is_some() => lock.version,
+                Some(_) => continue,
+            };
+            self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms });
         }
         Ok(Outcome::Prepared(version))
     }

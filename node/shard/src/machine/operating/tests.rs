@@ -215,6 +215,26 @@ fn an_aborted_transaction_cannot_commit_even_if_its_first_prepare_arrives_again(
 }
 
 #[test]
+fn changes_are_staged_under_earlier_locks_only_while_those_are_held() {
+    for is_aborted in [true, false] {
+        let mut shard = Shard::begun(MemoryStore::default());
+        let lock = wire::Prepare { lock_keys: vec!["a".into()], ..wire::Prepare::default() };
+        let version = shard.version_of(Kind::Prepare(lock.clone()));
+        let transaction = wire::TransactionId { anchor: "a".into(), version };
+        assert_eq!(shard.run(put("a", 0)), blocked(Obstacle::Locked));
+        if is_aborted {
+            shard.run(Kind::Abort(transaction.clone()));
+        }
+        let Kind::Prepare(changes) = prepare(Some(&transaction), &["a"]) else { panic!("not a prepare") };
+        let mode = wire::PrepareMode::Stage.into();
+        shard.run(Kind::Prepare(wire::Prepare { lock_keys: lock.lock_keys, mode, ..changes }));
+        assert_eq!(shard.run(commit(&transaction, 1 << 30)) == blocked(Obstacle::Aborted), is_aborted);
+        shard.finish(&transaction, 1 << 30);
+        assert_eq!(shard.stored("a"), (!is_aborted).then(|| ("staged".into(), 1 << 30)));
+    }
+}
+
+#[test]
 fn a_delayed_prepare_does_not_apply_a_change_twice() {
     let mut shard = Shard::begun(MemoryStore::default());
     let (transaction, decided) = (wire::TransactionId { anchor: "elsewhere".into(), version: 1 }, 1 << 30);
