@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
 use thermocline_structures::Entry;
 use tokio_util::sync::CancellationToken;
 
+use crate::compat::CONCURRENT_READS;
 use crate::{Message, Topic};
 
 /// A failed call of [`Storage`].
@@ -19,6 +21,10 @@ pub enum Failure {
     Final(String),
     /// Nothing was written, because the storage has no room.
     Full(String),
+    /// Nothing was written, because a command needs an archived value and the archive is unavailable.
+    Archive(String),
+    /// Nothing was written, and another attempt would fail too.
+    Refused(String),
 }
 
 /// A running call of [`Storage`].
@@ -47,16 +53,34 @@ pub trait Storage: Send + Sync {
     /// Reads one record.
     fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>>;
 
-    /// Reads as many of the first keys as one call to one shard can, in their order. That may be none.
+    /// Reads as many of the first keys as one call can, in their order. That may be none.
     fn get_leading(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// The versions of keys, in the same order. It needs no archived value.
+    fn versions(&self, keys: Vec<Bytes>) -> Pending<'_, Versions> {
+        let version =
+            move |key: Bytes| async move { Ok((key.clone(), self.get(key).await?.map(|entry| entry.version))) };
+        Box::pin(stream::iter(keys).map(version).buffered(CONCURRENT_READS).try_collect())
     }
 
     /// Reads a range, elements included.
     fn scan<'a>(&'a self, scan: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>>;
 
-    /// Runs a program in its shard and returns its reply. `None`, without effect, if the keys span shards.
+    /// Runs a program atomically and returns its reply. A storage may return `None`, without effect, if the keys span shards. The front
+    /// end then evaluates the program itself, and calls [`commit`](Self::commit).
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>>;
+
+    /// As [`run`](Self::run), for pipelined commands, which need only keep their order. After `None` they run shard by shard.
+    fn run_pipelined(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        self.run(keys, code, read_only)
+    }
+
+    /// The attempts of cross-shard programs that a concurrent write has invalidated within this storage.
+    fn conflicts(&self) -> u64 {
+        0
+    }
 
     /// Applies the changes atomically if the keys still have these versions, and returns whether they did.
     fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool>;

@@ -68,6 +68,8 @@ impl Connection {
         let mut closed = pin!(self.session.client.closed.clone().cancelled_owned());
         loop {
             self.work().await;
+            // The socket usually takes all replies at once, which saves a round of this loop.
+            let _ = poll_fn(|context| Poll::Ready(self.poll_write(context))).await?;
             let is_sending = self.needs_flush || !self.session.output.unsent().is_empty();
             let is_idle = self.input.is_empty() && !self.session.has_queue();
             let is_done = self.session.has_quit || (self.has_input_ended && is_idle);
@@ -150,6 +152,16 @@ impl Connection {
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let was_large = self.expects_more;
+        ready!(self.poll_read_once(context))?;
+        // A pipeline that is a little longer than the small buffer would otherwise run as two batches.
+        if self.expects_more && !was_large {
+            let _ = self.poll_read_once(context)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_read_once(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Some(size) = self.reserve_input() else { return Poll::Pending };
         let polled = pin!(self.stream.read_buf(&mut (&mut self.input).limit(size))).poll(context)?;
         self.expects_more = polled == Poll::Ready(size);

@@ -28,10 +28,6 @@ impl Error {
         Self(Cow::Borrowed(text))
     }
 
-    pub(crate) fn is_storage_full(&self) -> bool {
-        self.0.starts_with(STORAGE_FULL)
-    }
-
     pub(crate) fn arity(command: &str) -> Self {
         format!("ERR wrong number of arguments for '{command}' command").into()
     }
@@ -51,8 +47,8 @@ impl From<Failure> for Error {
     /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Unavailable(reason) => format!("TRYAGAIN {reason}").into(),
-            Failure::Final(reason) => format!("ERR {reason}").into(),
+            Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}").into(),
+            Failure::Final(reason) | Failure::Refused(reason) => format!("ERR {reason}").into(),
             Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}").into(),
         }
     }

@@ -17,7 +17,7 @@ use crate::memory::Pool;
 use crate::session::Session;
 use crate::{Gate, Host, Link, Message, Peers, Statistics, Storage, Topic};
 
-/// Cross-shard programs that run on blocking threads at a time.
+/// Programs of [`compat`](crate::compat) that run on blocking threads at a time.
 const BLOCKING_PROGRAMS: usize = 16;
 
 /// The Redis server of one node.
@@ -93,6 +93,12 @@ impl Frontend {
     /// The counters since the start.
     pub fn statistics(&self) -> &Statistics {
         &self.statistics
+    }
+
+    /// The attempts of cross-shard commands that a concurrent write has invalidated, here and in the storage.
+    #[doc(hidden)]
+    pub fn conflicts(&self) -> u64 {
+        self.statistics.conflicts.get() + self.storage.conflicts()
     }
 
     /// The memory that connections hold now, and its limit.

@@ -4,10 +4,11 @@
 //! programs of `thermocline_structures`.
 //!
 //! Reading order: `connection` (I/O and backpressure), `parser`, `table` (the commands), `session` (dispatch and batching), then
-//! `programs` (commands across shards), `hub` (subscriptions) and `memory` (the bound on all buffers).
+//! `hub` (subscriptions) and `memory` (the bound on all buffers).
 
 mod backend;
 mod clients;
+mod compat;
 mod connection;
 mod cursors;
 mod error;

@@ -18,7 +18,9 @@ impl Counter {
     }
 
     pub(crate) fn add(&self, amount: usize) {
-        self.0.fetch_add(amount as u64, Ordering::Relaxed);
+        if amount > 0 {
+            self.0.fetch_add(amount as u64, Ordering::Relaxed);
+        }
     }
 }
 

@@ -67,3 +67,12 @@ pub(crate) fn excerpt(argument: &[u8]) -> Cow<'_, str> {
 pub fn wrong_type() -> Reply {
     Error::WRONG_TYPE.into()
 }
+
+/// Whether an encoded reply is the error of a budget that all commands of a program share. The command may succeed in a program of its
+/// own. Internal to Thermocline's crates.
+pub fn exceeds_budget(reply: &[u8]) -> bool {
+    let [b'-', text @ .., b'\r', b'\n'] = reply else { return false };
+    [Error::REPLY_TOO_LARGE, Error::CHANGES_TOO_LARGE, Error::TOO_MUCH_WORK]
+        .iter()
+        .any(|error| error.0.as_bytes() == text)
+}

@@ -34,6 +34,8 @@ mod wire;
 pub use command::{Command, commands, lookup};
 #[doc(hidden)]
 pub use deadlines::{DeadlineRules, sets_expiry};
+#[doc(hidden)]
+pub use error::exceeds_budget;
 pub use error::wrong_type;
 pub use execute::run;
 pub use glob::{glob_matches, glob_prefix};

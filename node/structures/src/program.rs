@@ -26,7 +26,13 @@ pub struct Program {
 impl Program {
     /// An empty program. `seed` must be freshly random: it names new element records and drives sampling.
     pub fn new(protocol: Protocol, seed: u64) -> Self {
-        let mut code = Vec::with_capacity(128);
+        Self::with_capacity(protocol, seed, 0)
+    }
+
+    /// As [`new`](Self::new), with room for this many bytes of commands.
+    #[doc(hidden)]
+    pub fn with_capacity(protocol: Protocol, seed: u64, bytes: usize) -> Self {
+        let mut code = Vec::with_capacity(bytes + 64);
         code.extend([VERSION, if protocol == Protocol::Resp3 { 3 } else { 2 }]);
         code.put_u64(seed);
         Self { code, protocol, keys: Vec::new(), read_only: true, adds_data: false }
@@ -94,6 +100,12 @@ impl Program {
     /// The code.
     pub fn encode(&self) -> Bytes {
         Bytes::copy_from_slice(&self.code)
+    }
+
+    /// The keys and the code, without a copy.
+    #[doc(hidden)]
+    pub fn into_parts(self) -> (Vec<Bytes>, Bytes) {
+        (self.keys, self.code.into())
     }
 }
 

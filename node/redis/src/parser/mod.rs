@@ -156,11 +156,18 @@ impl Parser {
 
     /// The number after a line's type byte, once the line is complete.
     fn header(&mut self, input: &mut &[u8], invalid: Malformed) -> Result<Option<i64>, Malformed> {
+        // A short line that has arrived whole needs no copy.
+        if self.line.is_empty()
+            && let Some(end) = input.iter().take(MAX_HEADER_BYTES).position(|byte| *byte == b'\n')
+        {
+            let (line, rest) = input.split_at(end + 1);
+            *input = rest;
+            return header_number(line).map(Some).ok_or(invalid);
+        }
         if !self.read_line(input, MAX_HEADER_BYTES).ok_or(invalid)? {
             return Ok(None);
         }
-        let [_, digits @ .., b'\r', b'\n'] = self.line.as_slice() else { return Err(invalid) };
-        let number = parse_integer(digits).ok_or(invalid)?;
+        let number = header_number(&self.line).ok_or(invalid)?;
         self.line.clear();
         Ok(Some(number))
     }
@@ -175,6 +182,11 @@ impl Parser {
             end.is_some()
         })
     }
+}
+
+fn header_number(line: &[u8]) -> Option<i64> {
+    let [_, digits @ .., b'\r', b'\n'] = line else { return None };
+    parse_integer(digits)
 }
 
 fn at_most(number: i64, limit: usize) -> Option<usize> {

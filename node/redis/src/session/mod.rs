@@ -13,6 +13,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
 use thermocline_structures::{Protocol, Reply, glob_matches};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -42,6 +44,8 @@ pub(crate) struct Session {
     /// Parsed commands that have not run.
     queue: VecDeque<Result<Call>>,
     batching: Batching,
+    /// Seeds the programs.
+    random: ChaCha8Rng,
     transaction: Transaction,
     subscriptions: Subscriptions,
 }
@@ -58,6 +62,7 @@ impl Session {
             login: Err(Denied(String::new())),
             queue: VecDeque::new(),
             batching: Batching::default(),
+            random: ChaCha8Rng::seed_from_u64(frontend.random()),
             transaction: Transaction::new(&frontend.pool),
             subscriptions: Subscriptions::new(&frontend.pool, &client),
             client,
@@ -185,9 +190,13 @@ impl Session {
     fn record(&self, kind: &'static str, commands: impl ExactSizeIterator<Item = &'static Spec>, started: Instant) {
         let took = started.elapsed();
         self.frontend.host.observe(kind, commands.len(), took);
-        for statistics in commands.map(|spec| &self.frontend.statistics.commands[spec.index]) {
-            statistics.calls.add(1);
-            statistics.micros.add(took.as_micros() as usize);
+        // All connections share the counters, so a run of one command adds to them once.
+        let mut commands = commands.map(|spec| spec.index).peekable();
+        while let Some(index) = commands.next() {
+            let calls = 1 + std::iter::from_fn(|| commands.next_if_eq(&index)).count();
+            let statistics = &self.frontend.statistics.commands[index];
+            statistics.calls.add(calls);
+            statistics.micros.add(calls * took.as_micros() as usize);
         }
     }
 }

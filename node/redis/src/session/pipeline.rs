@@ -1,26 +1,25 @@
 //! Runs consecutive commands of a pipeline together.
 //!
 //! A batch holds commands of one class, and ends before the next batch starts. Writes and reads become one program, which keeps
-//! their order. `GET`s are plain reads, which are much cheaper: one call if they share a shard, and otherwise concurrent ones.
+//! their order. `GET`s are plain reads, which are cheaper. A batch that fails without effect runs again in smaller parts, so
+//! that a command does not fail for its neighbour's sake.
+
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use thermocline_structures::{Entry, Kind, Program, Reply, check_key, wrong_type};
+use rand::RngExt;
+use thermocline_structures::{Entry, Kind, Program, Reply, check_key, exceeds_budget, wrong_type};
 use tokio::time::Instant;
 
 use super::{Session, count};
 use crate::Failure;
 use crate::error::{Error, Result};
-use crate::memory::ALLOWANCE;
 use crate::programs::Replies;
 use crate::table::{Action, Call, Local};
 
 pub(super) const MAX_BATCH: usize = 64;
 /// Batches of reads are sized for replies of this total.
 const TARGET_REPLY_BYTES: usize = 1 << 20;
-/// A batch that changes shards more often than this is cheaper as one cross-shard transaction than piece by piece.
-const MAX_SHARD_CHANGES: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
@@ -46,13 +45,16 @@ impl Class {
 pub(super) struct Batching {
     /// The largest reply of the last batch of reads. `None` before the first one.
     reply_bytes: Option<usize>,
-    /// After a conflict, this many commands run without a cross-shard transaction.
-    cooldown: usize,
+    /// This many further commands are batched only within a shard.
+    by_shard: usize,
+    /// This many further commands run one by one.
+    singly: usize,
 }
 
 impl Batching {
     fn limit(&self, class: Option<Class>) -> usize {
         match class {
+            _ if self.singly > 0 => 1,
             Some(Class::Get | Class::Read) => self.reply_bytes.map_or(1, |bytes| TARGET_REPLY_BYTES / bytes.max(1)),
             _ => MAX_BATCH,
         }
@@ -67,81 +69,67 @@ impl Session {
             |next: &&Result<Call>| next.as_ref().is_ok_and(|call| Class::of(call) == class && self.admit(call).is_ok());
         let followers = self.queue.iter().take(self.batching.limit(class).saturating_sub(1)).take_while(joins).count();
         let mut batch: Vec<Call> = std::iter::once(first).chain(self.queue.drain(..followers).flatten()).collect();
+        let length = if self.batching.by_shard > 0 { Box::pin(self.in_first_shard(&batch)).await } else { batch.len() };
         let (kind, answered) = match class {
-            Some(Class::Get) if followers == 0 => ("read", self.get_one(&batch[0].args()[0]).await),
-            Some(Class::Get) => ("read", self.get_many(&batch).await),
-            Some(Class::Read) => ("read", self.read(&batch).await),
-            Some(Class::Write) | None => ("write", self.write(&batch).await),
+            Some(Class::Get) if length == 1 => ("read", self.get_one(&batch[0].args()[0]).await),
+            Some(Class::Get) => ("read", self.get_many(&batch[..length]).await),
+            Some(Class::Read) => ("read", self.read(&batch[..length]).await),
+            Some(Class::Write) | None => ("write", self.write(&batch[..length]).await),
             Some(Class::Publish) => {
                 self.publish(&batch).await.into_iter().for_each(|receivers| self.output.push(&count(receivers)));
                 ("other", batch.len())
             }
         };
         batch.drain(answered..).rev().for_each(|call| self.queue.push_front(Ok(call)));
-        self.batching.cooldown = self.batching.cooldown.saturating_sub(answered);
+        self.batching.by_shard = self.batching.by_shard.saturating_sub(answered);
+        self.batching.singly = self.batching.singly.saturating_sub(answered);
         self.record(kind, batch.iter().map(|call| call.spec), started);
     }
 
     /// Like the functions below, it returns the number of commands that it has answered. The others run again.
     async fn get_one(&mut self, key: &Bytes) -> usize {
-        let found = self.frontend.storage.get(key.clone()).await;
-        let bytes = value_bytes(&found);
+        let found = match self.frontend.storage.get(key.clone()).await {
+            Ok(found) => found,
+            Err(failure) => return self.fail(1, failure.into()),
+        };
+        let bytes = value_bytes(found.as_ref());
         self.batching.reply_bytes = Some(bytes);
-        if self.answer_get(found) { 1 } else { self.wait_for_room(bytes).await }
+        if self.answer_gets([found]) == 1 { 1 } else { self.wait_for_room(bytes).await }
     }
 
     async fn get_many(&mut self, batch: &[Call]) -> usize {
         let keys = batch.iter().map(|call| call.args()[0].clone()).collect();
         let leading = match self.frontend.storage.get_leading(keys).await {
-            Ok(leading) if leading.is_empty() => return self.get_concurrently(batch).await,
+            Ok(leading) if leading.is_empty() => return self.get_one(&batch[0].args()[0]).await,
             Ok(leading) => leading,
-            Err(failure) => return self.fail(batch.len(), failure.into()),
+            Err(failure) => return Box::pin(self.narrow(batch, Some(failure))).await,
         };
         let (read, largest) = (leading.len(), leading.iter().flatten().map(|entry| entry.value.len()).max());
-        let answered = leading.into_iter().map_while(|found| self.answer_get(Ok(found)).then_some(())).count();
+        let answered = self.answer_gets(leading);
         self.batching.reply_bytes = (answered == read).then_some(largest.unwrap_or(0));
         answered
     }
 
-    async fn get_concurrently(&mut self, batch: &[Call]) -> usize {
-        // A repeated key is read once, so that a later reply is never older than an earlier one.
-        let first_of = |index: usize| batch.iter().position(|call| call.args() == batch[index].args()).unwrap_or(index);
-        let sources: Vec<usize> = (0..batch.len()).map(first_of).collect();
-        let storage = &self.frontend.storage;
-        let read = |index: usize| async move { (index, storage.get(batch[index].args()[0].clone()).await) };
-        let mut reads: FuturesUnordered<_> =
-            (0..batch.len()).filter(|index| sources[*index] == *index).map(read).collect();
-        let (mut results, mut memory, mut largest) =
-            (vec![None; batch.len()], self.frontend.pool.reservation(ALLOWANCE), 0);
-        while let Some((index, found)) = reads.next().await {
-            largest = value_bytes(&found).max(largest);
-            results[index] = memory.grow(value_bytes(&found)).is_ok().then_some(found);
+    /// Stops at the first reply that does not fit.
+    fn answer_gets(&mut self, records: impl IntoIterator<Item = Option<Entry>>) -> usize {
+        let (mut answered, mut hits, mut misses) = (0, 0, 0);
+        for found in records {
+            if !self.output.try_reserve(value_bytes(found.as_ref())) {
+                break;
+            }
+            let reply = match found {
+                Some(Entry { kind: Kind::Plain, value, .. }) => Reply::Bulk(value),
+                Some(_) => wrong_type(),
+                None => Reply::Null,
+            };
+            self.output.push(&reply);
+            answered += 1;
+            hits += usize::from(matches!(reply, Reply::Bulk(_)));
+            misses += usize::from(matches!(reply, Reply::Null));
         }
-        drop((reads, memory));
-        let found = sources.into_iter().map_while(|source| results[source].clone());
-        let answered = found.map_while(|found| self.answer_get(found).then_some(())).count();
-        self.batching.reply_bytes = (answered == batch.len()).then_some(largest);
+        self.frontend.statistics.hits.add(hits);
+        self.frontend.statistics.misses.add(misses);
         answered
-    }
-
-    /// Returns whether the reply fits.
-    fn answer_get(&mut self, found: Result<Option<Entry>, Failure>) -> bool {
-        if !self.output.try_reserve(value_bytes(&found)) {
-            return false;
-        }
-        self.output.push(&match found {
-            Ok(Some(Entry { kind: Kind::Plain, value, .. })) => {
-                self.frontend.statistics.hits.add(1);
-                Reply::Bulk(value)
-            }
-            Ok(Some(_)) => wrong_type(),
-            Ok(None) => {
-                self.frontend.statistics.misses.add(1);
-                Reply::Null
-            }
-            Err(failure) => Error::from(failure).into(),
-        });
-        true
     }
 
     /// Waits without holding the reply, so that waiting connections use no memory. The read then runs again.
@@ -154,16 +142,16 @@ impl Session {
     }
 
     async fn read(&mut self, batch: &[Call]) -> usize {
-        let (length, mut replies) = match self.execute_prefix(batch).await {
-            (length, Ok(replies)) => (length, replies),
-            (length, Err(error)) => return self.fail(length, error),
+        let (length, mut replies) = match self.execute_batch(batch).await {
+            ControlFlow::Continue(replies) => (batch.len(), replies),
+            ControlFlow::Break(answered) => return answered,
         };
         self.batching.reply_bytes = None;
         for index in 0..length {
             let reply = replies.take();
             let bytes = reply.len();
             self.batching.reply_bytes = self.batching.reply_bytes.max(Some(bytes));
-            if (index > 0 && is_limit_error(&reply)) || !self.output.try_reserve(bytes) {
+            if (index > 0 && exceeds_budget(&reply)) || !self.output.try_reserve(bytes) {
                 drop((reply, replies));
                 return if index > 0 { index } else { self.wait_for_room(bytes).await };
             }
@@ -173,27 +161,13 @@ impl Session {
     }
 
     async fn write(&mut self, batch: &[Call]) -> usize {
-        let mut executed = self.execute_prefix(batch).await;
-        // Full tiers refuse a whole program, but only the commands that add data or recall an archived value are meant.
-        while let (length @ 2.., Err(error)) = &executed
-            && error.is_storage_full()
-        {
-            let is_adding = adds_data(&batch[0]);
-            let alike = batch[..*length].iter().take_while(|call| adds_data(call) == is_adding).count();
-            if is_adding {
-                executed.0 = alike;
-                break;
-            }
-            let fewer = if alike < *length { alike } else { 1 };
-            executed = Box::pin(self.execute_prefix(&batch[..fewer])).await;
-        }
-        let (length, mut replies) = match executed {
-            (length, Ok(replies)) => (length, replies),
-            (length, Err(error)) => return self.fail(length, error),
+        let (length, mut replies) = match self.execute_batch(batch).await {
+            ControlFlow::Continue(replies) => (batch.len(), replies),
+            ControlFlow::Break(answered) => return answered,
         };
         let mut replies: Vec<Bytes> = (0..length).map(|_| replies.take()).collect();
         // A failed command has changed nothing. It can run again in order only if no later one has run.
-        while replies.len() > 1 && replies.pop_if(|reply| is_limit_error(reply)).is_some() {}
+        while replies.len() > 1 && replies.pop_if(|reply| exceeds_budget(reply)).is_some() {}
         for reply in &replies {
             self.output.push_final(reply).await;
         }
@@ -206,42 +180,62 @@ impl Session {
         commands
     }
 
-    /// Runs the first commands of a batch as one program, and returns their number.
-    async fn execute_prefix(&mut self, batch: &[Call]) -> (usize, Result<Replies>) {
-        if batch.len() > 1 {
-            let changes = self.shard_changes(batch).await;
-            if changes.len() > MAX_SHARD_CHANGES && self.batching.cooldown == 0 {
-                match Box::pin(self.frontend.attempt(&self.program(batch))).await {
-                    Ok(Some(replies)) => return (batch.len(), Ok(replies)),
-                    Err(error) if error != Error::NO_MEMORY => return (batch.len(), Err(error)),
-                    _ => self.batching.cooldown = batch.len(),
-                }
-            }
-            let length = changes.first().copied().unwrap_or(batch.len());
-            if let Some(result) = self.frontend.execute_in_shard(&self.program(&batch[..length])).await.transpose() {
-                return (length, result);
-            }
+    /// Runs a batch as one program. If that has no replies, it breaks with the number of commands that have got an error.
+    async fn execute_batch(&mut self, batch: &[Call]) -> ControlFlow<usize, Replies> {
+        let program = self.program(batch);
+        if batch.len() == 1 {
+            return match self.frontend.execute(program).await {
+                Ok(replies) => ControlFlow::Continue(replies),
+                Err(error) => ControlFlow::Break(self.fail(1, error)),
+            };
         }
-        (1, self.frontend.execute(&self.program(&batch[..1])).await)
+        match self.frontend.execute_pipelined(program).await {
+            Ok(Some(replies)) => ControlFlow::Continue(replies),
+            declined => ControlFlow::Break(Box::pin(self.narrow(batch, declined.err())).await),
+        }
     }
 
-    /// The first positions at which a command starts in another shard than the one before it. It is only a hint.
-    async fn shard_changes(&self, batch: &[Call]) -> Vec<usize> {
-        let (mut changes, mut previous) = (Vec::new(), None);
+    /// Handles a batch that has failed, or that the storage has declined: fails the commands that the cause concerns, or else makes
+    /// the next batches smaller.
+    async fn narrow(&mut self, batch: &[Call], failure: Option<Failure>) -> usize {
+        let depends_on_shard = matches!(failure, None | Some(Failure::Unavailable(_) | Failure::Full(_)));
+        if depends_on_shard && self.batching.by_shard == 0 && self.in_first_shard(batch).await < batch.len() {
+            self.batching.by_shard = batch.len();
+            return 0;
+        }
+        self.batching.singly = match failure {
+            Some(failure @ (Failure::Final(_) | Failure::Unavailable(_))) => {
+                return self.fail(batch.len(), failure.into());
+            }
+            // Full tiers refuse a whole program, but only the commands that add data or recall an archived value are meant.
+            Some(failure @ Failure::Full(_)) if adds_data(&batch[0]) => {
+                return self.fail(batch.iter().take_while(|call| adds_data(call)).count(), failure.into());
+            }
+            Some(Failure::Full(_)) => batch.iter().take_while(|call| !adds_data(call)).count(),
+            Some(Failure::Archive(_) | Failure::Refused(_)) => batch.len(),
+            None => 1,
+        };
+        0
+    }
+
+    /// The number of leading commands whose keys share a shard, and at least one. It is only a hint.
+    async fn in_first_shard(&self, batch: &[Call]) -> usize {
+        let mut first = None;
         for (index, call) in batch.iter().enumerate() {
-            let Some(key) = call.keys().into_iter().next() else { continue };
-            let Ok(shard) = self.frontend.storage.shard_end(&key).await else { break };
-            changes.extend(previous.replace(shard.clone()).filter(|previous| *previous != shard).map(|_| index));
-            if changes.len() > MAX_SHARD_CHANGES {
-                break;
+            for key in call.keys() {
+                let Ok(shard) = self.frontend.storage.shard_end(&key).await else { return batch.len() };
+                if *first.get_or_insert_with(|| shard.clone()) != shard {
+                    return index.max(1);
+                }
             }
         }
-        changes
+        batch.len()
     }
 
     /// A program of the commands on keys among `calls`.
-    pub(super) fn program(&self, calls: &[Call]) -> Program {
-        let mut program = Program::new(self.output.protocol, self.frontend.random());
+    pub(super) fn program(&mut self, calls: &[Call]) -> Program {
+        let bytes = calls.iter().flat_map(|call| &call.words).map(|word| word.len() + 4).sum();
+        let mut program = Program::with_capacity(self.output.protocol, self.random.random(), bytes);
         for call in calls.iter().filter(|call| matches!(call.spec.action, Action::Data(_))) {
             program.push(&call.words);
         }
@@ -253,11 +247,6 @@ fn adds_data(call: &Call) -> bool {
     matches!(call.spec.action, Action::Data(command) if command.adds_data())
 }
 
-/// Whether a command may have failed only because the earlier ones used up the limits of their program.
-fn is_limit_error(reply: &[u8]) -> bool {
-    reply.starts_with(b"-ERR") && String::from_utf8_lossy(reply).contains(" limit of ")
-}
-
-fn value_bytes(found: &Result<Option<Entry>, Failure>) -> usize {
-    found.iter().flatten().map(|entry| entry.value.len()).sum()
+fn value_bytes(found: Option<&Entry>) -> usize {
+    found.map_or(0, |entry| entry.value.len())
 }

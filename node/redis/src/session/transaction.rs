@@ -105,7 +105,7 @@ impl Session {
         // An invalid key never exists, so it never changes.
         keys.retain(|key| check_key(key).is_ok() && !self.transaction.watched.contains_key(key));
         self.transaction.reserve(&keys)?;
-        self.transaction.watched.extend(self.frontend.versions(keys).await?);
+        self.transaction.watched.extend(self.frontend.storage.versions(keys).await?);
         Ok(())
     }
 
@@ -125,7 +125,8 @@ impl Session {
         transaction.watched.into_iter().for_each(|(key, version)| program.watch(key, version));
         // Distinguishes a transaction without commands from an aborted one.
         program.push_reply(&Reply::OK);
-        let mut replies = self.frontend.execute(&program).await?;
+        let kind = if program.is_read_only() { "read" } else { "write" };
+        let mut replies = self.frontend.execute(program).await?;
         if replies.is_aborted() {
             return Ok(Some(Reply::NullArray));
         }
@@ -138,7 +139,6 @@ impl Session {
                 self.output.push_final(&replies.take()).await;
             }
         }
-        let kind = if program.is_read_only() { "read" } else { "write" };
         self.record(kind, transaction.calls.iter().map(|call| call.spec), started);
         Ok(None)
     }

@@ -130,6 +130,29 @@ async fn a_write_with_an_unknown_outcome_is_not_repeated() {
     assert_eq!(Client::of(&frontend).call("INCR a; INCR a; GET a").await, "-ERR unknown; -ERR unknown; $-1");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_command_that_fails_without_effect_does_not_fail_its_neighbours() {
+    let cause = || "cause".to_owned();
+    for (key, failure, reply) in [
+        ("a2", Failure::Archive(cause()), "-TRYAGAIN cause"),
+        ("a2", Failure::Refused(cause()), "-ERR cause"),
+        ("b", Failure::Unavailable(cause()), "-TRYAGAIN cause"),
+        ("b", Failure::Full(cause()), "-OOM command not allowed: cause"),
+    ] {
+        let (frontend, fake) = start();
+        fake.0.lock().broken = Some((key.into(), failure));
+        let replies = Client::of(&frontend).call(&format!("INCR a; APPEND {key} x; INCR a")).await;
+        assert_eq!(replies, format!(":1; {reply}; :2"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pipeline_that_exceeds_the_first_read_is_still_one_batch() {
+    let (frontend, fake) = start();
+    Client::of(&frontend).call(&format!("SET a {}; ", "v".repeat(1024)).repeat(16)).await;
+    assert_eq!(fake.0.lock().writes, 1);
+}
+
 /// A paused clock would not advance while `RENAME` reads elements on a blocking thread.
 #[tokio::test]
 async fn keyspace_commands_see_each_key_once_and_no_element() {

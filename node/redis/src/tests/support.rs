@@ -21,6 +21,8 @@ pub(super) struct State {
     pub(super) writes: usize,
     /// The result of the next call.
     pub(super) failure: Option<Failure>,
+    /// The result of every program that names this key.
+    pub(super) broken: Option<(Bytes, Failure)>,
     calls: u64,
 }
 
@@ -28,6 +30,20 @@ pub(super) struct State {
 pub(super) struct Fake(pub(super) Mutex<State>);
 
 impl Fake {
+    fn run_if(&self, accepts: bool, keys: &[Bytes], code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        if let Some((_, failure)) = self.0.lock().broken.clone().filter(|(key, _)| keys.contains(key)) {
+            return Box::pin(async { Err(failure) });
+        }
+        self.call(move |state| {
+            accepts.then(|| {
+                let Ok(effects) = thermocline_structures::run(&code, self.now_ms(), &mut state.records);
+                state.writes += usize::from(!read_only);
+                state.records.apply(effects.changes);
+                effects.reply
+            })
+        })
+    }
+
     /// Calls take different times, so that they overtake each other.
     fn call<'a, T>(&'a self, call: impl FnOnce(&mut State) -> T + Send + 'a) -> Pending<'a, T> {
         Box::pin(async move {
@@ -51,14 +67,13 @@ impl Storage for Fake {
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
-        self.call(move |state| {
-            keys.iter().all(|key| key[0] == keys[0][0]).then(|| {
-                let Ok(effects) = thermocline_structures::run(&code, self.now_ms(), &mut state.records);
-                state.writes += usize::from(!read_only);
-                state.records.apply(effects.changes);
-                effects.reply
-            })
-        })
+        self.run_if(keys.iter().all(|key| key[0] == keys[0][0]), &keys, code, read_only)
+    }
+
+    /// Like a node, it declines a batch that changes shards only a few times.
+    fn run_pipelined(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        let changes = keys.windows(2).filter(|pair| pair[0][0] != pair[1][0]).count();
+        self.run_if(!(1..=8).contains(&changes), &keys, code, read_only)
     }
 
     fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {

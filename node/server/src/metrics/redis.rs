@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
-use prometheus::{HistogramOpts, HistogramVec};
+use prometheus::{Histogram, HistogramOpts, HistogramVec};
 use thermocline_redis::{Frontend, Statistics};
 
 use super::requests::BUCKETS;
@@ -15,6 +15,8 @@ use super::{REDIS_BUFFER, REDIS_BUFFER_LIMIT, REDIS_CONFLICTS, REDIS_DURATION, R
 #[derive(Debug)]
 pub(crate) struct RedisMetrics {
     duration: HistogramVec,
+    /// The children of `duration`, because looking one up takes a lock.
+    by_kind: [(&'static str, Histogram); 3],
     /// Weak, because the front end owns these metrics.
     frontend: OnceLock<Weak<Frontend>>,
 }
@@ -23,10 +25,8 @@ impl RedisMetrics {
     pub(super) fn new() -> Result<Self, prometheus::Error> {
         let options = HistogramOpts::new(REDIS_DURATION.name, REDIS_DURATION.help).buckets(BUCKETS.to_vec());
         let duration = HistogramVec::new(options, REDIS_DURATION.labels)?;
-        for kind in ["read", "write", "other"] {
-            duration.with_label_values(&[kind]);
-        }
-        Ok(Self { duration, frontend: OnceLock::new() })
+        let by_kind = ["read", "write", "other"].map(|kind| (kind, duration.with_label_values(&[kind])));
+        Ok(Self { duration, by_kind, frontend: OnceLock::new() })
     }
 
     pub(crate) fn watch(&self, frontend: &Arc<Frontend>) {
@@ -34,8 +34,13 @@ impl RedisMetrics {
     }
 
     pub(crate) fn observe(&self, kind: &str, commands: usize, took: Duration) {
-        let duration = self.duration.with_label_values(&[kind]);
-        (0..commands).for_each(|_| duration.observe(took.as_secs_f64()));
+        let Some((_, duration)) = self.by_kind.iter().find(|(name, _)| *name == kind) else { return };
+        if commands == 1 {
+            return duration.observe(took.as_secs_f64());
+        }
+        let batch = duration.local();
+        (0..commands).for_each(|_| batch.observe(took.as_secs_f64()));
+        batch.flush();
     }
 
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
@@ -44,7 +49,7 @@ impl RedisMetrics {
         let (used, limit) = frontend.as_deref().map(Frontend::memory).unwrap_or_default();
         let mut all = Families { families: self.duration.collect() };
         statistics.errors().for_each(|(code, count)| all.set(&REDIS_ERRORS, &[code], count as f64));
-        all.set(&REDIS_CONFLICTS, &[], statistics.conflicts.get() as f64);
+        all.set(&REDIS_CONFLICTS, &[], frontend.as_deref().map_or(0, Frontend::conflicts) as f64);
         all.set(&REDIS_SLOW_CLIENTS, &[], statistics.slow_clients.get() as f64);
         all.set(&REDIS_BUFFER, &[], used as f64);
         all.set(&REDIS_BUFFER_LIMIT, &[], limit as f64);
