@@ -22,6 +22,7 @@ mod mobile;
 mod model;
 mod pools;
 mod redis_port;
+mod redis_shards;
 mod released;
 mod sick_disk;
 mod structures;

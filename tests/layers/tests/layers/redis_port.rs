@@ -16,7 +16,7 @@ const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 
 pub(crate) struct Connection<S>(S, redis::Parser);
 
-fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
+pub(crate) fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
     let stream = TcpStream::connect(cluster.redis(node)?)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     Ok(Connection(stream, redis::Parser::new()))
@@ -33,9 +33,16 @@ pub(crate) fn tls(cluster: &Cluster, node: &str) -> Result<Connection<StreamOwne
 }
 
 impl<S: Read + Write> Connection<S> {
-    fn call(&mut self, command: &str) -> Result<String> {
+    pub(crate) fn call(&mut self, command: &str) -> Result<String> {
         self.0.write_all(&redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).get_packed_command())?;
         self.receive()
+    }
+
+    /// Sends commands that are separated by `; ` in one write.
+    pub(crate) fn pipeline(&mut self, commands: &str) -> Result<Vec<String>> {
+        let commands = commands.split_terminator("; ");
+        self.0.write_all(commands.clone().flat_map(|command| [command, "\r\n"]).collect::<String>().as_bytes())?;
+        commands.map(|_| self.receive()).collect()
     }
 
     fn receive(&mut self) -> Result<String> {

@@ -14,7 +14,7 @@ use thermocline_proto::v1::{self, archive_client::ArchiveClient};
 
 pub(crate) const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
 /// Without these, the cell can neither order a block nor answer a read.
-const TWO_VALIDATORS: [&str; 2] = ["ledger-3", "ledger-4"];
+pub(crate) const TWO_VALIDATORS: [&str; 2] = ["ledger-3", "ledger-4"];
 
 /// The size of the fastest tier gives a spool of 16 MiB.
 pub(crate) fn spec() -> Spec {
