@@ -24,6 +24,8 @@ pub enum ErrorKind {
     SpansShards,
     /// No replica can serve the request now.
     Unavailable,
+    /// The request needs an archived value, and the Authority layer does not respond. Nothing was written.
+    ArchiveUnavailable,
     /// No connection to a peer was made, so nothing was sent.
     Unreachable,
     /// The connection to a peer broke before its response.

@@ -41,6 +41,7 @@ pub mod value_sizes;
 pub mod visibility;
 
 pub use context::{Api, Context};
+pub use coordinator::Isolation;
 pub use dispatcher::{Dispatcher, Found};
 pub use error::{ErrorKind, KvError, Result, printable};
 pub use reader::{PAGE_BYTES, PAGE_KEYS, ReadPlan, Reader, View};

@@ -30,7 +30,7 @@ impl ErrorKind {
         match self {
             Self::Invalid => Code::InvalidArgument,
             Self::Precondition | Self::SpansShards => Code::FailedPrecondition,
-            Self::Unavailable | Self::Unreachable | Self::Disconnected => Code::Unavailable,
+            Self::Unavailable | Self::ArchiveUnavailable | Self::Unreachable | Self::Disconnected => Code::Unavailable,
             Self::Overloaded | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
             Self::DeadlineExceeded => Code::DeadlineExceeded,
             Self::TooLarge => Code::OutOfRange,

@@ -14,13 +14,15 @@ use thermocline_shard::session::RequestId;
 use thermocline_shard::transaction::{Failure, Shards};
 use thermocline_structures::{elements_end, elements_start, split_point};
 
-use crate::coordinator::Coordinator;
+use crate::coordinator::{Coordinator, Isolation, error_of};
 use crate::environment::{Feature, Node, Peers, Topology};
 use crate::visibility::{Archive, ArchiveReader, STUBS_PER_FETCH, is_stub};
 use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Reader, Replicas, Result, Router};
 
 /// How often an operation recalls stubs before it gives up. Only a concurrent archive run makes it need more than one.
 const MAX_RECALLS: usize = 3;
+/// Bounds the heads of collections that a read of versions holds.
+const VERSIONS_PER_READ: usize = 64;
 /// The records of one reclaim, archive or recall operation.
 const LIST_RECORDS: usize = 1024;
 const LIST_BYTES: usize = 1 << 20;
@@ -28,7 +30,7 @@ const LIST_BYTES: usize = 1 << 20;
 /// Reads and writes the records of all shards.
 pub struct Store {
     dispatcher: Arc<Dispatcher>,
-    coordinator: Coordinator,
+    coordinator: Arc<Coordinator>,
     archive: Archive,
 }
 
@@ -37,7 +39,8 @@ impl Store {
         let router = Arc::new(Router::new(topology, peers));
         let replicas = Replicas::new(Arc::clone(&node), Arc::clone(&router), reader);
         let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&node), router, replicas));
-        Self { coordinator: Coordinator::new(node, Arc::clone(&dispatcher)), dispatcher, archive: Archive::default() }
+        let archive = Archive::default();
+        Self { coordinator: Coordinator::new(node, Arc::clone(&dispatcher), archive.clone()), dispatcher, archive }
     }
 
     pub fn dispatcher(&self) -> &Dispatcher {
@@ -46,7 +49,10 @@ impl Store {
 
     /// Serves a call that another node has forwarded.
     pub async fn serve_peer(&self, context: &Context, call: &Call) -> Result<Outcome> {
-        self.dispatcher.dispatch(context, call).await
+        match call {
+            Call::Coordinate(program) => Box::pin(self.coordinator.enqueue(program.clone())).await,
+            call => self.dispatcher.dispatch(context, call).await,
+        }
     }
 
     /// Ends the abandoned transactions of the shards that this node leads. Runs until it is dropped.
@@ -122,31 +128,7 @@ impl Store {
         limit: usize,
         keys_only: bool,
     ) -> Result<Vec<v1::DetailedRecord>> {
-        let (mut records, mut ranges) = (Vec::new(), vec![user_range(start, end)?]);
-        while records.len() < limit
-            && let Some(range) = ranges.pop()
-        {
-            if !has_keys(&range) {
-                continue;
-            }
-            let page = wire::ReadPage {
-                span: Some(span_of(&range)),
-                reverse,
-                limit: (limit - records.len()) as u64,
-                keys_only,
-            };
-            match self.dispatcher.call(&Call::Scan(page)).await {
-                Ok(Outcome::Page(page)) => {
-                    records.extend(page.records);
-                    ranges.extend(page.rest.as_ref().and_then(operation::range_of));
-                }
-                Err(Failure::SpansShards(boundary)) => {
-                    let (left, right) = (range.until_key(&boundary), range.from_key(&boundary));
-                    ranges.extend(if reverse { [left, right] } else { [right, left] });
-                }
-                other => return Err(failure_of(other)),
-            }
-        }
+        let mut records = self.dispatcher.scan(user_range(start, end)?, reverse, limit, keys_only).await?;
         if !keys_only {
             self.archived().fill(&mut records, false).await?;
         }
@@ -202,8 +184,11 @@ impl Store {
     }
 
     pub async fn set_expiry(&self, set: wire::SetExpiry, request: Option<RequestId>) -> Result<v1::WriteResponse> {
-        let outcome = self.recalling(&Call::Operation(operation::new(Kind::SetExpiry(set), request))).await;
-        write_response(&outcome?)
+        let outcome =
+            self.recalling(&Call::Operation(operation::new(Kind::SetExpiry(set), request)), Isolation::Atomic).await?;
+        write_response(
+            &outcome.ok_or_else(|| ErrorKind::Internal.error("the coordinator declined a write of one key"))?,
+        )
     }
 
     /// Deletes a range shard by shard, and returns the number of parts.
@@ -242,31 +227,44 @@ impl Store {
         Ok(parts)
     }
 
-    /// Runs a program at apply and returns its reply. `None`, without effect, if its keys span shards.
-    pub async fn run(&self, keys: Vec<Bytes>, code: Bytes) -> Result<Option<Bytes>> {
-        reply_of(
-            self.recalling(&Call::Operation(operation::new(Kind::Program(wire::Program { keys, code }), None))).await,
-        )
+    /// Runs a Redis program and returns its reply. `None`, without effect, if a pipelined one is declined.
+    pub async fn run(&self, program: wire::Program, isolation: Isolation) -> Result<Option<Bytes>> {
+        reply_of(self.recalling(&Call::Operation(operation::new(Kind::Program(program), None)), isolation).await?)
     }
 
     /// As [`run`](Self::run), for a program that only reads.
-    pub async fn query(&self, keys: Vec<Bytes>, code: Bytes) -> Result<Option<Bytes>> {
-        reply_of(self.recalling(&Call::Query(wire::Program { keys, code })).await)
+    pub async fn query(&self, program: wire::Program, isolation: Isolation) -> Result<Option<Bytes>> {
+        reply_of(self.recalling(&Call::Query(program), isolation).await?)
+    }
+
+    /// The version of each key, or `None` if it does not exist. It needs no archived value.
+    pub async fn versions(&self, keys: &[Bytes]) -> Result<Vec<Option<u64>>> {
+        let (options, mut versions) =
+            (wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() }, Vec::new());
+        for keys in keys.chunks(VERSIONS_PER_READ) {
+            let records = self.dispatcher.read_all(keys, &options, usize::MAX).await?;
+            versions.extend(records.into_iter().map(|record| Some(record?.version)));
+        }
+        Ok(versions)
+    }
+
+    /// The attempts of cross-shard programs that a concurrent write has invalidated.
+    pub fn conflicts(&self) -> u64 {
+        self.coordinator.conflicts()
     }
 
     /// Makes a call, and first recalls the stubs that it needs.
-    async fn recalling(&self, call: &Call) -> Result<Outcome, Failure<KvError>> {
+    async fn recalling(&self, call: &Call, isolation: Isolation) -> Result<Option<Outcome>> {
         for _ in 0..=MAX_RECALLS {
-            match self.dispatcher.call(call).await? {
-                Outcome::Archived(stubs) => {
-                    Box::pin(self.fetch_and_recall(stubs.records)).await.map_err(Failure::Refused)?
+            match self.coordinator.run(call, isolation).await? {
+                Some(Outcome::Archived(stubs)) => {
+                    let recalled = Box::pin(self.fetch_and_recall(stubs.records)).await;
+                    recalled.map_err(|error| error_of(Failure::Refused(error)))?;
                 }
                 outcome => return Ok(outcome),
             }
         }
-        Err(Failure::Refused(
-            ErrorKind::Unavailable.error("cannot recall the keys from the archive; nothing was written"),
-        ))
+        Err(ErrorKind::ArchiveUnavailable.error("cannot recall the keys from the archive; nothing was written"))
     }
 
     async fn fetch_and_recall(&self, mut stubs: Vec<v1::Record>) -> Result<()> {
@@ -355,11 +353,11 @@ fn without_values(records: Vec<(Bytes, u64)>) -> Vec<v1::Record> {
     records.into_iter().map(|(key, version)| v1::Record { key, value: Bytes::new(), version }).collect()
 }
 
-fn reply_of(result: Result<Outcome, Failure<KvError>>) -> Result<Option<Bytes>> {
-    match result {
-        Ok(Outcome::Reply(reply)) => Ok(Some(reply)),
-        Err(Failure::SpansShards(_)) => Ok(None),
-        other => Err(failure_of(other)),
+fn reply_of(outcome: Option<Outcome>) -> Result<Option<Bytes>> {
+    match outcome {
+        Some(Outcome::Reply(reply)) => Ok(Some(reply)),
+        Some(other) => Err(failure_of(Ok(other))),
+        None => Ok(None),
     }
 }
 

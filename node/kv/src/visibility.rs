@@ -64,8 +64,11 @@ impl Archive {
         let reader = self.0.get().ok_or_else(|| {
             ErrorKind::Precondition.error("the value is archived, but this node has no archive; set spec.archive.pool")
         })?;
-        let values =
-            reader.fetch_some(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await?;
+        let values = reader.fetch_some(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await;
+        let values = values.map_err(|error| match error.kind() {
+            ErrorKind::Unavailable => ErrorKind::ArchiveUnavailable.error(error.message()).with_source(error),
+            _ => error,
+        })?;
         if !(1..=stubs.len()).contains(&values.len()) {
             return Err(ErrorKind::Internal.error(format!(
                 "the archive returned {} values for {} keys",

@@ -43,6 +43,8 @@ pub use layout::{
     check_key, elements_end, elements_start, generation_prefix, head_of, is_orphan, split_point, type_name,
 };
 pub use number::parse_integer;
+#[doc(hidden)]
+pub use program::needs_values;
 pub use program::{Program, only_deletes};
 pub use records::{Effects, Entry, Kind, Memory, Records};
 pub use reply::{Protocol, Reply, reply_len};

@@ -119,6 +119,17 @@ pub fn only_deletes(code: &Bytes) -> bool {
     })
 }
 
+/// Whether a program may read the value of a string. Internal to Thermocline's crates.
+pub fn needs_values(code: &Bytes) -> bool {
+    let ignores_values = |command: &Command| matches!(command.name, "del" | "exists" | "msetnx" | "touch" | "unlink");
+    decode(code).is_some_and(|program| {
+        program.steps.iter().any(|step| match step {
+            Step::Command(args) => !args.first().and_then(|name| lookup(name)).is_some_and(ignores_values),
+            Step::Reply(_) => false,
+        })
+    })
+}
+
 pub(crate) enum Step {
     Command(Vec<Bytes>),
     Reply(Bytes),

@@ -69,7 +69,7 @@ impl Shards for Dispatcher {
 
     async fn execute(&self, operation: Operation) -> Result<Outcome, Failure<()>> {
         match self.send(Call::Execute(Box::new(operation))).await? {
-            Answer::Executed(outcome) => Ok(outcome),
+            Answer::Executed(outcome) => Ok(*outcome),
             Answer::SpansShards(boundary) => Err(Failure::SpansShards(boundary)),
             _ => Err(Failure::Unknown(())),
         }

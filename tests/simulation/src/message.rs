@@ -87,7 +87,7 @@ pub enum Answer {
     /// What came of a write.
     Written(machine::Answer),
     /// What came of an operation.
-    Executed(Outcome),
+    Executed(Box<Outcome>),
     /// Nothing was done: a second shard starts at this key.
     SpansShards(Bytes),
     /// What a read found.

@@ -191,8 +191,8 @@ impl Service {
         let yields = operation.kind.as_ref().is_some_and(operation::yields);
         match resident.execute(Operation { epoch: descriptor.epoch.0, ..operation }).await {
             Ok(Outcome::WrongEpoch(_)) | Err(WriteError::Busy { .. }) => None,
-            Ok(outcome) if yields && outcome == blocked(Obstacle::Locked) => Some(Answer::Executed(outcome)),
-            Ok(outcome) => (!passing.contains(&outcome)).then_some(Answer::Executed(outcome)),
+            Ok(outcome) if yields && outcome == blocked(Obstacle::Locked) => Some(Answer::Executed(Box::new(outcome))),
+            Ok(outcome) => (!passing.contains(&outcome)).then_some(Answer::Executed(Box::new(outcome))),
             Err(WriteError::NotLeader { leader, .. }) => Some(Answer::NotLeader(node_of(&resident, leader))),
             Err(error @ WriteError::Stopped { .. }) => Some(stopped(error)),
         }

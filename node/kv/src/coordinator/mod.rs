@@ -1,68 +1,94 @@
-//! Applies updates atomically, whichever shards their keys are in.
+//! Runs updates and Redis programs atomically, whichever shards their keys are in.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `programs` | Chooses how a program runs |
+//! | `blind` | Group commit of programs that read nothing |
+//! | `groups` | Programs that read and write: optimistically, then under locks |
+//! | `evaluation`, `view` | Reads the keys of programs, and computes their effects |
+//! | `queue` | Orders and groups work by its keys |
+//! | `commit` | The memory and the task of a transaction |
+//!
+//! [`thermocline_shard::transaction`] has the protocol. Its locks and conditions alone make commands atomic; the queues only avoid
+//! conflicts. A transaction runs in a task of its own, so that a client that disconnects leaves no locks behind.
+
+mod blind;
+mod commit;
+mod evaluation;
+mod groups;
+mod programs;
+mod queue;
+mod view;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use thermocline_proto::LONGEST_WRITE;
+use parking_lot::Mutex;
 use thermocline_shard::operation::{self, Kind, Outcome, Update};
 use thermocline_shard::session::RequestId;
-use thermocline_shard::transaction::{self, Failure, Resolver, Shards};
+use thermocline_shard::transaction::{Failure, Resolver, Shards};
+use tokio::sync::Semaphore;
 
-use crate::environment::Node;
-use crate::{Dispatcher, ErrorKind, Result, limits};
+pub(crate) use self::commit::error_of;
+use self::evaluation::ProgramReader;
+pub use self::programs::Isolation;
+use self::queue::Queue;
+use crate::environment::{Feature, Node};
+use crate::visibility::Archive;
+use crate::{Dispatcher, Result};
 
-/// The memory of a lock besides its keys and value.
-const LOCK_OVERHEAD_BYTES: usize = 512;
-/// The size of a lock's record besides its keys and value.
-const LOCK_FRAMING_BYTES: usize = 64;
-/// A snapshot carries all locks of its shard in one message.
-const MAX_LOCK_BYTES: usize = 66 << 20;
+/// The programs that wait for another node's coordinator. They must leave room on the streams for the calls that serve them.
+const MAX_FORWARDED: usize = 4096;
 
 pub(crate) struct Coordinator {
     node: Arc<dyn Node>,
     dispatcher: Arc<Dispatcher>,
+    reader: ProgramReader,
+    blind_writes: Mutex<Queue<blind::Write>>,
+    programs: Mutex<Queue<groups::Job>>,
+    forwarded: Semaphore,
+    /// This many further transactions prepare in key order.
+    ordered: AtomicU32,
+    conflicts: AtomicU64,
 }
 
 impl Coordinator {
-    pub(crate) const fn new(node: Arc<dyn Node>, dispatcher: Arc<Dispatcher>) -> Self {
-        Self { node, dispatcher }
+    pub(crate) fn new(node: Arc<dyn Node>, dispatcher: Arc<Dispatcher>, archive: Archive) -> Arc<Self> {
+        Arc::new(Self {
+            reader: ProgramReader::new(Arc::clone(&node), Arc::clone(&dispatcher), archive),
+            node,
+            dispatcher,
+            blind_writes: Mutex::default(),
+            programs: Mutex::default(),
+            forwarded: Semaphore::new(MAX_FORWARDED),
+            ordered: AtomicU32::new(0),
+            conflicts: AtomicU64::new(0),
+        })
     }
 
     /// Applies an update in one log entry if its keys share a shard, and otherwise as a transaction.
-    pub(crate) async fn update(&self, update: Update, request: Option<RequestId>) -> Result<Outcome> {
+    pub(crate) async fn update(self: &Arc<Self>, update: Update, request: Option<RequestId>) -> Result<Outcome> {
         match self.dispatcher.execute(operation::new(Kind::Update(update.clone()), request)).await {
-            Err(Failure::SpansShards(_)) => self.commit(update, request).await,
+            Err(Failure::SpansShards(_)) => Ok(self.commit(update, request).await?),
             result => Ok(result?),
-        }
-    }
-
-    /// Applies an update as a transaction.
-    pub(crate) async fn commit(&self, update: Update, request: Option<RequestId>) -> Result<Outcome> {
-        let keys = operation::keys_of(&update);
-        let anchor_bytes = keys.clone().min().map_or(0, bytes::Bytes::len);
-        let names: usize = keys.clone().map(|key| key.len() + anchor_bytes + LOCK_FRAMING_BYTES).sum();
-        let stored = prost::Message::encoded_len(&update) + names;
-        limits::at_most("a batch across shards", "bytes of locks", stored, MAX_LOCK_BYTES)?;
-        let memory = stored + keys.count() * LOCK_OVERHEAD_BYTES;
-        limits::fits_memory(memory, self.node.memory_limit())?;
-        // Counted with the responses, because a part's leader on this node counts the part with the requests.
-        let pool = self.dispatcher.replicas().reader().pool();
-        let (dispatcher, mut held) = (Arc::clone(&self.dispatcher), pool.answer_bytes());
-        pool.grow(&mut held, memory)?;
-        // A task of its own, so that a client that disconnects leaves no locks behind.
-        let committed = tokio::spawn(async move {
-            let _held = held;
-            tokio::time::timeout(LONGEST_WRITE, Box::pin(transaction::commit(&*dispatcher, update, request))).await
-        });
-        match committed.await {
-            Ok(Ok(result)) => Ok(result?),
-            Ok(Err(_)) | Err(_) => {
-                Err(ErrorKind::Unavailable.error("the transaction did not end; it may still take effect"))
-            }
         }
     }
 
     /// Ends the abandoned transactions of the shards that this node leads. Runs until it is dropped.
     pub(crate) async fn resolve_transactions(&self) {
         Resolver::default().run(&*self.dispatcher, || self.dispatcher.router().topology().residents()).await;
+    }
+
+    /// The attempts of programs that a concurrent write has invalidated.
+    pub(crate) fn conflicts(&self) -> u64 {
+        self.conflicts.load(Ordering::Relaxed)
+    }
+
+    fn count_conflict(&self) {
+        self.conflicts.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn has_request_core(&self) -> bool {
+        self.node.require(Feature::RequestCore).is_ok()
     }
 }

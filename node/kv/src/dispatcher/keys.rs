@@ -82,6 +82,19 @@ impl Dispatcher {
         ordered_prefix(round.results)
     }
 
+    /// Reads all keys, each at a moment of its own. Fails if the values exceed `max_bytes`.
+    pub(crate) async fn read_all(
+        &self,
+        keys: &[Bytes],
+        options: &wire::ReadKeys,
+        max_bytes: usize,
+    ) -> Result<Vec<Option<v1::DetailedRecord>>> {
+        let context = Context::unrouted();
+        let mut round = Round::new(self, &context, keys);
+        round.template = wire::ReadKeys { any_order: true, ..options.clone() };
+        Ok(round.complete(max_bytes).await?.into_iter().map(|found| found.record).collect())
+    }
+
     /// Reads all keys at one moment. `None` if writers kept changing them. Fails if the values exceed `max_bytes`.
     pub async fn read_atomically(
         &self,
@@ -182,7 +195,10 @@ impl<'a> Round<'a> {
     fn parts(&self) -> Vec<Part> {
         let Dispatcher { node, router, .. } = self.dispatcher;
         let needs_leader = self.template.read.is_none_or(|read| read.consistency() <= v1::Consistency::Leader);
-        let by_node = needs_leader && self.context.is_unrouted() && node.require(Feature::RequestCore).is_ok();
+        let by_node = needs_leader
+            && !self.template.holds_locks
+            && self.context.is_unrouted()
+            && node.require(Feature::RequestCore).is_ok();
         let mut parts = Vec::<Part>::new();
         for position in (0..self.keys.len()).filter(|position| self.results[*position].is_none()).take(PAGE_KEYS) {
             let key = self.keys[position].as_ref();

@@ -8,9 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use thermocline_engine::KeyRange;
-use thermocline_proto::FIRST_OWN_KEY;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::host::Consistency;
-use thermocline_shard::operation::{self, Kind, Operation, Outcome};
+use thermocline_shard::operation::{self, Kind, Operation, Outcome, span_of};
 use thermocline_shard::transaction::{Failure, Shards};
 
 pub use self::keys::Found;
@@ -90,6 +91,43 @@ impl Dispatcher {
         })
     }
 
+    /// The first `limit` live records of a range, which may span shards.
+    pub(crate) async fn scan(
+        &self,
+        range: KeyRange,
+        reverse: bool,
+        limit: usize,
+        keys_only: bool,
+    ) -> Result<Vec<v1::DetailedRecord>> {
+        let (mut records, mut ranges) = (Vec::new(), vec![range]);
+        while records.len() < limit
+            && let Some(range) = ranges.pop()
+        {
+            if range.end().is_some_and(|end| end <= range.start()) {
+                continue;
+            }
+            let page = wire::ReadPage {
+                span: Some(span_of(&range)),
+                reverse,
+                limit: (limit - records.len()) as u64,
+                keys_only,
+            };
+            match self.call(&Call::Scan(page)).await {
+                Ok(Outcome::Page(page)) => {
+                    records.extend(page.records);
+                    ranges.extend(page.rest.as_ref().and_then(operation::range_of));
+                }
+                Err(Failure::SpansShards(boundary)) => {
+                    let (left, right) = (range.until_key(&boundary), range.from_key(&boundary));
+                    ranges.extend(if reverse { [left, right] } else { [right, left] });
+                }
+                Err(failure) => return Err(failure.into()),
+                Ok(_) => return Err(ErrorKind::Internal.error("the shard's replica answered a scan without records")),
+            }
+        }
+        Ok(records)
+    }
+
     /// Waits for as long as a new cluster takes to enable a feature.
     pub(crate) async fn await_feature(&self, feature: Feature) -> Result<()> {
         for _ in 0..NEGOTIATION_POLLS {
@@ -128,6 +166,10 @@ impl Shards for Dispatcher {
     async fn execute(&self, operation: Operation) -> Result<Outcome, Failure<KvError>> {
         self.call(&Call::Operation(operation)).await
     }
+
+    fn shard_end(&self, key: &[u8]) -> Option<Bytes> {
+        self.router.shard_of(key).map(|hint| hint.end).filter(|end| !end.is_empty())
+    }
 }
 
 /// The smallest range that has a call's keys, and whether the call may change them.
@@ -137,6 +179,7 @@ fn extent(context: &Context, call: &Call) -> Result<(KeyRange, Access)> {
         Call::Get(get) => (Some(KeyRange::single(&get.key)), Access::Read),
         Call::GetMany(many) => (operation::hull(many.keys.iter()), Access::Read),
         Call::Scan(scan) => (scan.span.as_ref().and_then(operation::range_of), Access::Read),
+        Call::Coordinate(_) => return Err(ErrorKind::Invalid.error("the call is not for one shard")),
         Call::Query(program) => (operation::hull(program.keys.iter()), Access::Read),
     };
     let keys = keys.filter(|keys| context.own_keys || keys.end().is_some_and(|end| end <= FIRST_OWN_KEY));

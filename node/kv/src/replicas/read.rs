@@ -30,6 +30,7 @@ impl Replicas {
     pub(super) async fn read(&self, context: &Context, range: &KeyRange, call: &Call) -> Result<Served<Outcome>> {
         let (keys, mut consistency) = match call {
             Call::Get(get) => (Some(std::slice::from_ref(&get.key)), consistency_of(get.read)),
+            Call::GetMany(many) if many.holds_locks => (Some(&[][..]), Consistency::Leader),
             Call::GetMany(many) => (Some(&many.keys[..]), consistency_of(many.read)),
             Call::Query(query) => (Some(&query.keys[..]), Consistency::Leader),
             _ => (None, Consistency::Leader),
@@ -91,6 +92,10 @@ impl Replicas {
             }
             Call::GetMany(many) => {
                 let mut page = self.read_keys(context, many, mark).await?;
+                // Its permit names no key.
+                if many.holds_locks && !permit.resident.descriptor().is_some_and(|shard| shard.range.covers(range)) {
+                    return Err(self.router.changed(range.start()));
+                }
                 let hidden_until_ms = (0..page.records.len()).filter_map(|index| hide(&mut page, index, now_ms)).max();
                 Ok((Outcome::Page(page), hidden_until_ms.unwrap_or(0)))
             }

@@ -62,10 +62,12 @@ impl Replicas {
         {
             Box::pin(self.await_room(context, resident, key, delay)).await?;
         }
+        let yields = operation.kind.as_ref().is_some_and(operation::yields);
         let deadline = context.deadline_within(LONGEST_WRITE);
         let executed = tokio::time::timeout_at(deadline, self.evaluator.execute(resident, operation, deadline)).await;
         let late = "the write did not reach a quorum before the deadline; it may still take effect";
         let error = match executed.map_err(|_| ErrorKind::DeadlineExceeded.error(late))? {
+            Ok(outcome) if yields && outcome == blocked(Obstacle::Locked) => return Ok(Served::Here(outcome)),
             Ok(outcome) => return self.unless_blocked(outcome, key).map(Served::Here),
             Err(EvaluationError::Read(error)) => return Err(self.unless_readable_elsewhere(error, key)),
             Err(EvaluationError::Propose(error)) => error,

@@ -141,11 +141,20 @@ impl Router {
 
     /// Sends a read to a peer once, unless the peer has failed recently.
     pub(crate) async fn try_read(&self, context: &Context, node: NodeId, call: &Call) -> Result<Outcome> {
+        self.try_call(context, node, call, Access::Read).await
+    }
+
+    /// As [`try_read`](Self::try_read). After [`ErrorKind::Unreachable`], nothing was sent.
+    pub(crate) async fn try_write(&self, context: &Context, node: NodeId, call: &Call) -> Result<Outcome> {
+        self.try_call(context, node, call, Access::Write).await
+    }
+
+    async fn try_call(&self, context: &Context, node: NodeId, call: &Call, access: Access) -> Result<Outcome> {
         if self.health.is_suspect(node) {
             return Err(unreachable(node));
         }
         let deadline = context.deadline_within(FORWARD_TIMEOUT);
-        self.response_of(node, true, deadline, self.peers.call(node, context, call, deadline)).await
+        self.response_of(node, access == Access::Read, deadline, self.peers.call(node, context, call, deadline)).await
     }
 
     /// Waits for a peer. The error is [`ErrorKind::Unreachable`] if the request may go to another node instead.

@@ -7,10 +7,8 @@ mod storage;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use thermocline_kv::Store;
-use thermocline_kv::deadlines;
-use thermocline_redis::{Failure, Frontend, Host, HostStatus, Pending};
+use thermocline_redis::{Frontend, Host, HostStatus};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
@@ -37,7 +35,7 @@ pub(crate) fn frontend(
     seed: u64,
 ) -> Arc<Frontend> {
     let buffers = memory::divide(facade.load.borrow().memory_limit_bytes, true).requests.max(MIN_BUFFER_BYTES);
-    let storage = Arc::new(ClusterStorage { store, cluster: Arc::clone(&cluster) });
+    let storage = Arc::new(ClusterStorage { store });
     let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
     let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
     let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);
@@ -54,28 +52,6 @@ struct ThisNode {
 impl Host for ThisNode {
     fn now_ms(&self) -> u64 {
         self.cluster.clock.time().estimate_ms()
-    }
-
-    fn timed(&self, code: Bytes) -> Pending<'_, (Bytes, u64)> {
-        Box::pin(async move {
-            let clock = &self.cluster.clock;
-            if !clock.has_time() && thermocline_structures::sets_expiry(&code) {
-                clock.await_time().await;
-                // A deadline from a clock that is behind would make the leaders delete the record.
-                if !clock.has_time() {
-                    return Err(Failure::Unavailable(
-                        "this node has not compared its clock with a peer's yet".to_owned(),
-                    ));
-                }
-            }
-            let time = clock.time();
-            // The shards' leaders check the resulting deadlines against their own clocks.
-            let code = match deadlines::rules(time, 0) {
-                Some(rules) => rules.apply(code),
-                None => code,
-            };
-            Ok((code, time.estimate_ms()))
-        })
     }
 
     fn status(&self) -> HostStatus {

@@ -5,34 +5,36 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt;
-use thermocline_kv::{ErrorKind, KvError, Store};
+use thermocline_kv::{Context, ErrorKind, Isolation, KvError, Store};
+use thermocline_proto::replica::v1::Program;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
 use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
-use thermocline_shard::operation::Change;
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::{Entry, Kind};
 use tokio::time::{Instant, sleep};
-
-use crate::cluster::Cluster;
-use crate::telemetry::chain;
 
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
-    pub(super) cluster: Arc<Cluster>,
 }
 
 impl ClusterStorage {
-    fn write(&self, expected: Versions, changes: Vec<Change>) -> Pending<'_, bool> {
-        let condition = |(key, version): (Bytes, Option<u64>)| v1::Condition {
-            key,
-            expected: Some(version.map_or(Expected::Absent(true), Expected::VersionEquals)),
-        };
-        let written = self.store.write(expected.into_iter().map(condition).collect(), changes);
-        Box::pin(written.map_ok(|response| response.condition_failed.is_none()).map_err(failed_write))
+    fn execute(&self, program: Program, read_only: bool, isolation: Isolation) -> Pending<'_, Option<Bytes>> {
+        if read_only {
+            Box::pin(retry_overload(move || self.store.query(program.clone(), isolation)).map_err(failed_read))
+        } else {
+            Box::pin(retry_overload(move || self.store.run(program.clone(), isolation)).map_err(failed_write))
+        }
+    }
+
+    /// The records before the first failure, or else that failure.
+    async fn leading(&self, keys: &[Bytes]) -> Result<Vec<Option<Entry>>, KvError> {
+        let results = self.store.get_in_order(keys).await;
+        let read = results.iter().take_while(|result| result.is_ok()).count();
+        results.into_iter().take(read.max(1)).map(|result| Ok(result?.map(entry_of))).collect()
     }
 }
 
@@ -51,9 +53,13 @@ impl Storage for ClusterStorage {
     }
 
     fn get_leading(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
+        Box::pin(async move { retry_overload(|| self.leading(&keys)).await.map_err(failed_read) })
+    }
+
+    fn versions(&self, keys: Vec<Bytes>) -> Pending<'_, Versions> {
         Box::pin(async move {
-            let records = self.store.get_in_order(&keys).await.into_iter().map_while(Result::ok);
-            Ok(records.map(|record| record.map(entry_of)).collect())
+            let versions = retry_overload(|| self.store.versions(&keys)).await.map_err(failed_read)?;
+            Ok(keys.into_iter().zip(versions).collect())
         })
     }
 
@@ -72,20 +78,26 @@ impl Storage for ClusterStorage {
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
-        if read_only {
-            Box::pin(retry_overload(move || self.store.query(keys.clone(), code.clone())).map_err(failed_read))
-        } else {
-            Box::pin(retry_overload(move || self.store.run(keys.clone(), code.clone())).map_err(failed_write))
-        }
+        self.execute(Program { keys, code }, read_only, Isolation::Atomic)
+    }
+
+    fn run_pipelined(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
+        self.execute(Program { keys, code }, read_only, Isolation::Pipelined)
+    }
+
+    fn conflicts(&self) -> u64 {
+        self.store.conflicts()
     }
 
     fn commit(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
-        self.write(expected, changes.into_iter().map(change_of).collect())
-    }
-
-    fn commit_freeing(&self, expected: Versions, changes: Vec<(Bytes, Option<Entry>)>) -> Pending<'_, bool> {
-        let freeing = |change| Change { frees_space: true, ..change_of(change) };
-        self.write(expected, changes.into_iter().map(freeing).collect())
+        let condition = |(key, version): (Bytes, Option<u64>)| v1::Condition {
+            key,
+            expected: Some(version.map_or(Expected::Absent(true), Expected::VersionEquals)),
+        };
+        let written = self
+            .store
+            .write(expected.into_iter().map(condition).collect(), changes.into_iter().map(change_of).collect());
+        Box::pin(written.map_ok(|response| response.condition_failed.is_none()).map_err(failed_write))
     }
 
     fn clear(&self) -> Pending<'_, ()> {
@@ -94,11 +106,11 @@ impl Storage for ClusterStorage {
 
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
         Box::pin(async move {
-            if let Some(shard) = self.cluster.host.owner(key).and_then(|resident| resident.descriptor()) {
-                return Ok(Bytes::copy_from_slice(shard.range.end().unwrap_or_default()));
+            let router = self.store.dispatcher().router();
+            match router.shard_of(key) {
+                Some(hint) => Ok(hint.end),
+                None => Ok(Box::pin(router.locate(&Context::unrouted(), key)).await.map_err(failed_read)?.end),
             }
-            let route = Box::pin(self.cluster.router.owner(key)).await;
-            route.map(|route| route.end).map_err(|error| Failure::Unavailable(chain(&error)))
         })
     }
 }
@@ -121,12 +133,13 @@ async fn retry_overload<T, F: Future<Output = Result<T, KvError>>>(call: impl Fn
 }
 
 fn failed_read(error: KvError) -> Failure {
-    let is_transient =
-        matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Overloaded);
-    if is_transient || error.had_no_effect() {
-        Failure::Unavailable(error.to_string())
-    } else {
-        Failure::Final(error.to_string())
+    let reason = error.to_string();
+    match error.kind() {
+        ErrorKind::ArchiveUnavailable => Failure::Archive(reason),
+        _ if error.had_no_effect() => Failure::Unavailable(reason),
+        ErrorKind::Unavailable | ErrorKind::Disconnected | ErrorKind::DeadlineExceeded => Failure::Unavailable(reason),
+        ErrorKind::Overloaded | ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Unavailable(reason),
+        _ => Failure::Refused(reason),
     }
 }
 
@@ -136,8 +149,10 @@ fn failed_write(error: KvError) -> Failure {
     match error.kind() {
         _ if error.had_no_effect() => Failure::Unavailable(reason),
         ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Full(reason),
-        ErrorKind::Unreadable | ErrorKind::DataLoss => Failure::Final(reason),
-        ErrorKind::Invalid | ErrorKind::Precondition | ErrorKind::Overloaded => Failure::Final(reason),
+        ErrorKind::Unreadable | ErrorKind::DataLoss => Failure::Refused(reason),
+        ErrorKind::Invalid | ErrorKind::Precondition | ErrorKind::TooLarge => Failure::Refused(reason),
+        ErrorKind::Overloaded => Failure::Unavailable(reason),
+        ErrorKind::ArchiveUnavailable => Failure::Archive(reason),
         _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
     }
 }
@@ -153,5 +168,6 @@ mod tests {
         assert_eq!(failed_read(lost.clone()), retryable);
         assert_eq!(failed_write(lost.clone().without_effect()), retryable);
         assert_eq!(failed_write(lost), Failure::Final("the outcome of the write is unknown: no leader".to_owned()));
+        assert_eq!(failed_write(ErrorKind::ArchiveUnavailable.error("down")), Failure::Archive("down".to_owned()));
     }
 }

@@ -182,7 +182,8 @@ impl<'a> Peers<'a> {
 
     /// Replaces the strings of a range within one shard with stubs, whether or not an archive has them.
     pub(crate) fn make_stubs(&self, start: &str, end: &str) -> Result<()> {
-        let stub = |record: DetailedRecord| v1::Record { key: record.key, value: Bytes::new(), version: record.version };
+        let stub =
+            |record: DetailedRecord| v1::Record { key: record.key, value: Bytes::new(), version: record.version };
         let records = self.stored_in(start, end)?.into_iter().map(stub).collect();
         self.execute(Operation::Archive(wire::RecordList { records })).map(drop)
     }

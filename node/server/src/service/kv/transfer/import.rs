@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_kv::Store;
+use thermocline_kv::{Isolation, Store};
+use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
@@ -111,7 +112,8 @@ impl Importer<'_> {
         let mut program = Program::new(Protocol::Resp2, (self.random)());
         program.watch(key.clone(), Some(version));
         commands.iter().for_each(|command| program.push(command));
-        let replies = self.store.run(vec![key.clone()], program.encode()).await?;
+        let program = wire::Program { keys: vec![key.clone()], code: program.encode() };
+        let replies = self.store.run(program, Isolation::Atomic).await?;
         let replies = replies.filter(|replies| !replies.is_empty());
         replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))
     }

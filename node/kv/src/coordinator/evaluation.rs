@@ -1,0 +1,216 @@
+//! Reads the keys of programs from their shards, and evaluates the programs on this node.
+//!
+//! Strings and small collections are evaluated in place. A program that needs element records runs again on a thread, which blocks
+//! for each read.
+
+use std::slice;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thermocline_engine::KeyRange;
+use thermocline_proto::replica::v1::{self as wire, Program};
+use thermocline_proto::v1::{Condition, DetailedRecord, RecordType};
+use thermocline_shard::operation::Outcome;
+use thermocline_structures::{needs_values, sets_expiry};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, MutexGuard, Semaphore};
+
+use super::view::{Elements, Evaluated, Heads, NoElements, unchanged};
+use crate::byte_bound::HeldBytes;
+use crate::environment::Node;
+use crate::visibility::{Archive, is_stub};
+use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Result, deadlines, limits};
+
+/// Evaluations whose heads exceed this take turns, and leave the async worker.
+const LARGE_BYTES: usize = 1 << 20;
+const THREADS: usize = 16;
+/// The memory of an element besides its key and value.
+const ELEMENT_OVERHEAD_BYTES: usize = 64;
+
+/// Whether the caller's transaction has locked the keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Locks {
+    None,
+    Held,
+}
+
+pub(super) struct ProgramReader {
+    node: Arc<dyn Node>,
+    dispatcher: Arc<Dispatcher>,
+    archive: Archive,
+    threads: Semaphore,
+    /// By [`Locks`], because a read without locks may wait for those of an evaluation that needs its turn.
+    large: [Mutex<()>; 2],
+}
+
+/// The keys of programs, sorted and distinct.
+pub(super) fn keys_of(programs: &[Program]) -> Vec<Bytes> {
+    let mut keys: Vec<Bytes> = programs.iter().flat_map(|program| &program.keys).cloned().collect();
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+impl ProgramReader {
+    pub(super) fn new(node: Arc<dyn Node>, dispatcher: Arc<Dispatcher>, archive: Archive) -> Self {
+        Self { node, dispatcher, archive, threads: Semaphore::new(THREADS), large: Default::default() }
+    }
+
+    /// A deadline from a clock that is behind would make the leaders delete the record.
+    pub(super) async fn require_time(&self, program: &Program) -> Result<()> {
+        if !self.node.has_time() && sets_expiry(&program.code) {
+            self.node.await_time().await;
+            if !self.node.has_time() {
+                let message = "this node has not compared its clock with a peer's yet";
+                return Err(ErrorKind::Unavailable.error(message).without_effect());
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the program reads a record.
+    pub(super) fn evaluate_blind(&self, program: &Program) -> Option<Evaluated> {
+        let evaluated = self.heads(Vec::new(), Vec::new()).evaluate(slice::from_ref(program), NoElements).ok()?;
+        // Where elements may go depends on the shard boundaries.
+        let has_elements = evaluated.update.changes.iter().any(|change| change.r#type() == RecordType::Element);
+        (!has_elements).then_some(evaluated)
+    }
+
+    /// Without locks, the result is valid only if its conditions hold afterwards.
+    pub(super) async fn evaluate(&self, programs: &[Program], locks: Locks) -> Result<Evaluated> {
+        let keys = keys_of(programs);
+        let options = wire::ReadKeys {
+            omit_plain_values: !programs.iter().any(|program| needs_values(&program.code)),
+            holds_locks: locks == Locks::Held,
+            ..wire::ReadKeys::default()
+        };
+        let (records, _turn) = self.bounded(locks, |bytes| self.dispatcher.read_all(&keys, &options, bytes)).await?;
+        let heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
+        self.run(&heads, programs).await
+    }
+
+    /// Runs a read-only program on the records of one moment. `None` if writers kept changing them.
+    pub(super) async fn query(&self, program: &Program) -> Result<Option<Outcome>> {
+        let programs = slice::from_ref(program);
+        let (keys, omits_values) = (keys_of(programs), !needs_values(&program.code));
+        let read = |bytes| self.dispatcher.read_atomically(&keys, omits_values, bytes);
+        let (Some(records), _turn) = self.bounded(Locks::None, read).await? else { return Ok(None) };
+        let mut heads = self.heads(keys, records);
+        let mut evaluated = self.run(&heads, programs).await?;
+        if let [Outcome::Archived(_)] = evaluated.outcomes[..] {
+            let _memory = Box::pin(self.fetch_stubs(&mut heads)).await?;
+            evaluated = self.run(&heads, programs).await?;
+        }
+        let is_valid = !evaluated.has_read_elements || Box::pin(self.still_hold(&evaluated.update.conditions)).await?;
+        Ok(evaluated.outcomes.pop().filter(|_| is_valid))
+    }
+
+    pub(super) async fn still_hold(&self, conditions: &[Condition]) -> Result<bool> {
+        let keys: Vec<Bytes> = conditions.iter().map(|condition| condition.key.clone()).collect();
+        let options = wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() };
+        let records = self.dispatcher.read_all(&keys, &options, self.max_bytes()).await?;
+        Ok(conditions
+            .iter()
+            .zip(records)
+            .all(|(condition, record)| condition.expected == Some(unchanged(record.as_ref()))))
+    }
+
+    fn heads(&self, keys: Vec<Bytes>, records: Vec<Option<DetailedRecord>>) -> Heads {
+        let time = self.node.time();
+        // The shards' leaders check the resulting deadlines against their own clocks.
+        let deadline_rules = deadlines::rules(time, 0);
+        Heads { keys, records, boundaries: Vec::new(), now_ms: time.estimate_ms(), deadline_rules }
+    }
+
+    /// The limit on the heads of one evaluation.
+    fn max_bytes(&self) -> usize {
+        (self.node.memory_limit() / 8).clamp(32 << 20, 512 << 20) as usize
+    }
+
+    /// Calls `read` with a limit on its bytes, and again in turn if it is large.
+    async fn bounded<T, F: Future<Output = Result<T>>>(
+        &self,
+        locks: Locks,
+        read: impl Fn(usize) -> F,
+    ) -> Result<(T, Option<MutexGuard<'_, ()>>)> {
+        match read(LARGE_BYTES).await {
+            Err(error) if error.kind() == ErrorKind::TooLarge => {}
+            result => return Ok((result?, None)),
+        }
+        let turn = self.large[locks as usize].lock().await;
+        Ok((read(self.max_bytes()).await?, Some(turn)))
+    }
+
+    async fn boundaries(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
+        let (router, mut boundaries) = (self.dispatcher.router(), Vec::new());
+        for key in keys {
+            let end = match router.shard_of(key) {
+                Some(hint) => hint.end,
+                None => Box::pin(router.locate(&Context::unrouted(), key)).await?.end,
+            };
+            boundaries.extend(end.starts_with(key).then_some(end));
+        }
+        Ok(boundaries)
+    }
+
+    async fn fetch_stubs(&self, heads: &mut Heads) -> Result<HeldBytes> {
+        let pool = self.dispatcher.replicas().reader().pool();
+        let mut memory = pool.answer_bytes();
+        while heads.records.iter().flatten().any(is_stub) {
+            let before = heads.bytes();
+            self.archive.fill_some(heads.records.iter_mut().flatten().collect(), true).await?;
+            limits::at_most("a command across shards", "bytes of values", heads.bytes(), self.max_bytes())?;
+            pool.grow(&mut memory, heads.bytes() - before)?;
+        }
+        Ok(memory)
+    }
+
+    async fn run(&self, heads: &Heads, programs: &[Program]) -> Result<Evaluated> {
+        if heads.bytes() <= LARGE_BYTES
+            && let Ok(evaluated) = heads.evaluate(programs, NoElements)
+        {
+            return Ok(evaluated);
+        }
+        let _thread = self.threads.acquire().await;
+        let (heads, programs) = (heads.clone(), programs.to_vec());
+        let memory = self.dispatcher.replicas().reader().pool().answer_bytes();
+        let elements = StoredElements { dispatcher: Arc::clone(&self.dispatcher), runtime: Handle::current(), memory };
+        let evaluated = tokio::task::spawn_blocking(move || heads.evaluate(&programs, elements)).await;
+        evaluated.map_err(|error| {
+            ErrorKind::Internal.error(format!("cannot evaluate the command: {error}")).with_source(error)
+        })?
+    }
+}
+
+/// Blocks its thread for each read.
+struct StoredElements {
+    dispatcher: Arc<Dispatcher>,
+    runtime: Handle,
+    memory: HeldBytes,
+}
+
+impl StoredElements {
+    fn count(&mut self, records: Vec<DetailedRecord>) -> Result<Vec<DetailedRecord>> {
+        let bytes = records.iter().map(|record| record.key.len() + record.value.len() + ELEMENT_OVERHEAD_BYTES).sum();
+        self.dispatcher.replicas().reader().pool().grow(&mut self.memory, bytes)?;
+        Ok(records)
+    }
+}
+
+impl Elements for StoredElements {
+    type Error = KvError;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>> {
+        let call = Call::Get(wire::ReadKey { key: Bytes::copy_from_slice(key), read: None });
+        let Outcome::Page(page) = self.runtime.block_on(self.dispatcher.call(&call))? else {
+            return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
+        };
+        Ok(self.count(page.records)?.pop())
+    }
+
+    fn scan(&mut self, start: &[u8], end: &[u8], reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>> {
+        let Some(range) = KeyRange::new(start, end) else { return Ok(Vec::new()) };
+        let records = self.runtime.block_on(self.dispatcher.scan(range, reverse, limit, false))?;
+        self.count(records)
+    }
+}

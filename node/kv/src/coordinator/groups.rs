@@ -1,0 +1,149 @@
+//! Runs programs that read and write. Those that have queued for the same keys are evaluated together, and commit as one transaction.
+//!
+//! The first attempt is optimistic: it reads without locks, and commits if the heads that it used are unchanged. Every write to a
+//! collection rewrites its head, so that covers the elements too. After a conflict the group locks its keys before it reads.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thermocline_proto::replica::v1::Program;
+use thermocline_shard::operation::{Obstacle, Outcome, Update, blocked};
+use thermocline_shard::transaction::{Failure, LOCK_TIMEOUTS_MS};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use super::Coordinator;
+use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, timed_out, unended};
+use super::evaluation::{Locks, keys_of};
+use super::queue::Group;
+use super::view::Evaluated;
+use crate::byte_bound::HeldBytes;
+use crate::{ErrorKind, Result};
+
+/// Without the feature `request-core`, keys cannot be locked before they are read. A group then repeats its attempt for this long.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
+pub(super) struct Job {
+    program: Program,
+    reply: oneshot::Sender<Result<Outcome>>,
+    /// While it is queued.
+    memory: Option<HeldBytes>,
+}
+
+impl Coordinator {
+    /// Runs a program on this node, after the earlier ones with the same keys.
+    pub(crate) async fn enqueue(self: &Arc<Self>, program: Program) -> Result<Outcome> {
+        self.reader.require_time(&program).await?;
+        let (keys, (reply, replied)) = (program.keys.clone(), oneshot::channel());
+        let bytes = program.code.len() + keys.len() * LOCK_OVERHEAD_BYTES;
+        let job = Job { program, reply, memory: Some(self.hold(bytes)?) };
+        let groups = self.programs.lock().push(job, keys, bytes)?;
+        self.start_groups(groups);
+        replied.await.map_err(|_| unended())?
+    }
+
+    fn start_groups(self: &Arc<Self>, groups: Vec<Group<Job>>) {
+        for Group { jobs, keys, .. } in groups {
+            let this = Arc::clone(self);
+            self.spawn_jobs(
+                jobs,
+                Box::new(move || {
+                    let next = this.programs.lock().release(&keys);
+                    this.start_groups(next);
+                }),
+            );
+        }
+    }
+
+    fn spawn_jobs(self: &Arc<Self>, mut jobs: Vec<Job>, release: Box<dyn FnOnce() + Send>) {
+        jobs.retain(|job| !job.reply.is_closed());
+        jobs.iter_mut().for_each(|job| job.memory = None);
+        tokio::spawn(Arc::clone(self).run_jobs(jobs, release));
+    }
+
+    /// Runs the first jobs as one transaction, and then starts the rest.
+    async fn run_jobs(self: Arc<Self>, mut jobs: Vec<Job>, release: Box<dyn FnOnce() + Send>) {
+        let (programs, mut open): (Vec<_>, _) = (jobs.iter().map(|job| job.program.clone()).collect(), Open::new(None));
+        let have_same_keys = programs.windows(2).all(|pair| pair[0].keys == pair[1].keys);
+        let results: Vec<_> = match Box::pin(self.run_together(&mut open, &programs)).await {
+            Ok(outcomes) => outcomes.into_iter().map(Ok).collect(),
+            // The cause may concern only some of them.
+            Err(Failure::Refused(error)) if jobs.len() > 1 && !(have_same_keys && error.had_no_effect()) => {
+                jobs.drain(..).for_each(|job| self.spawn_jobs(vec![job], Box::new(|| ())));
+                Vec::new()
+            }
+            Err(failure) => vec![Err(error_of(failure)); jobs.len()],
+        };
+        let rest = jobs.split_off(results.len());
+        let reply = move || jobs.into_iter().zip(results).for_each(|(job, result)| drop(job.reply.send(result)));
+        self.close(open, reply, || if rest.is_empty() { release() } else { self.spawn_jobs(rest, release) }).await;
+    }
+
+    /// The outcomes of the first programs.
+    async fn run_together(&self, open: &mut Open, programs: &[Program]) -> Attempted<Vec<Outcome>> {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(outcomes) = self.run_optimistically(open, programs).await? {
+                return Ok(outcomes);
+            }
+            self.count_conflict();
+            if self.has_request_core() {
+                return Box::pin(self.run_under_locks(open, programs)).await;
+            }
+            open.transaction.clean_up(&*self.dispatcher).await;
+            sleep(RETRY_PAUSE).await;
+        }
+        let message = "the keys are in several shards and kept changing for 10 s; nothing was written";
+        Err(Failure::Refused(ErrorKind::Unavailable.error(message).without_effect()))
+    }
+
+    /// Makes one optimistic attempt, outside the queue. `None`, without effect, after a conflict.
+    pub(super) async fn try_once(self: &Arc<Self>, program: Program) -> Result<Option<Outcome>> {
+        let (this, (reply, replied)) = (Arc::clone(self), oneshot::channel());
+        tokio::spawn(async move {
+            let mut open = Open::new(None);
+            let result = Box::pin(this.run_optimistically(&mut open, &[program])).await;
+            if matches!(result, Ok(None)) {
+                this.count_conflict();
+            }
+            this.close(open, || drop(reply.send(result)), || ()).await;
+        });
+        Ok(replied.await.map_err(|_| unended())?.map_err(error_of)?.and_then(|mut outcomes| outcomes.pop()))
+    }
+
+    /// `None`, without effect, after a conflict.
+    async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Option<Vec<Outcome>>> {
+        let Evaluated { outcomes, update, .. } =
+            self.reader.evaluate(programs, Locks::None).await.map_err(Failure::Refused)?;
+        if update.changes.is_empty() {
+            return Ok(self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?.then_some(outcomes));
+        }
+        match self.write(open, update).await? {
+            Outcome::ConditionFailed(_) => Ok(None),
+            outcome => committed(&outcome).map(|()| Some(outcomes)),
+        }
+    }
+
+    async fn run_under_locks(&self, open: &mut Open, programs: &[Program]) -> Attempted<Vec<Outcome>> {
+        for timeout_ms in LOCK_TIMEOUTS_MS {
+            let (keys, shards) = (keys_of(programs), &*self.dispatcher);
+            self.reserve(open, &Update::default(), &keys)?;
+            if let Some(obstacle) = open.transaction.lock(shards, keys.clone(), timeout_ms).await? {
+                committed(&obstacle)?;
+            }
+            let Evaluated { outcomes, mut update, .. } =
+                self.reader.evaluate(programs, Locks::Held).await.map_err(Failure::Refused)?;
+            update.conditions.clear();
+            self.reserve(open, &update, &keys)?;
+            let outcome = match open.transaction.stage(shards, keys, update.changes).await? {
+                Some(obstacle) => obstacle,
+                None => open.transaction.commit(shards).await?,
+            };
+            if outcome != blocked(Obstacle::Aborted) {
+                return committed(&outcome).map(|()| outcomes);
+            }
+        }
+        Err(Failure::Refused(timed_out()))
+    }
+}

@@ -1,0 +1,111 @@
+//! Chooses how a Redis program runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1::Program;
+use thermocline_shard::operation::{Kind, Operation, Outcome};
+use thermocline_shard::transaction::{Failure, Shards};
+use tokio::time::Instant;
+
+use super::Coordinator;
+use super::view::Evaluated;
+use crate::environment::Feature;
+use crate::{Call, Context, ErrorKind, Result};
+
+/// Shard by shard, a pipeline takes one more commit for each change of shard. From this many changes on, a transaction is cheaper.
+const MIN_CHANGES_IF_BLIND: usize = 3;
+/// The same for a pipeline that reads, whose transaction can meet a conflict.
+const MIN_CHANGES: usize = 9;
+/// A peer that fails later than this has already waited for a failover.
+const EARLY_FAILURE: Duration = Duration::from_secs(10);
+
+/// What the commands of a program need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// They take effect at one moment.
+    Atomic,
+    /// They take effect in order. The program is declined if it is better run shard by shard.
+    Pipelined,
+}
+
+impl Coordinator {
+    /// Serves a call, also if it is a program whose keys span shards. `None`, without effect, if it is declined.
+    pub(crate) async fn run(self: &Arc<Self>, call: &Call, isolation: Isolation) -> Result<Option<Outcome>> {
+        let (Call::Query(program) | Call::Operation(Operation { kind: Some(Kind::Program(program)), .. })) = call
+        else {
+            return Ok(Some(self.dispatcher.call(call).await?));
+        };
+        if !self.seem_to_span_shards(&program.keys) {
+            match self.dispatcher.call(call).await {
+                Err(Failure::SpansShards(_)) => {}
+                result => return Ok(Some(result?)),
+            }
+        }
+        if matches!(call, Call::Query(_)) {
+            Box::pin(self.read_across(program, isolation)).await
+        } else {
+            Box::pin(self.write_across(program, isolation)).await
+        }
+    }
+
+    fn seem_to_span_shards(&self, keys: &[Bytes]) -> bool {
+        let end = keys.iter().min().filter(|_| keys.len() > 1).and_then(|first| self.dispatcher.shard_end(first));
+        end.is_some_and(|end| keys.iter().any(|key| *key >= end))
+    }
+
+    fn change_shards(&self, keys: &[Bytes], times: usize) -> bool {
+        let mut ends = keys.iter().map(|key| self.dispatcher.shard_end(key));
+        let mut previous = ends.next().flatten();
+        ends.filter(|end| std::mem::replace(&mut previous, end.clone()) != *end).take(times).count() == times
+    }
+
+    async fn read_across(self: &Arc<Self>, program: &Program, isolation: Isolation) -> Result<Option<Outcome>> {
+        if let Some(outcome) = self.reader.query(program).await? {
+            return Ok(Some(outcome));
+        }
+        self.count_conflict();
+        match isolation {
+            Isolation::Atomic => Box::pin(self.run_at_anchor(program)).await.map(Some),
+            Isolation::Pipelined => Ok(None),
+        }
+    }
+
+    async fn write_across(self: &Arc<Self>, program: &Program, isolation: Isolation) -> Result<Option<Outcome>> {
+        let is_pipelined = isolation == Isolation::Pipelined;
+        if is_pipelined && !self.change_shards(&program.keys, MIN_CHANGES_IF_BLIND) {
+            return Ok(None);
+        }
+        self.dispatcher.await_feature(Feature::Operations).await?;
+        self.reader.require_time(program).await?;
+        match self.reader.evaluate_blind(program) {
+            Some(Evaluated { mut outcomes, update, .. }) => {
+                if !update.changes.is_empty() {
+                    self.write_blind(update.changes).await?;
+                }
+                Ok(outcomes.pop())
+            }
+            None if !is_pipelined => self.run_at_anchor(program).await.map(Some),
+            None if self.change_shards(&program.keys, MIN_CHANGES) => self.try_once(program.clone()).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Queues a program at the leader of its smallest key, where it meets those of the other nodes. Any node would be correct.
+    async fn run_at_anchor(self: &Arc<Self>, program: &Program) -> Result<Outcome> {
+        let router = self.dispatcher.router();
+        let leader = program.keys.iter().min().and_then(|anchor| router.leader_of(anchor));
+        if let Some(peer) = leader.filter(|leader| *leader != router.topology().me() && self.has_request_core())
+            && let Ok(_permit) = self.forwarded.try_acquire()
+        {
+            let sent = Instant::now();
+            match router.try_write(&Context::default(), peer, &Call::Coordinate(program.clone())).await {
+                Err(error) if error.kind() == ErrorKind::Unreachable => {}
+                Err(error) if error.had_no_effect() && sent.elapsed() < EARLY_FAILURE => {}
+                result => return result,
+            }
+        }
+        self.enqueue(program.clone()).await
+    }
+}

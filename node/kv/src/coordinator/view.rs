@@ -1,0 +1,247 @@
+//! Evaluates programs one after the other, on heads that were read beforehand. It does no I/O of its own.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1::{Program, RecordList};
+use thermocline_proto::v1::condition::Expected;
+use thermocline_proto::v1::{self, DetailedRecord};
+use thermocline_shard::operation::{Change, Outcome, Update};
+use thermocline_shard::program::{change_of, entry_of};
+use thermocline_structures::{DeadlineRules, Entry, Records, head_of, only_deletes};
+
+use crate::visibility::is_stub;
+
+/// Once replies and changes have this size, further programs are left to the next transaction.
+const OUTPUT_BYTES: usize = 1 << 20;
+/// The same limit for work, in the steps of [`thermocline_structures::Effects`].
+const STEPS: usize = 100_000;
+/// No client can have watched this version.
+const UNCOMMITTED_VERSION: u64 = u64::MAX;
+
+/// The records of the keys that programs name, and the time at which they run.
+#[derive(Clone, Default)]
+pub(super) struct Heads {
+    /// Sorted and distinct.
+    pub(super) keys: Vec<Bytes>,
+    /// One for each key.
+    pub(super) records: Vec<Option<DetailedRecord>>,
+    /// The shard boundaries that may lie between a head and its elements.
+    pub(super) boundaries: Vec<Bytes>,
+    pub(super) now_ms: u64,
+    pub(super) deadline_rules: Option<DeadlineRules>,
+}
+
+pub(super) struct Evaluated {
+    /// For the first programs, at least one: the reply, or the stubs that must be recalled first.
+    pub(super) outcomes: Vec<Outcome>,
+    /// Their changes, on the condition that the heads which they used are unchanged.
+    pub(super) update: Update,
+    pub(super) has_read_elements: bool,
+}
+
+/// The records that are not among the heads.
+pub(super) trait Elements {
+    type Error;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Self::Error>;
+
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<DetailedRecord>, Self::Error>;
+}
+
+/// Fails every read.
+pub(super) struct NoElements;
+
+impl Elements for NoElements {
+    type Error = ();
+
+    fn get(&mut self, _: &[u8]) -> Result<Option<DetailedRecord>, ()> {
+        Err(())
+    }
+
+    fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<DetailedRecord>, ()> {
+        Err(())
+    }
+}
+
+/// The condition that a record is unchanged.
+pub(super) fn unchanged(record: Option<&DetailedRecord>) -> Expected {
+    record.map_or(Expected::Absent(true), |record| Expected::VersionEquals(record.version))
+}
+
+impl Heads {
+    pub(super) fn bytes(&self) -> usize {
+        self.records.iter().flatten().map(|record| record.value.len()).sum()
+    }
+
+    /// Each program sees the changes of those before it.
+    pub(super) fn evaluate<E: Elements>(&self, programs: &[Program], elements: E) -> Result<Evaluated, E::Error> {
+        let used = vec![false; self.keys.len()];
+        let mut view = View { heads: self, elements, used, changes: BTreeMap::new(), has_read_elements: false };
+        let (mut outcomes, mut bytes, mut steps, mut frees_space) = (Vec::new(), 0, 0, true);
+        for program in programs {
+            if bytes > OUTPUT_BYTES || steps > STEPS {
+                break;
+            }
+            let rewritten = self.deadline_rules.as_ref().map(|rules| rules.apply(program.code.clone()));
+            let effects = match thermocline_structures::run(
+                rewritten.as_ref().unwrap_or(&program.code),
+                self.now_ms,
+                &mut view,
+            ) {
+                Ok(effects) => effects,
+                Err(Interruption::Elements(error)) => return Err(error),
+                Err(Interruption::Stub) => {
+                    outcomes.push(self.stubs_among(&program.keys));
+                    continue;
+                }
+            };
+            frees_space = frees_space && (effects.changes.is_empty() || only_deletes(&program.code));
+            (bytes, steps) = (bytes + effects.reply.len(), steps + effects.steps);
+            outcomes.push(Outcome::Reply(effects.reply));
+            for (key, entry) in effects.changes {
+                bytes += key.len() + entry.as_ref().map_or(0, |entry| entry.value.len());
+                view.changes.insert(key, entry.map(|entry| Entry { version: UNCOMMITTED_VERSION, ..entry }));
+            }
+        }
+        let used =
+            self.keys.iter().zip(&self.records).zip(view.used).filter_map(|(head, is_used)| is_used.then_some(head));
+        let conditions =
+            used.map(|(key, record)| v1::Condition { key: key.clone(), expected: Some(unchanged(record.as_ref())) });
+        let changes = view.changes.into_iter().map(|change| Change { frees_space, ..change_of(change) });
+        let update = Update { conditions: conditions.collect(), changes: changes.collect() };
+        Ok(Evaluated { outcomes, update, has_read_elements: view.has_read_elements })
+    }
+
+    fn position(&self, key: &[u8]) -> Option<usize> {
+        self.keys.binary_search_by(|other| other.as_ref().cmp(key)).ok()
+    }
+
+    fn stubs_among(&self, keys: &[Bytes]) -> Outcome {
+        let stubs =
+            keys.iter().filter_map(|key| self.records[self.position(key)?].as_ref()).filter(|record| is_stub(record));
+        let records =
+            stubs.map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version });
+        Outcome::Archived(RecordList { records: records.collect() })
+    }
+}
+
+enum Interruption<E> {
+    Stub,
+    Elements(E),
+}
+
+struct View<'a, E> {
+    heads: &'a Heads,
+    elements: E,
+    /// For each head. One that is only overwritten cannot conflict.
+    used: Vec<bool>,
+    changes: BTreeMap<Bytes, Option<Entry>>,
+    has_read_elements: bool,
+}
+
+impl<E: Elements> View<'_, E> {
+    fn read(&mut self, key: &[u8], needs_value: bool) -> Result<Option<Entry>, Interruption<E::Error>> {
+        if let Some(change) = self.changes.get(key) {
+            return Ok(change.clone());
+        }
+        let Some(position) = self.heads.position(key) else {
+            self.has_read_elements = true;
+            return Ok(self.elements.get(key).map_err(Interruption::Elements)?.map(entry_of));
+        };
+        self.used[position] = true;
+        match &self.heads.records[position] {
+            Some(record) if needs_value && is_stub(record) => Err(Interruption::Stub),
+            record => Ok(record.clone().map(entry_of)),
+        }
+    }
+}
+
+impl<E: Elements> Records for View<'_, E> {
+    type Error = Interruption<E::Error>;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error> {
+        self.read(key, true)
+    }
+
+    fn metadata(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error> {
+        self.read(key, false)
+    }
+
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Entry)>, Self::Error> {
+        if start >= end {
+            return Ok(Vec::new());
+        }
+        self.has_read_elements = true;
+        let changed = self.changes.range::<[u8], _>((Bound::Included(start), Bound::Excluded(end)));
+        // Each change may hide one stored record.
+        let stored = self.elements.scan(start, end, reverse, limit.saturating_add(changed.clone().count()));
+        let stored = stored
+            .map_err(Interruption::Elements)?
+            .into_iter()
+            .filter(|record| !self.changes.contains_key(&record.key));
+        let mut records: Vec<_> = stored.map(|record| (record.key.clone(), entry_of(record))).collect();
+        records.extend(changed.filter_map(|(key, entry)| Some((key.clone(), entry.clone()?))));
+        records.sort_by(|(left, _), (right, _)| if reverse { right.cmp(left) } else { left.cmp(right) });
+        records.truncate(limit);
+        Ok(records)
+    }
+
+    /// An element must be in the shard of its head.
+    fn owns(&self, key: &[u8]) -> bool {
+        let separates =
+            |boundary: &Bytes| head_of(key).is_some_and(|head| head < &boundary[..] && &boundary[..] <= key);
+        !self.heads.boundaries.iter().any(separates)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thermocline_structures::Protocol;
+
+    use super::*;
+
+    fn program(command: &'static str, watched: Option<u64>) -> Program {
+        let mut program = thermocline_structures::Program::new(Protocol::Resp2, 1);
+        program.push(&command.split(' ').map(Bytes::from).collect::<Vec<_>>());
+        if watched.is_some() {
+            program.watch("a".into(), watched);
+        }
+        let (keys, code) = program.into_parts();
+        Program { keys, code }
+    }
+
+    #[test]
+    fn the_programs_of_a_group_run_as_if_one_after_the_other() {
+        let a = DetailedRecord { key: "a".into(), value: "1".into(), version: 7, ..DetailedRecord::default() };
+        let stub = DetailedRecord { key: "s".into(), r#type: v1::RecordType::Archived.into(), ..a.clone() };
+        let keys = ["a", "s", "z"].map(Bytes::from).to_vec();
+        let heads = Heads { keys, records: vec![Some(a), Some(stub), None], ..Heads::default() };
+        let programs =
+            [("INCR a", Some(7)), ("INCR a", Some(7)), ("RENAME s a", None), ("INCR a", None), ("SET z 1", None)];
+        let evaluated =
+            heads.evaluate(&programs.map(|(command, watched)| program(command, watched)), NoElements).unwrap();
+
+        let reply = |text: &'static str| Outcome::Reply(text.into());
+        let recall = Outcome::Archived(RecordList {
+            records: vec![v1::Record { key: "s".into(), value: Bytes::new(), version: 7 }],
+        });
+        assert_eq!(evaluated.outcomes, [reply(":2\r\n"), reply(""), recall, reply(":3\r\n"), reply("+OK\r\n")]);
+        let Update { conditions, changes } = evaluated.update;
+        assert_eq!(conditions.into_iter().map(|condition| condition.key).collect::<Vec<_>>(), ["a", "s"]);
+        assert_eq!(changes.into_iter().filter_map(|change| change.value).collect::<Vec<_>>(), ["3", "1"]);
+    }
+}
