@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use thermocline_engine::Engine;
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::clock::Time;
+use thermocline_shard::evaluation::RecordReader;
 use thermocline_shard::host::Resident;
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::{NodeId, ShardId};
@@ -75,6 +76,9 @@ pub trait Node: Send + Sync {
 
     /// Fails unless the cluster has enabled a feature.
     fn require(&self, feature: Feature) -> Result<()>;
+
+    /// Has this node's leaders evaluate their writes through `reader` from now on.
+    fn evaluate_with(&self, reader: Arc<dyn RecordReader>);
 
     /// The trusted time.
     fn time(&self) -> Time;

@@ -135,27 +135,6 @@ pub enum DecodeError {
 }
 
 impl Write {
-    /// The same write as an update of plain values without expiry. `None` for any other operation. Internal to Thermocline's crates.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_plain(operation: &wire::Operation) -> Option<Self> {
-        let Some(wire::operation::Kind::Update(update)) = &operation.kind else { return None };
-        let mutation = |change: &wire::Change| {
-            let (key, is_plain) =
-                (change.key.clone(), change.expiry.is_none() && change.r#type() == v1::RecordType::Plain);
-            is_plain.then(|| match change.value.clone() {
-                Some(value) => Mutation::Put { key, value },
-                None => Mutation::Delete { key },
-            })
-        };
-        Some(Self {
-            request: crate::operation::request_of(operation),
-            epoch: Epoch(operation.epoch),
-            conditions: update.conditions.iter().cloned().map(known_condition).collect::<Result<_, _>>().ok()?,
-            mutations: update.changes.iter().map(mutation).collect::<Option<_>>()?,
-        })
-    }
-
     /// The bytes of its keys and values, those of its conditions included.
     pub(crate) fn bytes(&self) -> usize {
         let written = self.mutations.iter().map(|one| one.key().len() + one.value().map_or(0, Bytes::len));
@@ -288,7 +267,7 @@ pub(crate) fn condition(condition: &Condition) -> v1::Condition {
     v1::Condition { key: condition.key().clone(), expected: Some(expected) }
 }
 
-fn known_condition(condition: v1::Condition) -> Result<Condition, DecodeError> {
+pub(crate) fn known_condition(condition: v1::Condition) -> Result<Condition, DecodeError> {
     use v1::condition::Expected;
     match condition.expected {
         Some(Expected::Absent(true)) => Ok(Condition::Absent(condition.key)),

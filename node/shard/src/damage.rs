@@ -1,5 +1,6 @@
 //! What a replica knows about its own unreadable data. Internal to the node.
 //!
+//! A leader that cannot read a record refuses the write before it is proposed. Only loads and unevaluated entries read in apply.
 //! An entry whose apply cannot read a record must not be decided without it: another replica would decide it differently. The state
 //! machine therefore *halts* before that entry. The replica keeps voting and storing entries, and serves nothing until it installs a
 //! snapshot or is reopened. Only a shard's only data replica, which cannot diverge from another, refuses the write and goes on.
@@ -9,10 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use thermocline_proto::v1;
 
 use crate::machine::Answer;
-use crate::operation::{Obstacle, Outcome, blocked};
+use crate::operation::{Outcome, outcome_of};
 
 /// A follower keeps the outcomes of this many entries. A leader that halts has fewer in flight, and requests them at once.
 const KEPT_ENTRIES: usize = 32;
@@ -165,24 +165,6 @@ impl RecentOutcomes {
             EntryOutcomes::Writes(answers) => answers.iter().map(outcome_of).collect(),
             EntryOutcomes::Operations(outcomes) => outcomes.clone(),
         })
-    }
-}
-
-/// The inverse of [`answer_of`](crate::operation::answer_of).
-/// The outcome that corresponds to the answer to a plain write.
-pub fn outcome_of(answer: &Answer) -> Outcome {
-    match *answer {
-        Answer::Written { version } => Outcome::Done(version),
-        Answer::ConditionFailed { index, actual } => Outcome::ConditionFailed(v1::ConditionFailed {
-            index: u32::try_from(index).unwrap_or(u32::MAX),
-            actual_version: actual.unwrap_or(0),
-        }),
-        Answer::WrongEpoch { now } => Outcome::WrongEpoch(now.0),
-        Answer::OutOfRange => blocked(Obstacle::OutOfRange),
-        Answer::Frozen => blocked(Obstacle::Frozen),
-        Answer::Expired => blocked(Obstacle::SessionExpired),
-        Answer::TooManyClients => blocked(Obstacle::TooManyClients),
-        Answer::VersionsExhausted => blocked(Obstacle::VersionsExhausted),
     }
 }
 

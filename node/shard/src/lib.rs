@@ -6,7 +6,7 @@
 //! knows of consensus, `host` knows it by the traits of `replica`, and nothing here knows of the network: messages go through traits.
 //!
 //! `operation`, `ledger`, `program` and `transaction` add expiry, Redis commands and batches across shards. `feed` records the changes.
-//! `fitness` says which replicas should not lead.
+//! `evaluation` turns operations that read into effects. `fitness` says which replicas should not lead.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
@@ -15,6 +15,8 @@ pub mod clock;
 pub mod command;
 #[doc(hidden)]
 pub mod damage;
+#[doc(hidden)]
+pub mod evaluation;
 pub mod feed;
 pub mod fitness;
 pub mod host;

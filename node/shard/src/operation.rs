@@ -1,38 +1,58 @@
-//! The log command of operations (`thermocline/replica/v1/operations.proto`), and pure functions over its messages.
+//! The log commands of operations and effects (`thermocline/replica/v1/operations.proto`), and pure functions over its messages.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use thermocline_engine::{KeyRange, RecordType};
+use thermocline_engine::{KeyRange, Mutation, RecordType};
 use thermocline_proto::replica::v1 as wire;
 pub use thermocline_proto::replica::v1::operation::Kind;
 pub use thermocline_proto::replica::v1::outcome::Kind as Outcome;
 pub use thermocline_proto::replica::v1::{Change, Obstacle, Operation, Update};
-use thermocline_proto::v1;
+use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
 
-use crate::command::{DecodeError, Write, condition};
+use crate::command::{DecodeError, Write, condition, known_condition};
+use crate::job::Jobs;
 use crate::machine::Answer;
 use crate::session::{ClientId, RequestId};
-use crate::{Epoch, MAX_WRITES_PER_ENTRY};
+use crate::{Epoch, MAX_WRITES_PER_ENTRY, ShardDescriptor};
 
-/// Whether an encoded command is a list of operations.
-pub(crate) fn is_command(bytes: &[u8]) -> bool {
-    /// Field 11, with a length.
-    const TAG: u8 = 11 << 3 | 2;
-    bytes.first() == Some(&TAG)
+/// Fields 11 and 12, with a length.
+const OPERATIONS_TAG: u8 = 11 << 3 | 2;
+const EFFECTS_TAG: u8 = 12 << 3 | 2;
+
+/// Whether an encoded command is a list of operations or effects.
+pub(crate) const fn is_command(bytes: &[u8]) -> bool {
+    matches!(bytes, [OPERATIONS_TAG | EFFECTS_TAG, ..])
 }
 
 pub(crate) fn encode(operations: wire::Operations) -> Bytes {
     wire::OperationsCommand { operations: Some(operations) }.encode_to_vec().into()
 }
 
-pub(crate) fn decode(bytes: Bytes) -> Result<wire::Operations, DecodeError> {
-    let entry = wire::OperationsCommand::decode(bytes)?.operations.unwrap_or_default();
-    if entry.operations.len() > MAX_WRITES_PER_ENTRY {
+pub(crate) fn encode_effects(effects: wire::Effects) -> Bytes {
+    wire::EffectsCommand { effects: Some(effects) }.encode_to_vec().into()
+}
+
+/// An operation as it is. If it reads, apply evaluates it.
+pub(crate) fn unevaluated(operation: Operation) -> wire::Effect {
+    wire::Effect { operation: Some(operation), ..wire::Effect::default() }
+}
+
+/// Decodes both commands.
+pub(crate) fn decode(bytes: Bytes) -> Result<wire::Effects, DecodeError> {
+    let entry = if bytes.first() == Some(&EFFECTS_TAG) {
+        wire::EffectsCommand::decode(bytes)?.effects.unwrap_or_default()
+    } else {
+        let wire::Operations { at_millis, wall_ms, operations } =
+            wire::OperationsCommand::decode(bytes)?.operations.unwrap_or_default();
+        // Operations always start the shard's clock.
+        wire::Effects { at_millis, wall_ms: wall_ms.max(1), effects: operations.into_iter().map(unevaluated).collect() }
+    };
+    if entry.effects.len() > MAX_WRITES_PER_ENTRY {
         return Err(DecodeError::Content("more operations than one entry allows"));
     }
-    if entry.operations.iter().any(|operation| operation.kind.is_none()) {
+    if entry.effects.iter().any(|effect| effect.operation.as_ref().is_none_or(|operation| operation.kind.is_none())) {
         return Err(DecodeError::Content("an operation that this version does not support"));
     }
     Ok(entry)
@@ -65,6 +85,64 @@ impl From<Write> for Operation {
         };
         Self { epoch: write.epoch.0, ..new(Kind::Update(update), write.request) }
     }
+}
+
+/// A change that the engine refuses would stop every replica.
+pub(crate) fn are_storable(changes: &[Change], range: &KeyRange) -> bool {
+    changes.iter().all(|change| {
+        (1..=MAX_KEY_BYTES).contains(&change.key.len())
+            && range.contains(&change.key)
+            && change.value.as_ref().is_none_or(|value| value.len() <= MAX_VALUE_BYTES)
+    })
+}
+
+/// Whether a valid [`Write`] can express an operation.
+pub(crate) fn is_plain_write(kind: &Kind) -> bool {
+    let Kind::Update(Update { conditions, changes }) = kind else { return false };
+    let is_plain = |change: &Change| {
+        change.expiry.unwrap_or_default() == v1::Expiry::default() && change.r#type() == v1::RecordType::Plain
+    };
+    changes.iter().all(is_plain)
+        && are_storable(changes, &KeyRange::all())
+        && conditions.iter().all(|condition| known_condition(condition.clone()).is_ok())
+}
+
+/// Converts an operation that [`is_plain_write`].
+pub(crate) fn write_of(operation: Operation) -> Option<Write> {
+    let (request, epoch) = (request_of(&operation), Epoch(operation.epoch));
+    let Some(Kind::Update(Update { conditions, changes })) = operation.kind else { return None };
+    let mutation = |Change { key, value, .. }| match value {
+        Some(value) => Mutation::Put { key, value },
+        None => Mutation::Delete { key },
+    };
+    let conditions = conditions.into_iter().map(known_condition).collect::<Result<_, _>>().ok()?;
+    Some(Write { request, epoch, conditions, mutations: changes.into_iter().map(mutation).collect() })
+}
+
+/// Whether a repeated request gets its first outcome from the session. A commit consults the session itself.
+pub(crate) const fn has_session(kind: &Kind) -> bool {
+    matches!(kind, Kind::Update(_) | Kind::SetExpiry(_) | Kind::Prepare(_) | Kind::Reject(_))
+}
+
+/// The range of the shard if it accepts the operation, or else the refusal.
+#[allow(clippy::result_large_err, reason = "callers return the outcome unboxed")]
+pub(crate) fn range_for<'a>(
+    operation: &Operation,
+    descriptor: Option<&'a ShardDescriptor>,
+    jobs: &Jobs,
+) -> Result<&'a KeyRange, Outcome> {
+    let epoch = descriptor.map_or(0, |descriptor| descriptor.epoch.0);
+    let range = &descriptor.filter(|_| epoch == operation.epoch).ok_or(Outcome::WrongEpoch(epoch))?.range;
+    let is_within = match &operation.kind {
+        _ if jobs.frozen().is_some() => return Err(blocked(Obstacle::Frozen)),
+        None => return Err(blocked(Obstacle::Invalid)),
+        Some(Kind::Update(update)) => keys_of(update).all(|key| range.contains(key)),
+        Some(Kind::Program(wire::Program { keys, .. })) => {
+            !keys.is_empty() && keys.iter().all(|key| range.contains(key))
+        }
+        Some(kind) => extent(kind).is_some_and(|keys| range.covers(&keys)),
+    };
+    if is_within { Ok(range) } else { Err(blocked(Obstacle::OutOfRange)) }
 }
 
 /// The keys of an update's conditions and changes.
@@ -153,6 +231,28 @@ pub fn answer_of(outcome: &Outcome) -> Answer {
         // No write has these outcomes.
         Outcome::Reply(_) | Outcome::Prepared(_) | Outcome::Archived(_) | Outcome::Page(_) => Answer::Expired,
     }
+}
+
+/// The inverse of [`answer_of`].
+pub(crate) fn outcome_of(answer: &Answer) -> Outcome {
+    match *answer {
+        Answer::Written { version } => Outcome::Done(version),
+        Answer::ConditionFailed { index, actual } => Outcome::ConditionFailed(v1::ConditionFailed {
+            index: u32::try_from(index).unwrap_or(u32::MAX),
+            actual_version: actual.unwrap_or(0),
+        }),
+        Answer::WrongEpoch { now } => Outcome::WrongEpoch(now.0),
+        Answer::OutOfRange => blocked(Obstacle::OutOfRange),
+        Answer::Frozen => blocked(Obstacle::Frozen),
+        Answer::Expired => blocked(Obstacle::SessionExpired),
+        Answer::TooManyClients => blocked(Obstacle::TooManyClients),
+        Answer::VersionsExhausted => blocked(Obstacle::VersionsExhausted),
+    }
+}
+
+/// The deadline of a record that is written at `now_ms`. 0: it has none.
+pub(crate) const fn expires_at(expiry: v1::Expiry, now_ms: u64) -> u64 {
+    if expiry.ttl_ms == 0 { expiry.at_ms } else { now_ms.saturating_add(expiry.ttl_ms) }
 }
 
 /// Whether a record with this expiry is gone at `now_ms`.

@@ -1,4 +1,4 @@
-//! Runs a Redis program on a shard's records: at apply, or read-only on a snapshot.
+//! Runs a Redis program on a shard's records: to evaluate a write, or to answer a query.
 
 use bytes::Bytes;
 use thermocline_engine::{EngineError, KeyRange, ScanOptions, Snapshot};

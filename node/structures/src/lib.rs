@@ -1,7 +1,8 @@
 //! Redis data structures on ordered records.
 //!
-//! The Redis front end builds a [`Program`] from commands. Every replica [`run`]s it against its [`Records`] and applies
-//! the resulting [`Effects`]. This crate therefore has no I/O, clock or entropy, and must not panic on any input.
+//! The Redis front end builds a [`Program`] from commands. A shard's leader [`run`]s it against its [`Records`] and replicates
+//! the resulting [`Effects`]. In a mixed cluster every replica runs it, so this crate has no I/O, clock or entropy, and must not
+//! panic on any input.
 //!
 //! A string is a plain record. A collection has a *head* under its key, which every write to it rewrites. A small
 //! collection is stored in its head; a large one has *element records* directly after it. Deleting a collection deletes

@@ -21,7 +21,7 @@ use crate::message::Answer;
 use crate::network::{Body, Broken, Network, Packet};
 use crate::observer::Observer;
 use crate::service::{Service, SimulatedHost};
-use crate::store::Store;
+use crate::store::{SlowReader, Store};
 use crate::wire::{Leaders, Wire};
 
 /// The simulated time when a run begins, in milliseconds since 1970: late enough that a clock may be off by years.
@@ -129,9 +129,14 @@ impl Node {
         let (observer, flaw) = (Arc::clone(&self.observer), self.flaw);
         let leaders = Leaders::new(wire.clone(), self.all.clone());
         let shards = self.resolves.then(|| Dispatcher::new(self.id, self.all.clone(), Arc::clone(&self.network)));
+        // Some processes propose unevaluated entries, as during an upgrade.
+        let evaluates = !(self.id.0 + u64::from(self.boots)).is_multiple_of(4);
         runtime.spawn(async move {
             match Host::open(place, wire.clone()).await {
                 Ok(host) => {
+                    if evaluates {
+                        host.evaluate_with(Arc::new(SlowReader(Arc::clone(host.store()))));
+                    }
                     host.drive(Arc::new(wire), Arc::new(SendRates::default()));
                     tokio::spawn(sweep(Arc::clone(&host), leaders));
                     *opened.lock() = Some(Arc::new(Service { host: Arc::clone(&host), observer, flaw }));

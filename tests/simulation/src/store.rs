@@ -1,7 +1,9 @@
 //! A node's data and records on a simulated device: what was applied survives the process; a power loss takes it back to what
 //! was synced, or to any moment since. The device can also be full or fail.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
@@ -10,6 +12,7 @@ use thermocline_engine::{
 };
 use thermocline_proto::v1::DetailedRecord;
 use thermocline_shard::NodeId;
+use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader, Stored};
 use thermocline_shard::machine::{Exported, ExportedData, HashDone, MemoryStore, RangeOf, ShardStore, StoredRecord};
 
 use crate::flaw::Flaw;
@@ -114,6 +117,19 @@ impl Store {
     /// Never, in memory.
     pub fn look(&self, key: &[u8]) -> Result<Option<StoredRecord>, EngineError> {
         self.held.lock().now.get(key)
+    }
+}
+
+/// Reads for the leaders of a node. The result comes a moment later, as from a device, so that other events fall in between.
+pub struct SlowReader(pub Arc<Store>);
+
+impl RecordReader for SlowReader {
+    fn read(&self, group: Arc<Group>) -> Pin<Box<dyn Future<Output = Result<Attempt, ReadFailure>> + Send + '_>> {
+        Box::pin(async move {
+            let attempt = group.evaluate(&Stored(&*self.0))?;
+            tokio::time::sleep(Duration::from_millis(2)).await;
+            Ok(attempt)
+        })
     }
 }
 

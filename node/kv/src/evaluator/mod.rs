@@ -1,88 +1,57 @@
-//! Has a leader's write applied.
+//! Hands a leader's write to its shard's proposer, which latches its keys and evaluates it through the [`Reader`].
+//!
+//! Until the cluster enables [`Feature::RequestCore`], writes are proposed unevaluated, after `screening`.
 
-use std::sync::Arc;
+mod screening;
 
-use bytes::Bytes;
-use thermocline_engine::{Engine, EngineError, KeyRange, RecordType};
-use thermocline_proto::replica::v1 as wire;
-use thermocline_proto::v1;
-use thermocline_shard::command::Write;
-use thermocline_shard::host::{Resident, WriteError};
-use thermocline_shard::operation::{Kind, Operation, Outcome, Update};
-use thermocline_shard::program;
-use thermocline_structures::{elements_end, elements_start};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use thermocline_engine::Engine;
+use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader};
+use thermocline_shard::host::{Resident, SubmitError, WriteError};
+use thermocline_shard::operation::{Operation, Outcome};
 use tokio::time::Instant;
 
-use crate::{KvError, Reader};
+use crate::environment::{Feature, Node};
+use crate::reader::ReadPlan;
+use crate::{ErrorKind, KvError, Reader};
+
+/// A group gives up its latches once it has waited this long for a device.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a write has no outcome.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EvaluationError {
-    /// Nothing was proposed.
+    /// Nothing was written.
     #[error("cannot read the records that the write depends on")]
     Read(#[from] KvError),
     #[error("cannot replicate the write")]
     Propose(#[from] WriteError),
 }
 
-/// What the apply of a write reads.
-enum Reads {
-    Keys(Vec<Bytes>),
-    Program(wire::Program),
-}
-
-impl Reads {
-    fn of(kind: &Kind) -> Self {
-        let conditions =
-            |update: &Update| update.conditions.iter().map(|one: &v1::Condition| one.key.clone()).collect();
-        Self::Keys(match kind {
-            Kind::Program(program) => return Self::Program(program.clone()),
-            Kind::Update(update) => conditions(update),
-            Kind::Prepare(prepare) => prepare.update.as_ref().map(conditions).unwrap_or_default(),
-            Kind::SetExpiry(set) => vec![set.key.clone()],
-            Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) => {
-                list.records.iter().map(|record| record.key.clone()).collect()
-            }
-            Kind::DeleteRange(_)
-            | Kind::Tick(_)
-            | Kind::Commit(_)
-            | Kind::Abort(_)
-            | Kind::Reject(_)
-            | Kind::Finish(_)
-            | Kind::Forget(_) => Vec::new(),
-        })
-    }
-
-    fn attempt(&self, engine: &Engine, shard: &KeyRange, now_ms: u64) -> Result<(), EngineError> {
-        let program = match self {
-            Self::Keys(keys) => return keys.iter().try_for_each(|key| engine.peek(key).map(drop)),
-            Self::Program(program) => program,
-        };
-        program::run(program, shard, now_ms, &engine.snapshot()?)?;
-        // Which elements it reads depends on the entries before it, so a collection that has lost some takes no writes.
-        for lost in engine.lost_ranges() {
-            for key in &program.keys {
-                let elements = KeyRange::new(elements_start(key), elements_end(key));
-                if elements.is_some_and(|elements| elements.overlaps(&lost.range))
-                    && engine
-                        .peek(key)?
-                        .is_some_and(|head| head.value.attributes().record_type == RecordType::Collection)
-                {
-                    return Err(lost.error_at(key));
-                }
-            }
+impl From<SubmitError> for EvaluationError {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Write(error) => Self::Propose(error),
+            SubmitError::Read(failure) => Self::Read(match failure.downcast::<KvError>() {
+                Ok(error) => *error,
+                Err(other) => ErrorKind::Unavailable.error(other.to_string()).without_effect(),
+            }),
         }
-        Ok(())
     }
 }
 
 pub(crate) struct Evaluator {
+    node: Arc<dyn Node>,
     reader: Reader,
+    enabled: Once,
 }
 
 impl Evaluator {
-    pub(crate) const fn new(reader: Reader) -> Self {
-        Self { reader }
+    pub(crate) const fn new(node: Arc<dyn Node>, reader: Reader) -> Self {
+        Self { node, reader, enabled: Once::new() }
     }
 
     pub(crate) async fn execute(
@@ -91,31 +60,23 @@ impl Evaluator {
         operation: Operation,
         deadline: Instant,
     ) -> Result<Outcome, EvaluationError> {
-        if let Some(kind) = operation.kind.as_ref().filter(|_| resident.replica().damage().screens_writes()) {
-            Box::pin(self.screen(resident, Reads::of(kind), deadline)).await?;
+        if self.enabled.is_completed() || self.node.require(Feature::RequestCore).is_ok() {
+            self.enabled.call_once(|| self.node.evaluate_with(Arc::new(self.reader.clone())));
+        } else if let Some(kind) = &operation.kind {
+            Box::pin(screening::screen(&self.reader, resident, kind, deadline)).await?;
         }
-        // A plain write needs no feature, and does not start the shard's clock.
-        if resident.ledger().clock_ms() == 0
-            && let Some(write) = Write::of_plain(&operation)
-        {
-            drop(operation);
-            return Ok(thermocline_shard::damage::outcome_of(&resident.write(write).await?));
-        }
-        Ok(resident.execute(operation).await?)
+        Ok(resident.submit(operation).await?)
     }
+}
 
-    /// Refuses a write whose apply would fail to read a record, before it is in the log.
-    async fn screen(&self, resident: &Resident<Engine>, reads: Reads, deadline: Instant) -> Result<(), KvError> {
-        let Some(descriptor) = resident.descriptor() else { return Ok(()) };
-        if matches!(&reads, Reads::Keys(keys) if keys.is_empty()) {
-            return Ok(());
-        }
-        let (engine, now_ms) = (self.reader.engine().clone(), resident.ledger().clock_ms());
-        let attempt = move || reads.attempt(&engine, &descriptor.range, now_ms);
-        match self.reader.pool().run(0, Some(deadline), attempt).await? {
-            Err(error @ EngineError::Corrupt { .. }) => Err(error.into()),
-            // Apply judges everything else.
-            _ => Ok(()),
-        }
+impl RecordReader for Reader {
+    fn read(&self, group: Arc<Group>) -> BoxFuture<'_, Result<Attempt, ReadFailure>> {
+        Box::pin(async move {
+            let keys = group.keys();
+            let plan = ReadPlan { keys: &keys, heats: group.heats(), deadline: None };
+            let read = tokio::time::timeout(READ_TIMEOUT, self.run(plan, move |view| group.evaluate(view))).await;
+            let late = "the records that the write depends on were not read in time; nothing was written";
+            Ok(read.map_err(|_| ErrorKind::Unavailable.error(late).without_effect())??)
+        })
     }
 }

@@ -32,7 +32,7 @@ pub struct Replicas {
 
 impl Replicas {
     pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, reader: Reader) -> Self {
-        Self { evaluator: Evaluator::new(reader.clone()), node, router, reader }
+        Self { evaluator: Evaluator::new(Arc::clone(&node), reader.clone()), node, router, reader }
     }
 
     pub const fn reader(&self) -> &Reader {

@@ -11,6 +11,7 @@ use thermocline_kv::environment::{self, Node, Topology};
 use thermocline_kv::{ErrorKind, KvError, Result};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::clock::Time;
+use thermocline_shard::evaluation::RecordReader;
 use thermocline_shard::fitness::Cause;
 use thermocline_shard::host::Resident;
 use thermocline_shard::{NodeId, ShardId};
@@ -83,6 +84,10 @@ impl Node for LocalNode {
             environment::Feature::RequestCore => Feature::RequestCore,
         };
         self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))
+    }
+
+    fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
+        self.cluster.host.evaluate_with(reader);
     }
 
     fn time(&self) -> Time {

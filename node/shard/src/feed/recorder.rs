@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -79,11 +80,22 @@ impl Recorder {
 
     /// Records all changes from the head up to a position.
     pub(crate) fn append(&mut self, through: u64, changes: Changes) {
-        let Some((run, head)) = self.run.as_mut().filter(|(_, head)| head.position < through) else { return };
+        let frame = self.spool(through, changes);
+        self.publish(through, frame);
+    }
+
+    /// The first half of [`append`](Self::append), which watchers do not see. Returns the frame.
+    pub(crate) fn spool(&self, through: u64, changes: Changes) -> Bytes {
         let frame = changes.finish();
-        if let Some(spool) = &self.journal.spool {
+        if let (Some(spool), Some(head)) = (&self.journal.spool, self.head().filter(|head| head.position < through)) {
             spool.append(&Extent { span: head.span.clone(), after: head.position, through }, &frame);
         }
+        frame
+    }
+
+    /// The second half.
+    pub(crate) fn publish(&mut self, through: u64, frame: Bytes) {
+        let Some((run, head)) = self.run.as_mut().filter(|(_, head)| head.position < through) else { return };
         self.journal.buffer.lock().append(*run, through, frame);
         head.position = through;
         self.tail.recorded.send_replace(Some(head.clone()));

@@ -8,7 +8,6 @@
 
 mod ask;
 mod driver;
-mod entry;
 mod fencing;
 mod log_bounds;
 mod log_keeping;
@@ -40,6 +39,8 @@ pub use ask::{AskError, Asks, SendRate, SendRates};
 pub use fencing::has_replicas;
 pub use log_bounds::{Follower, LogBounds, LogDecision, LogFacts, decide};
 pub use merging::{FrozenShard, MergeRefusal, MergeSide, Merging, MergingError, may_merge};
+#[doc(hidden)]
+pub use proposer::SubmitError;
 pub use proposer::{Proposer, Told, Waiter, WriteError};
 pub use reading::{Consistency, ReadError, Reading};
 pub use resident::Resident;
@@ -47,6 +48,7 @@ pub use steps::{Progress, Step, next_step};
 pub use sweeping::{Index, Indexed};
 
 use crate::command::Command;
+use crate::evaluation::{Evaluator, RecordReader};
 use crate::fitness::Fitness;
 use crate::machine::{RESIDENT, Residence, ShardStore, encode_residence, key};
 use crate::raft::{GroupView, Logs, Member, NewsSender, Pace, ProposeError, ReplicaPlace, StartError, SteadyClock};
@@ -147,6 +149,7 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     /// Bytes that the logs of all replicas may take together.
     log_room: AtomicU64,
     upkeep: Upkeep,
+    evaluator: Arc<OnceLock<Evaluator>>,
 }
 
 /// The replicas that know their range, sorted by its first key. Of two replicas of a shard, it has the one with data.
@@ -169,6 +172,13 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         tokio::spawn(self.upkeep.clone().go_on("jobs", drive));
     }
 
+    /// Has this node's leaders evaluate writes through `reader` and propose effects from now on. Every member of their shards must
+    /// support that command. Only the first call counts.
+    #[doc(hidden)]
+    pub fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
+        self.evaluator.get_or_init(|| Evaluator::new(reader));
+    }
+
     /// Starts all replicas that are on this node. One that does not start is noted and left; the others serve.
     ///
     /// # Errors
@@ -180,8 +190,19 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
         let (by_start, log_room) = (ArcSwap::default(), AtomicU64::new(u64::MAX));
         let (fitness, fenced) = (consensus.fitness(), OnceLock::new());
-        let host =
-            Arc::new(Self { place, consensus, fitness, news, fenced, residents, by_start, changing, log_room, upkeep });
+        let host = Arc::new(Self {
+            place,
+            consensus,
+            fitness,
+            news,
+            fenced,
+            residents,
+            by_start,
+            changing,
+            log_room,
+            upkeep,
+            evaluator: Arc::default(),
+        });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
         host.place.store.sync()?;
@@ -399,7 +420,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let mut residents = self.residents.write();
         match started {
             Ok(started) => {
-                let resident = Resident::new(residence.shard, started, Arc::clone(&self.place.clock));
+                let resident =
+                    Resident::new(residence.shard, started, Arc::clone(&self.place.clock), Arc::clone(&self.evaluator));
                 residents.failed.remove(&replica);
                 residents.by_id.insert(replica, Arc::new(resident));
             }

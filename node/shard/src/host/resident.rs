@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,15 +11,16 @@ use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
 
 use super::WallClock;
-use super::proposer::{Proposer, Waiter, WriteError};
+use super::proposer::{Proposer, SubmitError, Waiter, WriteError};
 use crate::command::{Load, Write};
+use crate::evaluation::Evaluator;
 use crate::ledger::Ledger;
 use crate::machine::{Answer, Applied, ShardStore, clock_reset};
-use crate::operation::{Obstacle, Operation, Outcome, blocked};
+use crate::operation::{Obstacle, Operation, Outcome, blocked, hull, is_plain_write};
 use crate::raft::{GroupView, ProposeError, RaftReplica, ShardView};
 use crate::{Epoch, Replica, ReplicaId, Role, ShardDescriptor, ShardId, offload};
 
-/// A read or an operation waits this long for a transaction's locks. Its caller then retries.
+/// A read waits this long for a transaction's locks. Its caller then retries.
 pub(super) const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A replica on this node; by Raft, where nothing else is said.
@@ -38,11 +39,11 @@ pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
 }
 
 impl<S: ShardStore, R: Replica> Resident<S, R> {
-    pub(super) fn new(shard: ShardId, replica: R, wall: WallClock) -> Self {
+    pub(super) fn new(shard: ShardId, replica: R, wall: WallClock, evaluator: Arc<OnceLock<Evaluator>>) -> Self {
         let replica = Arc::new(replica);
         let rate = watch::Sender::new(None);
         let stores = replica.role() == Role::Data;
-        let proposer = stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall));
+        let proposer = stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall, evaluator));
         Self { shard, ledger: replica.ledger(), replica, proposer, rate, outrun: Mutex::default(), store: PhantomData }
     }
 
@@ -100,16 +101,26 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
     /// # Errors
     /// See [`WriteError`].
     pub async fn execute(&self, operation: Operation) -> Result<Outcome, WriteError> {
-        let Some(proposer) = self.proposer.as_ref().filter(|_| self.replica.leads()) else {
-            return Err(WriteError::NotLeader { replica: self.replica.id(), leader: self.other_leader() });
-        };
-        // Apply checks the locks again. Waiting here only saves entries.
-        if let Some(kind) = &operation.kind
-            && !self.ledger.writable(kind, LOCK_WAIT).await
-        {
-            return Ok(blocked(Obstacle::Locked));
-        }
-        proposer.execute(operation).await
+        self.leading_proposer()?
+            .submit(operation, true)
+            .await
+            .or_else(|error| error.or_retry(blocked(Obstacle::Locked)))
+    }
+
+    /// As [`execute`](Self::execute), but reports a failed read. A plain write needs no support from the members, and does not start
+    /// the shard's clock.
+    ///
+    /// # Errors
+    /// See [`SubmitError`].
+    #[doc(hidden)]
+    pub async fn submit(&self, operation: Operation) -> Result<Outcome, SubmitError> {
+        let starts_clock = !operation.kind.as_ref().is_some_and(is_plain_write);
+        self.leading_proposer()?.submit(operation, starts_clock).await
+    }
+
+    fn leading_proposer(&self) -> Result<&Proposer, WriteError> {
+        let proposer = self.proposer.as_ref().filter(|_| self.replica.leads());
+        proposer.ok_or_else(|| WriteError::NotLeader { replica: self.replica.id(), leader: self.other_leader() })
     }
 
     /// Has no more written than so many bytes a second; `None`: as many as come.
@@ -150,6 +161,7 @@ impl<S: ShardStore> Resident<S> {
     /// # Errors
     /// When another replica leads, or this one has stopped.
     pub async fn load(&self, epoch: Epoch, request: LoadRecordsRequest) -> Result<Applied, ProposeError> {
+        let keys = hull(request.records.iter().map(|record| &record.key));
         let command = offload::blocking(|| Load::encode(epoch, request));
         let (mut rates, began) = (self.rate.subscribe(), tokio::time::Instant::now());
         loop {
@@ -159,7 +171,12 @@ impl<S: ShardStore> Resident<S> {
                 break;
             }
         }
-        self.replica.propose_encoded(command).await
+        let (Some(proposer), Some(keys)) = (&self.proposer, keys) else {
+            return self.replica.propose_encoded(command).await;
+        };
+        let refused = || ProposeError::NotLeader { replica: self.replica.id(), leader: self.other_leader() };
+        let latch = proposer.latch(&keys).await.ok_or_else(refused)?;
+        self.replica.propose_encoded(command).await.inspect(|_| latch.applied())
     }
 
     /// Sets the shard's clock back from `from_ms` to `to_ms`. Every member must support that command, and the caller must have deleted

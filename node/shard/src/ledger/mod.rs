@@ -131,13 +131,13 @@ impl Ledger {
         keys.all(is_free).then_some(state.header.clock_ms)
     }
 
-    /// Waits until no lock blocks an operation. Returns false after `timeout`.
-    pub(crate) async fn writable(&self, kind: &Kind, timeout: Duration) -> bool {
-        let is_free = |state: &LedgerState| !state.blocks(kind);
-        if is_free(&self.published.read().0) {
-            return true;
-        }
-        Box::pin(tokio::time::timeout(timeout, self.wait_until(is_free))).await.is_ok()
+    /// Whether an operation has to wait for another transaction.
+    pub(crate) fn blocks(&self, kind: &Kind) -> bool {
+        self.published.read().0.blocks(kind)
+    }
+
+    pub(crate) fn is_locked(&self, key: &[u8]) -> bool {
+        self.published.read().0.lock_of(key).is_some()
     }
 
     async fn wait_until(&self, holds: impl Fn(&LedgerState) -> bool) {

@@ -155,7 +155,7 @@ pub trait Group {
 enum Decoded {
     Command(Command),
     Load(Load),
-    Operations(wire::Operations),
+    Effects(wire::Effects),
     ClockReset(wire::ClockReset),
 }
 
@@ -163,7 +163,7 @@ impl Decoded {
     fn of(bytes: Bytes) -> Result<Self, DecodeError> {
         match Load::decode(&bytes)? {
             Some(load) => Ok(Self::Load(load)),
-            None if operation::is_command(&bytes) => operation::decode(bytes).map(Self::Operations),
+            None if operation::is_command(&bytes) => operation::decode(bytes).map(Self::Effects),
             None if clock_reset::is_command(&bytes) => clock_reset::decode(bytes).map(Self::ClockReset),
             None => Command::decode(bytes).map(Self::Command),
         }
@@ -304,16 +304,14 @@ impl<S: ShardStore> Machine<S> {
             }
             let (entry, resets_clock) = ((index, step.election), matches!(decoded, Some(Decoded::ClockReset(_))));
             let done = match decoded {
-                Some(Decoded::Command(command)) => {
-                    self.apply_command(entry, command, group, &mut batch, &mut applied)?
-                }
+                Some(Decoded::Command(command)) => self.apply_command(entry, command, group, &mut batch)?,
                 Some(Decoded::Load(load)) => {
                     // Earlier entries decide which of its keys exist.
-                    self.write(std::mem::take(&mut batch), &mut applied)?;
+                    self.write(&mut batch)?;
                     self.load(index, &load, &mut batch)?
                 }
-                Some(Decoded::Operations(operations)) if self.role == Role::Data => {
-                    let outcomes = self.operate(entry, operations, &mut batch, &mut applied)?;
+                Some(Decoded::Effects(effects)) if self.role == Role::Data => {
+                    let outcomes = self.operate(entry, effects, &mut batch)?;
                     if step.election.leader == replica {
                         self.published.keep_outcomes(index, outcomes);
                     } else {
@@ -322,7 +320,7 @@ impl<S: ShardStore> Machine<S> {
                     Applied::Writes(Vec::new())
                 }
                 Some(Decoded::ClockReset(reset)) => self.reset_clock(index, reset),
-                Some(Decoded::Operations(_)) | None => Applied::Nothing,
+                Some(Decoded::Effects(_)) | None => Applied::Nothing,
             };
             self.recording.index = index;
             if !matches!(done, Applied::Writes(_)) {
@@ -332,40 +330,31 @@ impl<S: ShardStore> Machine<S> {
             batch.applied = Some(step.applied);
             // Readers must learn of the new clock before the store has a record that the old one would hide.
             if resets_clock {
-                self.write(std::mem::take(&mut batch), &mut applied)?;
+                self.write(&mut batch)?;
             }
         }
-        self.write(batch, &mut applied)?;
+        self.write(&mut batch)?;
         self.sync_refusals()?;
         Ok(applied)
     }
 
     fn apply_command(
         &mut self,
-        entry @ (index, election): (u64, Election),
+        entry @ (index, _): (u64, Election),
         command: Command,
         group: &impl Group,
         batch: &mut Batch,
-        applied: &mut [Applied],
     ) -> Result<Applied, MachineError> {
         // These read the sessions, the members or the data that earlier entries leave in the store.
         if matches!(command, Command::Split(_) | Command::Freeze(_) | Command::Absorb(_) | Command::Verify(_)) {
-            self.write(std::mem::take(batch), applied)?;
+            self.write(batch)?;
         }
         Ok(match command {
             Command::Writes(_) if self.role == Role::Witness => Applied::Nothing,
-            Command::Writes(writes) if self.ledger.is_active() => {
-                let operations = writes.writes.into_iter().map(Into::into).collect();
-                let operations = wire::Operations { at_millis: writes.at_millis, wall_ms: 0, operations };
-                Applied::Writes(
-                    self.operate(entry, operations, batch, applied)?.iter().map(operation::answer_of).collect(),
-                )
-            }
             Command::Writes(writes) => {
-                let room = writes.writes.len();
-                self.pass_time(election, writes.at_millis, batch);
-                self.plan_writes(applied.len(), index, writes, batch);
-                Applied::Writes(Vec::with_capacity(room))
+                let effects = writes.writes.into_iter().map(|write| operation::unevaluated(write.into())).collect();
+                let effects = wire::Effects { at_millis: writes.at_millis, wall_ms: 0, effects };
+                Applied::Writes(self.operate(entry, effects, batch)?.iter().map(operation::answer_of).collect())
             }
             Command::Split(split) => self.split(index, &split, group.beginning(&split)?, batch)?,
             Command::Freeze(freeze) => self.freeze(index, &freeze, group.places()?, batch),

@@ -1,13 +1,12 @@
 //! Records the state machine's changes in the node's [`Journal`].
 //!
-//! A frame is appended before its batch is stored. A crash between the two repeats the frame, whereas the other order would lose it.
+//! A frame is spooled before its batch is stored. A crash between the two repeats the frame, whereas the other order would lose it.
+//! Watchers get it afterwards, so that a read which follows an event finds the change.
 
 use std::sync::Arc;
 
-use thermocline_engine::{ApplyEntry, Attributes, Mutation, WriteOutcome};
-
-use super::operating::{Cause, Overlay};
 use super::{Machine, MachineError, ShardStore};
+use crate::evaluation::{Cause, Overlay};
 use crate::feed::{Changes, Head, Journal, Recorder, Span};
 use crate::{MAX_WRITES_PER_ENTRY, Role, ShardDescriptor};
 
@@ -95,16 +94,7 @@ fn position_after(descriptor: &ShardDescriptor, index: u64, version_offset: u64)
 }
 
 /// Adds the changes that clients see of a batch.
-pub(super) fn add_changes(changes: &mut Changes, entries: &[ApplyEntry], outcomes: &[WriteOutcome], overlay: &Overlay) {
-    for (entry, _) in entries.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, WriteOutcome::Written(_))) {
-        for mutation in &entry.mutations {
-            let value = match mutation {
-                Mutation::Put { value, .. } => Some(value.as_ref()),
-                Mutation::Delete { .. } => None,
-            };
-            changes.write(entry.version, mutation.key(), value, Attributes::NONE);
-        }
-    }
+pub(super) fn add_changes(changes: &mut Changes, overlay: &Overlay) {
     for (change, _) in overlay.changes.iter().zip(&overlay.causes).filter(|(_, cause)| **cause == Cause::Change) {
         changes.write(change.version, &change.key, change.value.as_deref(), change.attributes);
     }

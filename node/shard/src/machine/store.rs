@@ -99,7 +99,14 @@ pub trait ShardStore: Send + Sync + 'static {
     /// # Errors
     /// When storage fails or refuses; nothing was written then.
     fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<(), EngineError> {
-        let entries = changes.iter().map(plain_entry).collect::<Result<Vec<_>, _>>()?;
+        let mut entries = Vec::<ApplyEntry>::new();
+        for change in changes {
+            let entry = plain_entry(change)?;
+            match entries.last_mut().filter(|last| last.version == entry.version) {
+                Some(same_write) => same_write.mutations.extend(entry.mutations),
+                None => entries.push(entry),
+            }
+        }
         self.apply(&entries, &mut |_| records.to_vec()).map(drop)
     }
 

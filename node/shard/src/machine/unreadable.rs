@@ -5,9 +5,7 @@ use std::sync::Arc;
 use thermocline_engine::EngineError;
 
 use super::{Machine, MachineError, ShardStore};
-use crate::command::Write;
 use crate::damage::Damage;
-use crate::session::Admission;
 
 impl MachineError {
     /// The failed read, if that is what this is.
@@ -37,16 +35,6 @@ impl<S: ShardStore> Machine<S> {
             self.has_refused = true;
         }
         refuses
-    }
-
-    /// Whether a plain write is refused. The store checks conditions for a whole batch, which is too late for that.
-    pub(super) fn refuses_write(&mut self, write: &Write) -> bool {
-        if !self.is_only_copy || write.conditions.is_empty() {
-            return false;
-        }
-        let is_new = write.request.is_none_or(|request| self.sessions.judge(request) == Admission::New);
-        let error = write.conditions.iter().find_map(|condition| self.store.peek(condition.key()).err());
-        error.is_some_and(|error| is_new && self.refuses(&error))
     }
 
     /// A refusal must not be replayed after a power loss: the record may be readable then, and the write would take effect.

@@ -72,6 +72,28 @@ fn words(value: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_hot_counter_gives_each_number_to_one_client() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis())?;
+    let count = |mut connection: Connection<TcpStream>| -> Result<Vec<usize>> {
+        (0..40).map(|_| Ok(connection.call("INCR hot")?.parse()?)).collect()
+    };
+    let mut clients = Vec::new();
+    for node in NODES.iter().cycle().take(24) {
+        let connection = plaintext(&cluster, node)?;
+        clients.push(tokio::task::spawn_blocking(move || count(connection)));
+    }
+    let mut numbers = Vec::new();
+    for client in clients {
+        numbers.extend(client.await??);
+    }
+    numbers.sort_unstable();
+    assert_eq!(numbers, (1..=960).collect::<Vec<_>>());
+    cluster.move_leader("hot")?;
+    plaintext(&cluster, NODES[0])?.check(&[("INCR hot", "961")])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;

@@ -1,7 +1,6 @@
-//! Applies operations. Unlike plain writes, whose conditions the engine checks, they are decided here: by the ledger's clock and
-//! locks, and by the records as the batch has left them. Once a shard's ledger is active, its plain writes take this path too.
+//! Applies the writes of an entry. Epochs, locks, sessions and guards are checked in memory. Only an operation that its leader has not
+//! evaluated reads the store.
 
-mod overlay;
 mod participant;
 #[cfg(test)]
 mod tests;
@@ -9,21 +8,29 @@ mod updates;
 
 use thermocline_engine::{EngineError, KeyRange, MAX_VERSION, WriteOutcome};
 use thermocline_proto::replica::v1 as wire;
-use thermocline_proto::v1;
 
-pub(super) use self::overlay::{Cause, Overlay};
 use super::writing::Batch;
-use super::{Answer, Applied, Machine, MachineError, ShardStore, records};
+use super::{Answer, Machine, MachineError, ShardStore, records};
 use crate::ReplicaId;
+use crate::evaluation::{self, Cause, Stored, failure};
 use crate::ledger::{LedgerState, transaction_key};
-use crate::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
+use crate::operation::{self, Kind, Obstacle, Outcome, blocked, is_expired};
 use crate::session::{Admission, Election, RequestId, Sessions};
 
-/// A small operation can write or return megabytes. Once an entry has produced this much, further such operations are sent back for a
+/// An unevaluated operation can write or return megabytes. Once an entry has produced this much, further ones are sent back for a
 /// retry. Replicas must agree on this number.
 const OUTPUT_BYTES: usize = 8 << 20;
 /// The same limit for the work of programs, which can read much and produce nothing.
 const PROGRAM_STEPS: usize = 500_000;
+
+/// What the earlier operations of an entry leave for the next one.
+#[derive(Default)]
+struct Progress {
+    /// The work of their programs.
+    steps: usize,
+    /// Whether the last one was neither refused nor a duplicate.
+    is_carried_out: bool,
+}
 
 /// What one operation may read and change.
 struct Scope<'a, S> {
@@ -33,8 +40,7 @@ struct Scope<'a, S> {
     ledger: &'a mut LedgerState,
     sessions: &'a mut Sessions,
     batch: &'a mut Batch,
-    /// The work of the entry's programs so far.
-    steps: &'a mut usize,
+    progress: &'a mut Progress,
     request: Option<RequestId>,
     /// The operation's version.
     version: u64,
@@ -47,31 +53,41 @@ impl<S: ShardStore> Machine<S> {
         version.checked_add(self.ledger.header.version_offset).filter(|version| *version <= MAX_VERSION)
     }
 
-    /// Applies an entry of operations on a data replica.
+    /// Applies an entry on a data replica.
     pub(super) fn operate(
         &mut self,
         (index, election): (u64, Election),
-        entry: wire::Operations,
+        entry: wire::Effects,
         batch: &mut Batch,
-        applied: &mut [Applied],
     ) -> Result<Vec<Outcome>, MachineError> {
         // A range delete goes to the store at once, before the applied index. It must be alone, so that a replay is harmless.
-        let may_delete_range = matches!(entry.operations[..], [Operation { kind: Some(Kind::DeleteRange(_)), .. }]);
-        if may_delete_range || !batch.entries.is_empty() || batch.overlay.bytes > OUTPUT_BYTES {
-            self.write(std::mem::take(batch), applied)?;
+        let may_delete_range =
+            matches!(&entry.effects[..], [only] if matches!(kind_of(only), Some(Kind::DeleteRange(_))));
+        if may_delete_range || batch.overlay.bytes > OUTPUT_BYTES {
+            self.write(batch)?;
         }
         self.pass_time(election, entry.at_millis, batch);
-        if self.jobs.frozen().is_none() {
+        if entry.wall_ms != 0 && self.jobs.frozen().is_none() {
             self.ledger.advance(entry.wall_ms);
         }
-        let (replica, staged_before, mut replied, mut steps) = (self.replica, batch.overlay.bytes, 0, 0);
-        let mut outcomes = Vec::with_capacity(entry.operations.len());
-        for (number, operation) in entry.operations.into_iter().enumerate() {
-            let is_over_budget = batch.overlay.bytes - staged_before + replied > OUTPUT_BYTES || steps > PROGRAM_STEPS;
-            let outcome = match operation.kind {
+        let (replica, clock_ms) = (self.replica, self.ledger.header.clock_ms);
+        let (staged_before, mut replied, mut progress) = (batch.overlay.bytes, 0, Progress::default());
+        let mut outcomes = Vec::with_capacity(entry.effects.len());
+        for (number, effect) in entry.effects.into_iter().enumerate() {
+            let is_over_budget =
+                batch.overlay.bytes - staged_before + replied > OUTPUT_BYTES || progress.steps > PROGRAM_STEPS;
+            let may_follow = std::mem::take(&mut progress.is_carried_out);
+            let is_stale = effect.guard.is_some_and(|guard| {
+                guard.term != election.term
+                    || clock_ms < guard.from_ms
+                    || is_expired(guard.until_ms, clock_ms)
+                    || (guard.follows && !may_follow)
+            });
+            let outcome = match kind_of(&effect) {
+                _ if is_stale => blocked(Obstacle::Locked),
                 Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
                 Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
-                _ => match self.operate_one(operation, self.version(index, number), batch, &mut steps) {
+                _ => match self.operate_one(effect, self.version(index, number), batch, &mut progress) {
                     Ok(outcome) => outcome,
                     // Its sender tries again, and the leader then names the cause.
                     Err(error) if self.refuses(&error) => blocked(Obstacle::Locked),
@@ -88,71 +104,73 @@ impl<S: ShardStore> Machine<S> {
 
     fn operate_one(
         &mut self,
-        operation: Operation,
+        effect: wire::Effect,
         version: Option<u64>,
         batch: &mut Batch,
-        steps: &mut usize,
+        progress: &mut Progress,
     ) -> Result<Outcome, EngineError> {
-        let epoch = self.descriptor.as_ref().map_or(0, |descriptor| descriptor.epoch.0);
-        let Some(descriptor) = self.descriptor.as_ref().filter(|_| epoch == operation.epoch) else {
-            return Ok(Outcome::WrongEpoch(epoch));
+        let operation = effect.operation.unwrap_or_default();
+        let range = match operation::range_for(&operation, self.descriptor.as_ref(), &self.jobs) {
+            Ok(range) => range,
+            Err(refusal) => return Ok(refusal),
         };
-        let (request, range) = (operation::request_of(&operation), &descriptor.range);
-        let obstacle = match (operation.kind, version) {
-            _ if self.jobs.frozen().is_some() => Obstacle::Frozen,
-            (None, _) => Obstacle::Invalid,
-            (Some(kind), _) if !lies_within(&kind, range) => Obstacle::OutOfRange,
-            (Some(kind), _) if self.ledger.blocks(&kind) => Obstacle::Locked,
-            (_, None) => Obstacle::VersionsExhausted,
-            (Some(kind), Some(version)) => {
-                let (ledger, sessions) = (&mut self.ledger, &mut self.sessions);
-                let (replica, store) = (self.replica, &*self.store);
-                return Scope { replica, store, range, ledger, sessions, batch, steps, request, version }.run(kind);
-            }
+        let request = operation::request_of(&operation);
+        let Some(kind) = operation.kind.filter(|kind| !self.ledger.blocks(kind)) else {
+            return Ok(blocked(Obstacle::Locked));
         };
-        Ok(blocked(obstacle))
+        let Some(version) = version else { return Ok(blocked(Obstacle::VersionsExhausted)) };
+        let (replica, store, ledger, sessions) = (self.replica, &*self.store, &mut self.ledger, &mut self.sessions);
+        let mut scope = Scope { replica, store, range, ledger, sessions, batch, progress, request, version };
+        let has_session = operation::has_session(&kind);
+        if has_session && let Some(earlier) = scope.earlier_outcome() {
+            return Ok(earlier);
+        }
+        let outcome = if effect.guard.is_none() && evaluation::reads(&kind) {
+            scope.evaluate_and_run(kind)?
+        } else {
+            scope.run(kind, &effect.kept_versions)?
+        };
+        if has_session {
+            scope.remember(&outcome);
+        }
+        scope.progress.is_carried_out = !matches!(outcome, Outcome::Obstacle(_));
+        Ok(outcome)
     }
 }
 
-fn lies_within(kind: &Kind, range: &KeyRange) -> bool {
-    match kind {
-        Kind::Update(update) => operation::keys_of(update).all(|key| range.contains(key)),
-        kind => operation::extent(kind).is_some_and(|keys| range.covers(&keys)),
-    }
+fn kind_of(effect: &wire::Effect) -> Option<&Kind> {
+    effect.operation.as_ref()?.kind.as_ref()
 }
 
 impl<S: ShardStore> Scope<'_, S> {
-    fn run(mut self, kind: Kind) -> Result<Outcome, EngineError> {
-        let done = |version| move |()| Outcome::Done(version);
-        match kind {
-            Kind::Update(update) => self.once(|scope| scope.update(update)),
-            Kind::SetExpiry(set) => self.once(|scope| scope.set_expiry(set)),
-            Kind::Program(program) => self.run_program(&program),
-            Kind::DeleteRange(span) => self.delete_range(&span),
-            Kind::Tick(_) => Ok(Outcome::Done(self.version)),
-            Kind::Prepare(prepare) => self.once(|scope| scope.prepare(prepare)),
-            Kind::Commit(decision) => Ok(self.commit(decision)),
-            Kind::Abort(transaction) => Ok(self.abort(&transaction)),
-            Kind::Reject(reject) => self.once(|_| Ok(Outcome::ConditionFailed(reject.failed.unwrap_or_default()))),
-            Kind::Finish(finish) => Ok(self.finish(&finish)),
-            Kind::Forget(transaction) => {
-                self.ledger.forget(&transaction_key(Some(&transaction)));
-                Ok(Outcome::Done(self.version))
-            }
-            Kind::Reclaim(list) => self.reclaim(list).map(done(self.version)),
-            Kind::Archive(list) => self.archive(list).map(done(self.version)),
-            Kind::Recall(list) => self.recall(list).map(done(self.version)),
-        }
+    fn evaluate_and_run(&mut self, mut kind: Kind) -> Result<Outcome, EngineError> {
+        evaluation::skip_locked(&mut kind, |key| self.ledger.lock_of(key).is_some());
+        let (now_ms, stored) = (self.ledger.header.clock_ms, Stored(self.store));
+        let evaluation = evaluation::evaluate(&kind, self.range, now_ms, &self.batch.overlay.over(&stored))?;
+        self.progress.steps = self.progress.steps.saturating_add(evaluation.steps);
+        let outcome = self.run(evaluation.kind, &evaluation.kept_versions)?;
+        Ok(evaluation.reply.unwrap_or(outcome))
     }
 
-    /// Does the work unless the session knows the request.
-    fn once(&mut self, work: impl FnOnce(&mut Self) -> Result<Outcome, EngineError>) -> Result<Outcome, EngineError> {
-        if let Some(earlier) = self.earlier_outcome() {
-            return Ok(earlier);
-        }
-        let outcome = work(self)?;
-        self.remember(&outcome);
-        Ok(outcome)
+    /// Carries out an operation that is evaluated or reads nothing.
+    fn run(&mut self, kind: Kind, kept_versions: &[u64]) -> Result<Outcome, EngineError> {
+        Ok(match kind {
+            Kind::Update(update) => self.update(update.changes, kept_versions),
+            Kind::DeleteRange(span) => self.delete_range(&span)?,
+            Kind::Tick(_) => Outcome::Done(self.version),
+            Kind::Prepare(prepare) => self.prepare(prepare),
+            Kind::Commit(decision) => self.commit(decision),
+            Kind::Abort(transaction) => self.abort(&transaction),
+            Kind::Reject(reject) => Outcome::ConditionFailed(reject.failed.unwrap_or_default()),
+            Kind::Finish(finish) => self.finish(&finish),
+            Kind::Forget(transaction) => {
+                self.ledger.forget(&transaction_key(Some(&transaction)));
+                Outcome::Done(self.version)
+            }
+            Kind::SetExpiry(_) | Kind::Program(_) | Kind::Reclaim(_) | Kind::Archive(_) | Kind::Recall(_) => {
+                blocked(Obstacle::Invalid)
+            }
+        })
     }
 
     /// `None` if the request is new.
@@ -182,8 +200,4 @@ impl<S: ShardStore> Scope<'_, S> {
         let (key, value) = records::encode_session(self.replica, &self.sessions.record(request, outcome));
         self.batch.records.push((key, Some(value)));
     }
-}
-
-fn failure(index: usize, actual: Option<u64>) -> v1::ConditionFailed {
-    v1::ConditionFailed { index: u32::try_from(index).unwrap_or(u32::MAX), actual_version: actual.unwrap_or(0) }
 }

@@ -3,28 +3,25 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thermocline_engine::{EngineError, MAX_VERSION};
+use thermocline_engine::MAX_VERSION;
 use thermocline_proto::replica::v1 as wire;
 
 use super::{Cause, Scope};
 use crate::machine::ShardStore;
-use crate::operation::{Change, Obstacle, Outcome, blocked, range_of};
+use crate::operation::{Change, Obstacle, Outcome, are_storable, blocked, range_of};
 
 impl<S: ShardStore> Scope<'_, S> {
-    /// No other transaction holds a lock on the keys.
-    pub(super) fn prepare(&mut self, prepare: wire::Prepare) -> Result<Outcome, EngineError> {
+    /// The conditions hold, and no other transaction has a lock on the keys.
+    pub(super) fn prepare(&mut self, prepare: wire::Prepare) -> Outcome {
         // Locking the keys again would let an aborted transaction commit.
         let is_lost = |key: &Bytes| self.ledger.lock_of(key).is_none();
         if prepare.mode() == wire::PrepareMode::Stage && prepare.lock_keys.iter().any(is_lost) {
-            return Ok(blocked(Obstacle::Aborted));
+            return blocked(Obstacle::Aborted);
         }
-        let wire::Prepare { transaction, update, timeout_ms, condition_indexes, lock_keys, .. } = prepare;
+        let wire::Prepare { transaction, update, timeout_ms, lock_keys, .. } = prepare;
         let update = update.unwrap_or_default();
-        if let Some(mut refusal) = self.check(&update)? {
-            if let Outcome::ConditionFailed(failed) = &mut refusal {
-                failed.index = condition_indexes.get(failed.index as usize).copied().unwrap_or_default();
-            }
-            return Ok(refusal);
+        if !are_storable(&update.changes, self.range) {
+            return blocked(Obstacle::Invalid);
         }
         let mut keys: BTreeMap<Bytes, Option<Change>> = lock_keys.into_iter().map(|key| (key, None)).collect();
         keys.extend(update.conditions.into_iter().map(|condition| (condition.key, None)));
@@ -41,7 +38,7 @@ impl<S: ShardStore> Scope<'_, S> {
             };
             self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms });
         }
-        Ok(Outcome::Prepared(version))
+        Outcome::Prepared(version)
     }
 
     /// The commit point.

@@ -1,13 +1,16 @@
+mod effects;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineOptions, Environment, Medium, TierSpec};
+use thermocline_proto::v1;
 use thermocline_proto::v1::condition::Expected;
 
 use super::*;
 use crate::command::{Command, Split};
 use crate::machine::{Beginning, Group, MemoryStore, Snapshot, Step};
-use crate::operation::{Change, Update, plain, span_of};
+use crate::operation::{Change, Operation, Update, plain, span_of};
 use crate::session::ClientId;
 use crate::{Epoch, NodeId, Role, ShardDescriptor, ShardId};
 

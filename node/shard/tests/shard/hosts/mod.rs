@@ -1,6 +1,7 @@
 //! Nodes in one process: each with an engine, a log store and the replicas that are on it; messages go through wires.
 
 mod crashes;
+mod evaluation;
 mod fleet;
 mod full_log;
 mod half_installed;

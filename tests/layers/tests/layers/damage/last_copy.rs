@@ -38,7 +38,7 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
     fill(&client).await?;
     move_to(&cluster, "warm")?;
 
-    // Apply is the first to read these blocks: for a plain write, and for an operation.
+    // Evaluation is the first to read these blocks: for a plain write, and for an operation.
     let files = flip(&cluster, node, "warm", 400)?;
     assert_eq!(write_if_exists(&mut plain, 400).await.unwrap_err().code(), Code::DataLoss);
     assert!(write_if_exists(&mut plain, 100).await?);

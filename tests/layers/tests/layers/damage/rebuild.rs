@@ -85,7 +85,7 @@ async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_whose_apply_reads_a_corrupt_block_get_the_right_answers_and_no_replica_diverges() -> Result<()> {
+async fn writes_that_depend_on_a_corrupt_block_get_the_right_answers_and_no_replica_diverges() -> Result<()> {
     let cluster = filled(Spec::default().redis(), "warm").await?;
 
     let node = leader(&cluster, 400)?;
@@ -96,6 +96,8 @@ async fn writes_whose_apply_reads_a_corrupt_block_get_the_right_answers_and_no_r
     let shard = cluster.shard_of(&key(700))?;
     let files = flip(&cluster, shard.follower()?, "warm", 700)?;
     assert!(write_if_exists(&mut plain_client(&cluster, &shard.leader)?, 700).await?);
+    // A follower reads nothing for a write.
+    scrub(&cluster, &[])?;
     await_healing(&cluster, &files)?;
 
     let shard = cluster.shard_of(&key(1000))?;

@@ -1,34 +1,40 @@
-//! Writes of clients that come at the same time become one entry of the log: consensus costs by the entry.
+//! The task through which all writes of a shard pass. Concurrent writes share a log entry, because consensus costs by the entry.
+//!
+//! A `request` waits for its `latches`. The `scheduler` has it evaluated if it reads, and puts it in the `outbox`, from which it goes
+//! into an `entry`. It keeps its latches until the outcome of that entry is known, even if its caller has gone.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+mod entry;
+mod latches;
+mod outbox;
+mod request;
+mod scheduler;
+
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use prost::Message;
+use thermocline_engine::KeyRange;
 use thermocline_proto::LONGEST_WRITE;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use self::entry::Entries;
+use self::outbox::{Last, UnderWay};
+use self::request::{Caller, RangeLatch, Request};
+use self::scheduler::Scheduler;
 use super::WallClock;
-use super::entry::{Entries, Proposal};
 use crate::command::Write;
+use crate::evaluation::{Evaluator, ReadFailure};
 use crate::machine::Answer;
 use crate::operation::{Operation, Outcome};
-use crate::{MAX_WRITES_PER_ENTRY, Replica, ReplicaId};
+use crate::{Replica, ReplicaId};
 
-/// Writes that wait to be proposed, at most: over it a write is refused.
+/// Writes that wait to be proposed, at most: over it a write is refused. As many may wait for latches and reads.
 const QUEUE: usize = 4096;
 /// While writes wait, abandoned ones are looked for so often.
 const ABANDONED: Duration = Duration::from_millis(200);
-/// Writes of one entry, at most.
-const PER_ENTRY: usize = 512;
-const _: () = assert!(PER_ENTRY <= MAX_WRITES_PER_ENTRY);
-/// Keys and values of one entry, unless its only write is larger.
-const ENTRY_BYTES: usize = 1 << 20;
-/// Entries under way, at most: enough to keep the log's device and the followers busy.
-const UNDER_WAY: usize = 4;
 
 /// Why a write has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +59,28 @@ pub enum WriteError {
         /// Who was asked.
         replica: ReplicaId,
     },
+}
+
+/// Why a write has no outcome. Internal to Thermocline's crates.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum SubmitError {
+    /// It was not proposed, or its entry has no answer.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// Its evaluation failed. Nothing was written.
+    #[error("cannot read the records that the write depends on")]
+    Read(#[source] ReadFailure),
+}
+
+impl SubmitError {
+    /// [`WriteError`] is exhaustive, so its users get a failed read as `retry`, the answer that means "send it again".
+    pub(super) fn or_retry<T>(self, retry: T) -> Result<T, WriteError> {
+        match self {
+            Self::Write(error) => Err(error),
+            Self::Read(_) => Ok(retry),
+        }
+    }
 }
 
 /// What came of a write, by its number.
@@ -80,29 +108,29 @@ impl Waiter {
     }
 }
 
-struct Ask {
-    proposal: Proposal,
-    bytes: usize,
-}
-
 /// Gathers the writes of one shard.
 pub struct Proposer {
     replica: ReplicaId,
-    asks: mpsc::Sender<Ask>,
+    asks: mpsc::Sender<Box<Request>>,
 }
 
 impl Proposer {
     /// Proposes to a replica, as long as it is not dropped; no more than so many bytes a second while `rate` says a number.
     pub fn start<R: Replica>(replica: Arc<R>, rate: watch::Receiver<Option<u64>>) -> Self {
-        Self::with_clock(replica, rate, Arc::new(|| 0))
+        Self::with_clock(replica, rate, Arc::new(|| 0), Arc::default())
     }
 
-    /// As [`start`](Self::start), with the wall clock by which records expire.
-    pub(super) fn with_clock<R: Replica>(replica: Arc<R>, rate: watch::Receiver<Option<u64>>, wall: WallClock) -> Self {
+    /// As [`start`](Self::start), with the wall clock by which records expire, and the place of the node's evaluator.
+    pub(super) fn with_clock<R: Replica>(
+        replica: Arc<R>,
+        rate: watch::Receiver<Option<u64>>,
+        wall: WallClock,
+        evaluator: Arc<OnceLock<Evaluator>>,
+    ) -> Self {
         // The other half is between the queue and the entries.
         let (asks, queue) = mpsc::channel(QUEUE / 2);
         let id = replica.id();
-        tokio::spawn(propose(Entries::new(replica, wall), queue, rate));
+        tokio::spawn(propose(Entries::new(replica, wall), evaluator, queue, rate));
         Self { replica: id, asks }
     }
 
@@ -122,139 +150,93 @@ impl Proposer {
         let latest = Instant::now() + LONGEST_WRITE;
         for (place, (write, mut waiter)) in places.zip(writes) {
             waiter.until = Some(waiter.until.map_or(latest, |until| until.min(latest)));
-            let bytes = write.bytes();
-            place.send(Ask { proposal: Proposal::Write(write, waiter), bytes });
+            place.send(Box::new(Request::new(write.into(), Caller::Batched(waiter))));
         }
     }
 
-    /// Has an operation applied. It shares an entry with the writes that come at the same time.
-    pub(super) async fn execute(&self, operation: Operation) -> Result<Outcome, WriteError> {
+    /// Has an operation applied. Only a plain write may leave the clock of its shard stopped.
+    pub(super) async fn submit(&self, operation: Operation, starts_clock: bool) -> Result<Outcome, SubmitError> {
         let (replica, (reply, outcome)) = (self.replica, oneshot::channel());
-        let ask = Ask { bytes: operation.encoded_len(), proposal: Proposal::Operation(Box::new(operation), reply) };
-        self.asks.try_send(ask).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => WriteError::Busy { replica },
-            mpsc::error::TrySendError::Closed(_) => WriteError::Stopped { replica },
-        })?;
-        outcome.await.unwrap_or(Err(WriteError::Stopped { replica }))
-    }
-}
-
-/// Writes that are not proposed yet, in their order.
-#[derive(Default)]
-struct Waiting(VecDeque<Ask>);
-
-impl Waiting {
-    fn room(&self) -> usize {
-        (QUEUE / 2).saturating_sub(self.0.len())
+        self.asks.try_send(Box::new(Request::new(operation, Caller::Single { reply, starts_clock }))).map_err(
+            |refused| match refused {
+                mpsc::error::TrySendError::Full(_) => WriteError::Busy { replica },
+                mpsc::error::TrySendError::Closed(_) => WriteError::Stopped { replica },
+            },
+        )?;
+        outcome.await.map_err(|_| WriteError::Stopped { replica })?
     }
 
-    /// What one entry takes of them.
-    fn next_entry(&mut self) -> Vec<Ask> {
-        let (mut bytes, mut taken) = (0, Vec::<Ask>::new());
-        while let Some(next) = self.0.front() {
-            bytes += next.bytes;
-            let is_apart = |first: &Ask| first.proposal.needs_own_entry() || next.proposal.needs_own_entry();
-            if taken.len() == PER_ENTRY || taken.first().is_some_and(|first| bytes > ENTRY_BYTES || is_apart(first)) {
-                break;
-            }
-            taken.extend(self.0.pop_front().filter(|ask| !ask.proposal.is_abandoned()));
-        }
-        taken
-    }
-
-    /// Lets go of those whose callers no longer wait: their memory is counted nowhere any more, and their places are others'.
-    fn forget_abandoned(&mut self) {
-        self.0.retain(|ask| !ask.proposal.is_abandoned());
-    }
-}
-
-/// Entries and the writes in them that are proposed and not answered.
-#[derive(Default)]
-struct UnderWay {
-    entries: usize,
-    writes: usize,
-}
-
-impl UnderWay {
-    /// Whether those that wait are worth an entry: beside others only where they are as many as all of those have, or fewer would
-    /// share what an entry costs, the more clients there are.
-    const fn leaves_room_for(&self, waiting: usize) -> bool {
-        waiting > 0 && (self.entries == 0 || (self.entries < UNDER_WAY && waiting >= self.writes))
-    }
-
-    const fn begin(&mut self, writes: usize) {
-        self.entries += 1;
-        self.writes += writes;
-    }
-
-    const fn end(&mut self, writes: usize) {
-        self.entries -= 1;
-        self.writes -= writes;
-    }
-}
-
-/// The last entry that was proposed: held back, the next one waits until this one is paid for.
-struct Last {
-    at: Instant,
-    bytes: usize,
-}
-
-impl Last {
-    /// When the next one may follow at a rate in bytes a second; `None`: not as long as that is the rate.
-    fn next_at(&self, rate: Option<u64>) -> Option<Instant> {
-        match rate {
-            None => Some(self.at),
-            Some(0) => None,
-            Some(rate) => Some(self.at + Duration::from_secs_f64(self.bytes as f64 / rate as f64)),
-        }
+    /// Keeps evaluations out of a range, for an entry that the caller proposes. `None` if the replica is busy or does not lead.
+    pub(super) async fn latch(&self, range: &KeyRange) -> Option<RangeLatch> {
+        let (granted, latch) = oneshot::channel();
+        self.asks.send(Box::new(Request::for_range(range, granted))).await.ok()?;
+        latch.await.ok()
     }
 }
 
 async fn propose<R: Replica>(
     entries: Entries<R>,
-    mut queue: mpsc::Receiver<Ask>,
+    evaluator: Arc<OnceLock<Evaluator>>,
+    mut queue: mpsc::Receiver<Box<Request>>,
     mut rates: watch::Receiver<Option<u64>>,
 ) {
     let (mut proposed, mut under_way) = (FuturesUnordered::new(), UnderWay::default());
     let mut last = Last { at: Instant::now(), bytes: 0 };
-    let (mut waiting, mut received) = (Waiting::default(), Vec::new());
+    let (mut scheduler, mut received) = (Scheduler::new(&entries, &evaluator), Vec::new());
     // Goes on whatever else happens: writes that keep coming do not put the look off.
     let mut looks = tokio::time::interval(ABANDONED);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
+        scheduler.grant();
+        // Evaluations that need no device end at once, and share the next entry.
+        while let Poll::Ready(Some(event)) = futures::poll!(scheduler.running.next()) {
+            scheduler.on_event(event);
+            scheduler.grant();
+        }
         // Held back, writes gather; when the queue is full the next one is refused.
         let rate = *rates.borrow_and_update();
         let may_go = |last: &Last| last.next_at(rate).is_some_and(|at| at <= Instant::now());
-        while under_way.leaves_room_for(waiting.0.len()) && may_go(&last) {
-            let entry = waiting.next_entry();
-            if !entry.is_empty() {
-                last = Last { at: Instant::now(), bytes: entry.iter().map(|ask| ask.bytes).sum() };
-                under_way.begin(entry.len());
-                proposed.push(entries.propose(entry.into_iter().map(|ask| ask.proposal).collect(), last.bytes));
+        while under_way.leaves_room_for(scheduler.outbox.requests()) && may_go(&last) {
+            let (entry, abandoned) = scheduler.outbox.next_entry();
+            if !entry.requests.is_empty() {
+                last = Last { at: Instant::now(), bytes: entry.bytes };
+                under_way.begin(entry.requests.len());
+                proposed.push(entries.propose(entry, scheduler.evaluates()));
             }
+            scheduler.withdraw(abandoned);
+            scheduler.grant();
         }
-        let room = waiting.room();
+        let room = scheduler.outbox.room();
         // Of one that could go now but for the rate: else this would come at once, again and again.
-        let paid_at = last.next_at(rate).filter(|_| under_way.leaves_room_for(waiting.0.len()));
+        let paid_at = last.next_at(rate).filter(|_| under_way.leaves_room_for(scheduler.outbox.requests()));
+        let (has_waiters, next_yield) = (scheduler.has_waiters(), scheduler.next_yield());
         tokio::select! {
             taken = queue.recv_many(&mut received, room), if room > 0 => {
                 if taken == 0 {
                     break;
                 }
-                waiting.0.extend(received.drain(..));
+                scheduler.admit(received.drain(..).map(|request| *request));
             }
-            Some(writes) = proposed.next(), if !proposed.is_empty() => under_way.end(writes),
+            Some(entry) = proposed.next(), if !proposed.is_empty() => {
+                under_way.end(entry.0.len());
+                scheduler.on_proposed(entry);
+            }
+            Some(event) = scheduler.running.next(), if !scheduler.running.is_empty() => scheduler.on_event(event),
             Ok(()) = rates.changed(), if rate.is_some() => {}
             () = tokio::time::sleep_until(paid_at.unwrap_or(last.at)), if paid_at.is_some() => {}
-            // Held back, or behind entries that no quorum acknowledges.
-            _ = looks.tick(), if !waiting.0.is_empty() => waiting.forget_abandoned(),
+            () = tokio::time::sleep_until(next_yield.unwrap_or(last.at)), if next_yield.is_some() => scheduler.sweep(),
+            // Held back, behind a latch, or behind entries that no quorum acknowledges.
+            _ = looks.tick(), if has_waiters => scheduler.sweep(),
         }
     }
-    while proposed.next().await.is_some() {}
+    while let Some(entry) = proposed.next().await {
+        scheduler.on_proposed(entry);
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::outbox::{Outbox, Proposal};
     use super::*;
     use crate::Epoch;
 
@@ -285,7 +267,7 @@ mod tests {
         let waiter = |until| Waiter { number: 0, told: told.clone(), until };
         proposer.write(vec![(write.clone(), waiter(None)), (write, waiter(Some(ever)))]);
         for _ in 0..2 {
-            let Proposal::Write(_, waiter) = queue.try_recv().unwrap().proposal else { panic!("not a write") };
+            let Caller::Batched(waiter) = queue.try_recv().unwrap().caller else { panic!("not a write") };
             assert!(waiter.until.unwrap() <= Instant::now() + LONGEST_WRITE);
         }
     }
@@ -297,8 +279,10 @@ mod tests {
         let conditions = vec![thermocline_engine::Condition::Absent(vec![7; 4096].into()); 200];
         let write = Write { request: None, epoch: Epoch(1), conditions, mutations: Vec::new() };
         Proposer { replica: ReplicaId(1), asks }.write(vec![(write, Waiter { number: 0, told, until: None }); 2]);
-        let mut waiting = Waiting(std::iter::from_fn(|| queue.try_recv().ok()).collect());
-        assert_eq!((waiting.next_entry().len(), waiting.0.len()), (1, 1));
+        let mut outbox = Outbox::default();
+        std::iter::from_fn(|| queue.try_recv().ok())
+            .for_each(|request| outbox.push(Proposal::new(vec![*request], None)));
+        assert_eq!((outbox.next_entry().0.requests.len(), outbox.requests()), (1, 1));
     }
 
     #[test]
@@ -311,21 +295,20 @@ mod tests {
 
     #[test]
     fn writes_whose_callers_gave_up_make_room_while_the_leader_is_held_back() {
-        let mut waiting = Waiting::default();
+        let mut waiting = Outbox::default();
         let mut callers = Vec::new();
         let mut ask = |until| {
             let (told, caller) = mpsc::channel(1);
             let write = Write { request: None, epoch: Epoch(1), conditions: Vec::new(), mutations: Vec::new() };
-            waiting
-                .0
-                .push_back(Ask { proposal: Proposal::Write(write, Waiter { number: 0, told, until }), bytes: 1 << 20 });
+            let request = Request::new(write.into(), Caller::Batched(Waiter { number: 0, told, until }));
+            waiting.push(Proposal::new(vec![request], None));
             callers.push(caller);
         };
         ask(Some(Instant::now()));
         (1..QUEUE / 2).for_each(|_| ask(None));
         assert_eq!(waiting.room(), 0);
         callers.truncate(4);
-        waiting.forget_abandoned();
-        assert_eq!((waiting.0.len(), waiting.room()), (3, QUEUE / 2 - 3), "the time of the first one is up");
+        waiting.take_abandoned();
+        assert_eq!((waiting.requests(), waiting.room()), (3, QUEUE / 2 - 3), "the time of the first one is up");
     }
 }

@@ -1,19 +1,18 @@
-//! The changes of a batch that are not stored yet, and the view of the store through them.
+//! Changes that are not stored yet, and the view of the store through them.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thermocline_engine::{EngineError, KeyRange, RecordChange};
+use thermocline_engine::{Attributes, EngineError, KeyRange, RecordChange};
 use thermocline_proto::v1::DetailedRecord;
 
 use crate::ledger::bounds;
-use crate::machine::ShardStore;
-use crate::operation::api_type;
+use crate::operation::{Change, api_type, expires_at, is_expired, stored_type};
 use crate::program::RecordSource;
 
 /// Why a record is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::machine) enum Cause {
+pub(crate) enum Cause {
     /// Clients see a new value or none.
     Change,
     /// The same value moves to or from the archive.
@@ -22,25 +21,35 @@ pub(in crate::machine) enum Cause {
 
 /// Changes in log order.
 #[derive(Default)]
-pub(in crate::machine) struct Overlay {
-    pub(in crate::machine) changes: Vec<RecordChange>,
+pub(crate) struct Overlay {
+    pub(crate) changes: Vec<RecordChange>,
     /// One for each change.
-    pub(in crate::machine) causes: Vec<Cause>,
+    pub(crate) causes: Vec<Cause>,
     /// The latest change of each key among the first `indexed`. Blind writes never need it.
     latest: BTreeMap<Bytes, usize>,
     indexed: usize,
     /// Of the changes' keys and values.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Overlay {
-    pub(super) fn push(&mut self, change: RecordChange, cause: Cause) {
-        self.bytes += change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
-        self.changes.push(change);
+    /// Adds a change with its stored and its visible version, and returns its expiry. A value that has expired becomes a delete.
+    pub(crate) fn stage(&mut self, change: Change, now_ms: u64, versions: (u64, u64), cause: Cause) -> u64 {
+        let (version, visible_version) = versions;
+        let expires_at_ms = expires_at(change.expiry.unwrap_or_default(), now_ms);
+        let record_type = stored_type(change.r#type());
+        let value = change.value.filter(|_| !is_expired(expires_at_ms, now_ms));
+        let attributes = match value {
+            Some(_) => Attributes { expires_at_ms, record_type, visible_version },
+            None => Attributes { visible_version, ..Attributes::default() },
+        };
+        self.bytes += change.key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.changes.push(RecordChange { key: change.key, value, version, attributes });
         self.causes.push(cause);
+        attributes.expires_at_ms
     }
 
-    pub(super) fn over<'a, S>(&'a mut self, store: &'a S) -> Overlaid<'a, S> {
+    pub(crate) fn over<'a, S>(&'a mut self, store: &'a S) -> Overlaid<'a, S> {
         let unindexed = self.changes.iter().enumerate().skip(self.indexed);
         self.latest.extend(unindexed.map(|(position, change)| (change.key.clone(), position)));
         self.indexed = self.changes.len();
@@ -59,24 +68,31 @@ impl Overlay {
     }
 }
 
-/// The store as it will be after the batch.
-pub(super) struct Overlaid<'a, S> {
+/// The store as it will be after the changes.
+pub(crate) struct Overlaid<'a, S> {
     overlay: &'a Overlay,
     store: &'a S,
 }
 
-impl<S: ShardStore> RecordSource for Overlaid<'_, S> {
+impl<S> Overlaid<'_, S> {
+    /// Whether the latest change of a key gives it a value.
+    pub(super) fn has_put(&self, key: &[u8]) -> bool {
+        self.overlay.latest.get(key).is_some_and(|position| self.overlay.changes[*position].value.is_some())
+    }
+}
+
+impl<S: RecordSource> RecordSource for Overlaid<'_, S> {
     fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
         match self.overlay.latest.get(key) {
             Some(position) => Ok(self.overlay.record_at(*position)),
-            None => self.store.peek(key),
+            None => self.store.record(key),
         }
     }
 
     fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
         let changed = self.overlay.latest.range::<[u8], _>(bounds(range));
         // Each change may hide one stored record.
-        let mut records = self.store.scan(range, reverse, limit.saturating_add(changed.clone().count()))?;
+        let mut records = self.store.records(range, reverse, limit.saturating_add(changed.clone().count()))?;
         records.retain(|record| !self.overlay.latest.contains_key(&record.key));
         records.extend(changed.filter_map(|(_, position)| self.overlay.record_at(*position)));
         records.sort_by(|left, right| if reverse { right.key.cmp(&left.key) } else { left.key.cmp(&right.key) });

@@ -1,0 +1,136 @@
+//! Evaluates operations in order, each on the changes of those before it, and states when their effects are valid. Pure.
+
+use std::cell::Cell;
+
+use prost::Message;
+use thermocline_engine::{EngineError, KeyRange};
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1::condition::Expected;
+use thermocline_proto::v1::{self, DetailedRecord};
+
+use super::{Cause, Evaluation, Overlay, conditions, evaluate};
+use crate::operation::{Kind, Operation, Outcome, expires_at, has_session};
+use crate::program::RecordSource;
+
+/// The effects of a group share one log entry. It ends at this many operations, bytes of effects and replies, or program steps.
+pub(crate) const GROUP_OPERATIONS: usize = 512;
+const GROUP_BYTES: usize = 1 << 20;
+const GROUP_STEPS: usize = 100_000;
+/// The memory of a change besides its encoding.
+const CHANGE_BYTES: usize = size_of::<wire::Change>();
+/// Stands for the version of a change that is not in the log yet. No record has it, so it fails every `WATCH`.
+const UNASSIGNED: u64 = u64::MAX;
+
+/// Where and when the leader evaluates.
+pub(crate) struct Context<'a> {
+    pub(crate) range: &'a KeyRange,
+    pub(crate) term: u64,
+    /// 0 in a shard without a clock.
+    pub(crate) now_ms: u64,
+}
+
+/// An operation's effect, and the part of its outcome that stays on the leader.
+#[derive(Debug)]
+pub(crate) struct Evaluated {
+    pub(crate) effect: wire::Effect,
+    /// The caller's outcome if the effect is applied.
+    pub(crate) reply: Option<Outcome>,
+    /// The memory of both.
+    pub(crate) bytes: usize,
+}
+
+impl Context<'_> {
+    /// Evaluates the first operation, and as many of the next as can share its entry. Prepares and background operations must be alone.
+    pub(crate) fn evaluate(
+        &self,
+        operations: &[Operation],
+        stored: &impl RecordSource,
+    ) -> Result<Vec<Evaluated>, EngineError> {
+        let (mut overlay, mut bytes, mut steps) = (Overlay::default(), 0, 0);
+        let mut all = Vec::<Evaluated>::with_capacity(operations.len());
+        for operation in operations {
+            let kind = operation.kind.as_ref();
+            let kind = kind.ok_or_else(|| EngineError::Invalid("an operation has no kind".to_owned()))?;
+            if bytes >= GROUP_BYTES || steps >= GROUP_STEPS {
+                break;
+            }
+            if let Some(Kind::Update(last)) = all.last().and_then(|last| last.effect.operation.as_ref()?.kind.as_ref())
+            {
+                for change in &last.changes {
+                    overlay.stage(change.clone(), self.now_ms, (UNASSIGNED, 0), Cause::Change);
+                }
+            }
+            let records = overlay.over(stored);
+            // Such a condition compares or reports a version that only apply assigns.
+            let needs_version =
+                |one: &v1::Condition| !matches!(one.expected, Some(Expected::Exists(_))) && records.has_put(&one.key);
+            if conditions(kind).iter().any(needs_version) {
+                break;
+            }
+            let source = Expiries { records, now_ms: self.now_ms, next_ms: Cell::new(None) };
+            let evaluation = evaluate(kind, self.range, self.now_ms, &source)?;
+            steps += evaluation.steps;
+            let evaluated = self.effect_of(operation, evaluation, source.next_ms.get(), !all.is_empty());
+            bytes += evaluated.bytes;
+            all.push(evaluated);
+        }
+        Ok(all)
+    }
+
+    /// The effect of an operation that turns out to read nothing, such as a plain `SET`.
+    pub(crate) fn evaluate_blind(&self, operation: &Operation) -> Option<Evaluated> {
+        let evaluation = evaluate(operation.kind.as_ref()?, self.range, self.now_ms, &NoRecords).ok()?;
+        Some(self.effect_of(operation, evaluation, None, false))
+    }
+
+    fn effect_of(&self, of: &Operation, evaluation: Evaluation, until_ms: Option<u64>, follows: bool) -> Evaluated {
+        let Evaluation { mut kind, kept_versions, reply, .. } = evaluation;
+        let mut bytes = reply.as_ref().map_or(0, Outcome::encoded_len);
+        if let Kind::Update(update) = &mut kind {
+            bytes += update.changes.len() * CHANGE_BYTES;
+            // The next operation of the group must see the deadline that is stored.
+            for expiry in update.changes.iter_mut().filter_map(|change| change.expiry.as_mut()) {
+                *expiry = v1::Expiry { ttl_ms: 0, at_ms: expires_at(*expiry, self.now_ms) };
+            }
+        }
+        let request_id = of.request_id.clone().filter(|_| reply.is_none() && of.kind.as_ref().is_some_and(has_session));
+        let operation = Some(Operation { epoch: of.epoch, request_id, retry: of.retry, kind: Some(kind) });
+        let guard = wire::Guard { term: self.term, from_ms: self.now_ms, until_ms: until_ms.unwrap_or(0), follows };
+        let effect = wire::Effect { operation, guard: Some(guard), kept_versions };
+        Evaluated { bytes: bytes + effect.encoded_len(), effect, reply }
+    }
+}
+
+/// Notes when the first of the live records that were read expires.
+struct Expiries<S> {
+    records: S,
+    now_ms: u64,
+    next_ms: Cell<Option<u64>>,
+}
+
+impl<S: RecordSource> RecordSource for Expiries<S> {
+    fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        let found = self.records.record(key)?;
+        let expiry = found.as_ref().map(|record| record.expires_at_ms).filter(|at_ms| *at_ms > self.now_ms);
+        self.next_ms.set(self.next_ms.get().into_iter().chain(expiry).min());
+        Ok(found)
+    }
+
+    /// Only elements are scanned, and they do not expire.
+    fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        self.records.records(range, reverse, limit)
+    }
+}
+
+/// Fails every read. Nobody sees the error, so it allocates no message.
+struct NoRecords;
+
+impl RecordSource for NoRecords {
+    fn record(&self, _: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        Err(EngineError::Invalid(String::new()))
+    }
+
+    fn records(&self, _: &KeyRange, _: bool, _: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        Err(EngineError::Invalid(String::new()))
+    }
+}

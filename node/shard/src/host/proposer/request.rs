@@ -1,0 +1,148 @@
+//! A write on its way through the proposer, and its caller.
+
+use bytes::Bytes;
+use prost::Message;
+use thermocline_engine::KeyRange;
+use thermocline_proto::LONGEST_WRITE;
+use thermocline_proto::replica::v1::PrepareMode;
+use thermocline_structures::{head_of, split_point};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::latches::{Claim, Claimant, Mode};
+use super::{SubmitError, Waiter};
+use crate::evaluation::{Evaluated, read_keys};
+use crate::machine::Answer;
+use crate::operation::{Kind, Operation, Outcome, YIELD_AFTER, answer_of, keys_of, locked_by, range_of, yields};
+
+/// Who waits for a request.
+pub(super) enum Caller {
+    /// One of several plain writes.
+    Batched(Waiter),
+    Single {
+        reply: oneshot::Sender<Result<Outcome, SubmitError>>,
+        starts_clock: bool,
+    },
+    /// It proposes an entry of its own once it has the latch.
+    Latch(oneshot::Sender<RangeLatch>),
+}
+
+/// A shared latch on a range. Dropping it says that the outcome of its entry is unknown.
+pub(in crate::host) struct RangeLatch(pub(super) oneshot::Sender<()>);
+
+impl RangeLatch {
+    pub(in crate::host) fn applied(self) {
+        // A proposer that has ended has no latches.
+        let _ = self.0.send(());
+    }
+}
+
+pub(super) struct Request {
+    pub(super) operation: Operation,
+    pub(super) caller: Caller,
+    pub(super) claim: Claim,
+    pub(super) ticket: u64,
+    pub(super) evaluated: Option<Evaluated>,
+    /// Whether the leader has yet to read records for it.
+    pub(super) must_read: bool,
+    /// How often apply has refused its effect as stale.
+    pub(super) refusals: u8,
+    /// When the proposer received it.
+    pub(super) arrived: Option<Instant>,
+}
+
+impl Request {
+    pub(super) fn new(operation: Operation, caller: Caller) -> Self {
+        let claim = claim_of(operation.kind.as_ref());
+        Self { operation, caller, claim, ticket: 0, evaluated: None, must_read: false, refusals: 0, arrived: None }
+    }
+
+    pub(super) fn for_range(range: &KeyRange, granted: oneshot::Sender<RangeLatch>) -> Self {
+        Self { claim: range_claim(range), ..Self::new(Operation::default(), Caller::Latch(granted)) }
+    }
+
+    /// Makes its claim exclusive. It must neither hold nor await its latches.
+    pub(super) fn restrict(&mut self, to: Mode) {
+        if let Claim::Keys(_, mode) = &mut self.claim
+            && *mode != Mode::Alone
+        {
+            *mode = to;
+        }
+    }
+
+    pub(super) const fn has_latches(&self) -> bool {
+        !matches!(&self.claim, Claim::Keys(keys, _) if keys.is_empty())
+    }
+
+    pub(super) const fn starts_clock(&self) -> bool {
+        matches!(self.caller, Caller::Single { starts_clock: true, .. })
+    }
+
+    /// When it stops waiting for its keys, if it could deadlock.
+    pub(super) fn yields_at(&self) -> Option<Instant> {
+        Some(self.arrived.filter(|_| self.operation.kind.as_ref().is_some_and(yields))? + YIELD_AFTER)
+    }
+
+    /// Its size in the log.
+    pub(super) fn bytes(&self) -> usize {
+        self.evaluated.as_ref().map_or_else(|| self.operation.encoded_len(), |one| one.effect.encoded_len())
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        match &self.caller {
+            Caller::Batched(waiter) => waiter.is_gone(),
+            Caller::Single { reply, .. } => {
+                reply.is_closed() || self.arrived.is_some_and(|at| at.elapsed() >= LONGEST_WRITE)
+            }
+            Caller::Latch(granted) => granted.is_closed(),
+        }
+    }
+
+    pub(super) fn reply(self, result: Result<Outcome, SubmitError>) {
+        match self.caller {
+            Caller::Batched(waiter) => {
+                waiter.tell(result.map(|outcome| answer_of(&outcome)).or_else(|error| error.or_retry(Answer::Frozen)));
+            }
+            Caller::Single { reply, .. } => drop(reply.send(result)),
+            Caller::Latch(_) => {}
+        }
+    }
+}
+
+impl Claimant for Request {
+    fn claim(&self) -> &Claim {
+        &self.claim
+    }
+
+    fn ticket(&self) -> u64 {
+        self.ticket
+    }
+}
+
+/// The claim of an operation for which the leader reads nothing. The latch of a collection's head covers its elements.
+///
+/// The later steps of a transaction claim nothing: they change only locked keys, and no request is evaluated on those.
+fn claim_of(kind: Option<&Kind>) -> Claim {
+    let (mut keys, mode): (Vec<Bytes>, _) = match kind {
+        Some(Kind::Update(update)) => (keys_of(update).cloned().collect(), Mode::Shared),
+        Some(Kind::Prepare(prepare)) if prepare.mode() == PrepareMode::Stage => (Vec::new(), Mode::Shared),
+        // Later requests must see its locks before they are proposed.
+        Some(Kind::Prepare(prepare)) => (locked_by(prepare).cloned().collect(), Mode::Alone),
+        Some(Kind::DeleteRange(span)) => {
+            return range_of(span).map_or_else(|| claim_of(None), |range| range_claim(&range));
+        }
+        other => (other.map(read_keys).unwrap_or_default(), Mode::Shared),
+    };
+    for key in &mut keys {
+        if let Some(length) = head_of(key).map(<[u8]>::len) {
+            key.truncate(length);
+        }
+    }
+    keys.dedup();
+    Claim::Keys(keys, mode)
+}
+
+/// A range that starts among the elements of a collection also claims its head.
+fn range_claim(range: &KeyRange) -> Claim {
+    Claim::Range(range.hull(&KeyRange::single(split_point(range.start()))))
+}

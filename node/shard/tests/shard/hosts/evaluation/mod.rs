@@ -1,0 +1,192 @@
+//! Leaders that evaluate writes under latches.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use thermocline_engine::{Engine, KeyRange};
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1;
+use thermocline_shard::ReplicaId;
+use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader, Stored};
+use thermocline_shard::host::{LogBounds, Resident, SubmitError};
+use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, Update, blocked, plain, span_of};
+use thermocline_structures::{Program, Protocol};
+use tokio::sync::{Mutex, Notify};
+
+use super::fleet::Fleet;
+use super::{ONE, SHARD, TWO, grown};
+
+/// The key `cold` is on a device that a test can block, and the key `lost` is unreadable.
+struct Device {
+    engine: Arc<Engine>,
+    reads: AtomicUsize,
+    gate: Mutex<()>,
+    has_read_cold: Notify,
+}
+
+impl RecordReader for Device {
+    fn read(&self, group: Arc<Group>) -> BoxFuture<'_, Result<Attempt, ReadFailure>> {
+        Box::pin(async move {
+            self.reads.fetch_add(1, Ordering::SeqCst);
+            let attempt = group.evaluate(&Stored(&*self.engine))?;
+            if group.keys().contains(&"cold".into()) {
+                self.has_read_cold.notify_one();
+                drop(self.gate.lock().await);
+            }
+            if group.keys().contains(&"lost".into()) { Err("unreadable".into()) } else { Ok(attempt) }
+        })
+    }
+}
+
+struct Leader {
+    resident: Arc<Resident<Engine>>,
+    device: Arc<Device>,
+}
+
+impl Leader {
+    async fn of(fleet: &Fleet) -> Self {
+        let host = fleet.host(fleet.leader(SHARD).await.0);
+        let (engine, reads) = (Arc::clone(host.store()), AtomicUsize::new(0));
+        let device = Arc::new(Device { engine, reads, gate: Mutex::new(()), has_read_cold: Notify::new() });
+        host.evaluate_with(device.clone());
+        Self { resident: host.all().remove(0), device }
+    }
+
+    async fn submit(&self, kind: Kind) -> Result<Outcome, SubmitError> {
+        let epoch = self.resident.descriptor().unwrap().epoch.0;
+        self.resident.submit(Operation { epoch, ..operation::new(kind, None) }).await
+    }
+
+    async fn run(&self, kind: Kind) -> Outcome {
+        self.submit(kind).await.unwrap()
+    }
+
+    /// Queues operations in their order.
+    async fn start(&self, kinds: Vec<Kind>) -> impl Future<Output = Vec<Outcome>> {
+        let mut all = join_all(kinds.into_iter().map(|kind| self.run(kind)));
+        assert!(futures::poll!(&mut all).is_pending());
+        all
+    }
+}
+
+async fn alone() -> (Fleet, Leader) {
+    let fleet = Fleet::start_with(&[ONE], LogBounds::default()).await;
+    fleet.begin(ONE, ReplicaId(10), SHARD).await;
+    let leader = Leader::of(&fleet).await;
+    (fleet, leader)
+}
+
+fn redis(line: &str) -> Kind {
+    let mut program = Program::new(Protocol::Resp2, 0);
+    program.push(&line.split(' ').map(|word| word.to_owned().into()).collect::<Vec<Bytes>>());
+    Kind::Program(wire::Program { keys: program.keys().to_vec(), code: program.encode() })
+}
+
+fn integer(number: usize) -> Outcome {
+    Outcome::Reply(format!(":{number}\r\n").into())
+}
+
+fn put(key: &'static str, value: &'static str) -> Update {
+    Update { conditions: Vec::new(), changes: vec![plain(key.into(), Some(value.into()))] }
+}
+
+#[tokio::test]
+async fn a_cold_key_delays_only_its_own_writes_which_keep_their_order_and_share_an_entry() {
+    let (fleet, leader) = alone().await;
+    let blocked_device = leader.device.gate.lock().await;
+    let first = leader.start(vec![redis("INCR cold")]).await;
+    leader.device.has_read_cold.notified().await;
+    let delete = Kind::DeleteRange(span_of(&KeyRange::prefix(b"c")));
+    let later = leader.start(vec![redis("INCR cold"), redis("SET cold 10"), redis("INCR cold"), delete]).await;
+    let counting = leader.start(vec![redis("INCR cold"); 20]).await;
+
+    leader.run(redis("SET hot 5")).await;
+    assert_eq!(leader.device.reads.load(Ordering::SeqCst), 1, "a plain SET reads nothing");
+    assert_eq!(leader.run(redis("INCR hot")).await, integer(6));
+
+    let before = leader.resident.replica().group().last;
+    drop(blocked_device);
+    assert_eq!(first.await, [integer(1)]);
+    assert_eq!(later.await[..3], [integer(2), Outcome::Reply("+OK\r\n".into()), integer(11)]);
+    assert_eq!(counting.await, (1..=20).map(integer).collect::<Vec<_>>());
+    assert!(leader.resident.replica().group().last - before < 10);
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn writes_wait_in_order_behind_a_lock_and_a_prepare_out_of_key_order_yields() {
+    let (fleet, leader) = alone().await;
+    let prepare = wire::Prepare { update: Some(put("a", "10")), ..wire::Prepare::default() };
+    let Outcome::Prepared(version) = leader.run(Kind::Prepare(prepare.clone())).await else { panic!("not prepared") };
+    let yielding = wire::Prepare { mode: wire::PrepareMode::Yield.into(), ..prepare };
+    let waiting = leader.start(vec![redis("INCR a"); 2]).await;
+    assert_eq!(leader.run(Kind::Prepare(yielding)).await, blocked(Obstacle::Locked));
+    let transaction = Some(wire::TransactionId { anchor: "a".into(), version });
+    leader.run(Kind::Finish(wire::Finish { transaction, span: Some(span_of(&KeyRange::all())), version })).await;
+    assert_eq!(waiting.await, [integer(11), integer(12)]);
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn an_unreadable_record_fails_only_the_command_that_needs_it() {
+    let (fleet, leader) = alone().await;
+    let results = join_all(["INCR a", "RENAME lost a", "INCR a"].map(|line| leader.submit(redis(line)))).await;
+    assert!(matches!(&results[..], [Ok(_), Err(SubmitError::Read(_)), Ok(last)] if *last == integer(2)), "{results:?}");
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn large_effects_wait_for_memory_and_small_ones_do_not() {
+    let (fleet, leader) = alone().await;
+    let blocked_device = leader.device.gate.lock().await;
+    let first = leader.start(vec![redis("SETRANGE cold 5000000 x")]).await;
+    leader.device.has_read_cold.notified().await;
+    let mut second = Box::pin(leader.start(vec![redis("SETRANGE large 5000000 x")]).await);
+    assert_eq!(leader.run(redis("INCR small")).await, integer(1));
+    assert!(futures::poll!(&mut second).is_pending());
+    drop(blocked_device);
+    assert_eq!([first.await, second.await].concat(), vec![integer(5_000_001); 2]);
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn a_conditional_plain_write_does_not_start_the_shards_clock() {
+    let (fleet, leader) = alone().await;
+    let absent = v1::Condition { key: "a".into(), expected: Some(v1::condition::Expected::Absent(true)) };
+    let create = Kind::Update(Update { conditions: vec![absent], ..put("a", "1") });
+    let outcomes = leader.start(vec![create; 2]).await.await;
+    assert!(
+        matches!(outcomes[..], [Outcome::Done(version), Outcome::ConditionFailed(failed)] if failed.actual_version == version)
+    );
+    assert_eq!(leader.resident.ledger().clock_ms(), 0);
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn a_command_is_evaluated_again_if_another_leader_came_between_its_read_and_its_entry() {
+    let fleet = grown().await;
+    let lead = async |node| {
+        let target = fleet.host(node).all().remove(0).replica().id();
+        let has_moved = async || {
+            let (leader, _) = fleet.leader(SHARD).await;
+            if leader != node {
+                fleet.host(leader).all()[0].replica().transfer_to(target).await.unwrap();
+            }
+            (leader == node).then_some(())
+        };
+        fleet.until("leadership has moved", has_moved).await;
+    };
+    lead(ONE).await;
+    let leader = Leader::of(&fleet).await;
+    let blocked_device = leader.device.gate.lock().await;
+    let stale = leader.start(vec![redis("INCR cold")]).await;
+    leader.device.has_read_cold.notified().await;
+    lead(TWO).await;
+    assert_eq!(Leader::of(&fleet).await.run(redis("INCRBY cold 10")).await, integer(10));
+    lead(ONE).await;
+    drop(blocked_device);
+    assert_eq!(stale.await, [integer(11)]);
+    fleet.stop().await;
+}
