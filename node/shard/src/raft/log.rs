@@ -79,6 +79,9 @@ impl ReplicaLog {
             let mut sizes = self.sizes.lock();
             entries.iter().for_each(|(index, bytes)| sizes.append(*index, bytes.len()));
         }
+        if let Some((last, _)) = entries.last() {
+            self.committed.note_appended(*last);
+        }
         // Answered by the log's writer, after the sync and in the order of the requests.
         let failure = Arc::clone(&self.append_failure);
         let done = Box::new(move |outcome: io::Result<()>| {

@@ -20,7 +20,7 @@ use super::types::{Entry, payload_bytes};
 
 /// Entries gather for up to this long.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The pause ends after a step without a commit. If a data replica stalls, a commit therefore waits for at most two steps.
+/// The pause ends once an entry has waited for a whole step without any commit. If a data replica stalls, a commit therefore waits for at most two steps.
 const STEP: Duration = Duration::from_millis(12);
 /// A batch can end with an entry that the data replicas have only just received. They get this long to commit it.
 const GRACE: Duration = Duration::from_millis(1);
@@ -46,6 +46,8 @@ pub(super) struct CommitIndex(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     index: AtomicU64,
+    /// The last index in the log, which tells a stalled shard from an idle one.
+    appended: AtomicU64,
     /// Pauses are woken at this index, and not by every commit.
     wake_at: AtomicU64,
     reached: Notify,
@@ -54,6 +56,10 @@ struct Shared {
 impl CommitIndex {
     pub(super) fn get(&self) -> u64 {
         self.0.index.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn note_appended(&self, index: u64) {
+        self.0.appended.store(index, Ordering::SeqCst);
     }
 
     pub(super) fn advance(&self, index: u64) {
@@ -73,16 +79,20 @@ impl CommitIndex {
         self.0.wake_at.store(limit, Ordering::SeqCst);
         if (sent.last_index..limit).contains(&self.get()) {
             // The pauses of all shards end together, so that their requests share a message and a sync.
-            let (reached, stalled) = (pin!(reached), pin!(self.stalled()));
+            let (reached, stalled) = (pin!(reached), pin!(self.stalled(steady)));
             let _ = tokio::time::timeout(until_next(PAUSE, steady()), select(reached, stalled)).await;
         }
     }
 
-    /// Returns after a step without a commit.
-    async fn stalled(&self) {
-        let mut before = None;
-        while before.replace(self.get()) != Some(self.get()) {
-            tokio::time::sleep(STEP).await;
+    /// Returns after a step in which entries waited and none was committed. Idle shards share their wake-ups.
+    async fn stalled(&self, steady: &SteadyClock) {
+        loop {
+            let committed = self.get();
+            let is_idle = committed >= self.0.appended.load(Ordering::SeqCst);
+            tokio::time::sleep(if is_idle { until_next(STEP, steady()) } else { STEP }).await;
+            if !is_idle && self.get() == committed {
+                return;
+            }
         }
     }
 }
@@ -126,6 +136,7 @@ mod tests {
     /// Returns the end of the pause on a clock that started at `begun`.
     async fn pause_on(begun: tokio::time::Instant, first: u64, later: impl IntoIterator<Item = u64>) -> Duration {
         let index = CommitIndex::default();
+        index.note_appended(u64::MAX);
         index.advance(first);
         let commits = async {
             for committed in later {
@@ -153,6 +164,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_pause_ends_when_commits_stall() {
         assert_eq!([pause(5, []).await, pause(5, [6]).await, pause(5, 6..9).await], [STEP, 2 * STEP, 4 * STEP]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_shard_pauses_until_an_entry_stalls() {
+        let end = async |appended_after| {
+            let (begun, index) = (tokio::time::Instant::now(), CommitIndex::default());
+            let steady: SteadyClock = Arc::new(move || begun.elapsed());
+            index.note_appended(5);
+            index.advance(5);
+            let append = async {
+                tokio::time::sleep(appended_after).await;
+                index.note_appended(6);
+            };
+            let pause = async {
+                index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
+                begun.elapsed()
+            };
+            tokio::join!(pause, append).0
+        };
+        assert_eq!([end(2 * PAUSE).await, end(2 * STEP + GRACE).await], [PAUSE, 4 * STEP]);
     }
 
     #[tokio::test(start_paused = true)]
