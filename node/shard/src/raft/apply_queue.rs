@@ -1,99 +1,121 @@
-//! Applies that become ready together run one after another on one blocking thread.
+//! Applies that become ready together form a batch, which costs one handoff to a blocking thread and one back.
 //!
 //! One message commits entries of many shards. With a thread for each, the wake-ups and the contention in RocksDB's write queue cost
-//! more than the writes. Each runtime worker has its own queue, so a node with more CPUs still applies in parallel.
+//! more than the writes. Results that return together also leave the node in one message. Each runtime worker has its own queue, so a
+//! node with more CPUs still applies in parallel.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
-/// A job that has not started after this long gets its own thread. The job before it may be waiting for a slow tier, or for space.
+/// How long a job may delay the others. It may be waiting for a slow tier, or for space.
 const MAX_WAIT: Duration = Duration::from_millis(2);
 
-type Job = Box<dyn FnOnce() + Send>;
+/// Passes a job's result to its caller.
+type Reply = Box<dyn FnOnce() + Send>;
+/// Owned by its caller, so that a cancelled job does not keep its store open.
+type Job = Mutex<Option<Box<dyn FnOnce() -> Reply + Send>>>;
+type Jobs = VecDeque<Weak<Job>>;
 
 thread_local! {
-    static QUEUE: Arc<Mutex<Queue>> = Arc::default();
+    static QUEUE: RefCell<Weak<Queue>> = const { RefCell::new(Weak::new()) };
 }
 
-/// A replica has one job at a time, which bounds the queue.
-#[derive(Default)]
+/// The jobs of the next batch. A replica has one job at a time, which bounds the queue.
 struct Queue {
-    jobs: VecDeque<(u64, Job)>,
-    last_ticket: u64,
-    has_thread: bool,
+    runtime: runtime::Id,
+    /// `None` once the queue's task has ended.
+    jobs: Mutex<Option<Jobs>>,
 }
 
 impl Queue {
-    /// The next job, or `None` if the calling thread has to end.
-    fn pop(&mut self) -> Option<Job> {
-        self.has_thread = !self.jobs.is_empty();
-        self.jobs.pop_front().map(|(_, job)| job)
+    fn push(job: Weak<Job>) {
+        let runtime = Handle::current().id();
+        if let Some(queue) = QUEUE.with_borrow(Weak::upgrade).filter(|queue| queue.runtime == runtime)
+            && let Some(jobs) = &mut *queue.jobs.lock()
+        {
+            return jobs.push_back(job);
+        }
+        let queue = Arc::new(Self { runtime, jobs: Mutex::new(Some([job].into())) });
+        QUEUE.set(Arc::downgrade(&queue));
+        tokio::spawn(async move {
+            // Other tasks that are ready to run add their jobs first.
+            tokio::task::yield_now().await;
+            while let Some(jobs) = queue.take_or_close() {
+                Batch::run(jobs).await;
+            }
+        });
+    }
+
+    fn take_or_close(&self) -> Option<Jobs> {
+        let mut jobs = self.jobs.lock();
+        jobs.take_if(|jobs| jobs.is_empty());
+        jobs.as_mut().map(std::mem::take)
     }
 }
 
-/// The place of a job in a queue.
-struct Ticket {
-    queue: Arc<Mutex<Queue>>,
-    number: u64,
+struct Batch {
+    unstarted: Mutex<Jobs>,
+    /// `None` once the batch is overdue. Each job then replies by itself.
+    replies: Mutex<Option<Vec<Reply>>>,
 }
 
-impl Ticket {
-    /// Also returns whether the caller has to start the queue's thread.
-    fn enqueue(job: Job) -> (Self, bool) {
-        QUEUE.with(|shared| {
-            let mut queue = shared.lock();
-            queue.last_ticket += 1;
-            let number = queue.last_ticket;
-            queue.jobs.push_back((number, job));
-            (Self { queue: Arc::clone(shared), number }, !std::mem::replace(&mut queue.has_thread, true))
+impl Batch {
+    /// Returns when the jobs have finished, or after [`MAX_WAIT`].
+    async fn run(jobs: Jobs) {
+        let batch = Arc::new(Self { unstarted: Mutex::new(jobs), replies: Mutex::new(Some(Vec::new())) });
+        // The caller of a job that panics sees its channel close.
+        drop(tokio::time::timeout(MAX_WAIT, batch.add_thread()).await);
+        let replies = batch.replies.lock().take();
+        replies.into_iter().flatten().for_each(|reply| reply());
+        if !batch.unstarted.lock().is_empty() {
+            tokio::spawn(batch.overtake());
+        }
+    }
+
+    /// One more thread gets past a blocked job, and costs little if the host is only short of CPU. Jobs that are still left after
+    /// another [`MAX_WAIT`] get a thread each.
+    async fn overtake(self: Arc<Self>) {
+        drop(tokio::time::timeout(MAX_WAIT, self.add_thread()).await);
+        let left = self.unstarted.lock().len();
+        (0..left).for_each(|_| drop(self.add_thread()));
+    }
+
+    fn add_thread(self: &Arc<Self>) -> JoinHandle<()> {
+        let batch = Arc::clone(self);
+        tokio::task::spawn_blocking(move || {
+            let jobs = std::iter::from_fn(|| batch.unstarted.lock().pop_front());
+            for work in jobs.filter_map(|job| job.upgrade()?.lock().take()) {
+                let reply = work();
+                match &mut *batch.replies.lock() {
+                    Some(replies) => replies.push(reply),
+                    None => reply(),
+                }
+            }
         })
-    }
-
-    /// Takes back a job that has not started. The queue's thread may be blocked or gone, so the next job starts another one.
-    fn withdraw(&self) -> Option<Job> {
-        let mut queue = self.queue.lock();
-        let position = queue.jobs.iter().position(|(number, _)| *number == self.number)?;
-        queue.has_thread = false;
-        queue.jobs.remove(position).map(|(_, job)| job)
-    }
-}
-
-/// A cancelled job must not keep its store open.
-impl Drop for Ticket {
-    fn drop(&mut self) {
-        self.withdraw();
     }
 }
 
 /// Runs `work` on a thread that may block.
 ///
 /// # Errors
-/// If `work` panics, or the runtime shuts down.
+/// If `work` panics.
 pub(super) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    let (sender, mut result) = oneshot::channel();
-    // A cancelled caller no longer wants the result.
-    let (ticket, starts_thread) = Ticket::enqueue(Box::new(move || drop(sender.send(work()))));
-    if starts_thread {
-        // The jobs of other tasks that are ready to run join the queue before its thread can find it empty.
-        tokio::task::yield_now().await;
-        let queue = Arc::clone(&ticket.queue);
-        tokio::task::spawn_blocking(move || std::iter::from_fn(|| queue.lock().pop()).for_each(|job| job()));
-    }
-    let received = match tokio::time::timeout(MAX_WAIT, &mut result).await {
-        Ok(received) => received,
-        Err(_elapsed) => {
-            if let Some(job) = ticket.withdraw() {
-                tokio::task::spawn_blocking(job);
-            }
-            result.await
-        }
-    };
-    received.map_err(|_| io::Error::other("the thread that applies log entries panicked, or the node is shutting down"))
+    let (sender, result) = oneshot::channel();
+    let job: Arc<Job> = Arc::new(Mutex::new(Some(Box::new(move || {
+        let output = work();
+        // A cancelled caller no longer wants the result.
+        Box::new(move || drop(sender.send(output)))
+    }))));
+    Queue::push(Arc::downgrade(&job));
+    result.await.map_err(|_| io::Error::other("the thread that applies log entries panicked"))
 }
 
 #[cfg(test)]
@@ -120,6 +142,21 @@ mod tests {
         let blocked = run(move || released.recv_timeout(Duration::from_secs(60)));
         let (blocked, _) = futures::join!(blocked, run(move || release.send(())));
         assert_eq!(blocked.unwrap(), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn blocked_jobs_withhold_no_result_of_their_batch() {
+        let (releases, blocked): (Vec<_>, Vec<_>) = std::iter::repeat_with(mpsc::channel::<()>).take(5).unzip();
+        let blocked = blocked.into_iter().map(|released| run(move || released.recv_timeout(Duration::from_secs(60))));
+        let also_releases = releases.clone();
+        let release_after_a_job =
+            async |releases: Vec<mpsc::Sender<()>>| run(|| ()).await.map(|()| drop(releases)).unwrap();
+        let ((), blocked, ()) = futures::join!(
+            release_after_a_job(releases),
+            futures::future::try_join_all(blocked),
+            release_after_a_job(also_releases)
+        );
+        assert_eq!(blocked.unwrap(), [Err(mpsc::RecvTimeoutError::Disconnected); 5]);
     }
 
     #[tokio::test]
