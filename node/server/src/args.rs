@@ -4,13 +4,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 
 use thermocline_node_config::MemoryBudget;
 
 use crate::admission::Limits;
 use crate::config::{ConfigError, LENGTHS_OF_TIME, Override};
 use crate::service::limits::MAX_MESSAGE_BYTES;
+pub use crate::telemetry::LogFormat;
 
 /// The value of a flag that is `auto`.
 const AUTO: usize = 0;
@@ -110,15 +111,6 @@ pub struct Args {
     /// Overrides `memoryLimit`.
     #[arg(long, env = "THERMOCLINE_MEMORY_LIMIT", value_name = "SIZE")]
     pub memory_limit: Option<String>,
-}
-
-/// How logs are written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
-    /// Human-readable text.
-    Text,
-    /// One JSON object per line.
-    Json,
 }
 
 impl Args {

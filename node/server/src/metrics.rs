@@ -26,6 +26,11 @@ pub(crate) use scrub::ScrubMetrics;
 pub(crate) use security::SecurityMetrics;
 pub use traffic::{Metered, MeteredResponse};
 
+/// From a row-cache hit (tens of microseconds with the transport) to the longest a client waits; a factor of about 2.5
+/// between buckets tells a cache from a device and a device from a queue.
+const BUCKETS: [f64; 14] =
+    [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
+
 /// What a metric does over time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {

@@ -11,7 +11,7 @@ use super::amounts::size;
 use super::byte_size::ByteSize;
 use super::error::{ConfigError, Problems};
 use super::settings::Settings;
-use super::{cluster, policy, tier, tuning};
+use super::{cluster, policy, tier};
 use crate::owned_range::{OwnedRange, printable};
 
 /// Less than this cannot hold the write buffers of one tier.
@@ -24,7 +24,7 @@ pub fn check(config: &NodeConfig) -> Result<Settings, ConfigError> {
     let mut problems = Problems::default();
     let settings = settings(&mut problems, config);
     for (index, tier) in config.tiers.iter().enumerate() {
-        tuning::refuse_snappy(&mut problems, &format!("tiers[{index}].profile"), &tier.profile);
+        tier::refuse_snappy(&mut problems, &format!("tiers[{index}].profile"), &tier.profile);
     }
     problems.into_result(settings)
 }

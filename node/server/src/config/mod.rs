@@ -81,6 +81,6 @@ pub fn parse_profile(text: &str, field: &str) -> Result<ProfileSettings, ConfigE
         document::from_str(text).map_err(|problem| ConfigError::Syntax { origin: field.to_owned(), problem })?;
     let mut problems = error::Problems::default();
     let profile = tier::profile(&mut problems, field, &stated);
-    tuning::refuse_snappy(&mut problems, field, &stated);
+    tier::refuse_snappy(&mut problems, field, &stated);
     problems.into_result(Some(profile))
 }

@@ -6,7 +6,9 @@ use super::amounts::size;
 use super::byte_size::ByteSize;
 use super::error::Problems;
 use super::settings::{Compression, Filter, Medium, ProfileSettings, TierSettings};
-use super::tuning::SNAPPY;
+
+/// Snappy, as the configuration spells it.
+pub(super) const SNAPPY: &str = "snappy";
 
 /// A tier smaller than this could not hold its write buffers and one compaction.
 const LEAST_SIZE: ByteSize = ByteSize::mebibytes(8);
@@ -218,4 +220,11 @@ fn compression(problems: &mut Problems, field: &str, text: &str) -> Option<Compr
         problems.add(field, format!("`{text}` is not a compression type"), "none, lz4, snappy or zstd");
     }
     kind
+}
+
+/// Refuses Snappy for a caller that gets [`ProfileSettings`] alone, and would silently use LZ4.
+pub(super) fn refuse_snappy(problems: &mut Problems, field: &str, stated: &ProfileConfig) {
+    if stated.compression.iter().chain(stated.compression_per_level.values()).any(|name| name == SNAPPY) {
+        problems.add(field, "uses snappy", "none, lz4 or zstd; `config::parse_tuned` also accepts snappy");
+    }
 }

@@ -12,9 +12,6 @@ use super::error::{ConfigError, Problems};
 use super::settings::{ProfileSettings, Settings};
 use super::{EdgeSettings, layers, tier};
 
-/// Snappy, as the configuration spells it.
-pub(super) const SNAPPY: &str = "snappy";
-
 /// A checked configuration file.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
@@ -116,13 +113,6 @@ impl ProfileUpdate {
     }
 }
 
-/// Refuses Snappy for a caller that gets [`ProfileSettings`] alone, and would silently use LZ4.
-pub(super) fn refuse_snappy(problems: &mut Problems, field: &str, stated: &ProfileConfig) {
-    if stated.compression.iter().chain(stated.compression_per_level.values()).any(|name| name == SNAPPY) {
-        problems.add(field, "uses snappy", "none, lz4 or zstd; `config::parse_tuned` also accepts snappy");
-    }
-}
-
 fn background_jobs(problems: &mut Problems, field: &str, count: u32) -> Option<BackgroundJobs> {
     let jobs = BackgroundJobs::new(count);
     if jobs.is_none() {
@@ -135,7 +125,7 @@ fn background_jobs(problems: &mut Problems, field: &str, count: u32) -> Option<B
 /// The codecs of `profile`, with Snappy restored wherever `stated` names it.
 fn codecs(stated: &ProfileConfig, profile: &Profile) -> Codecs {
     let codec = |name: Option<&String>, compression| match name {
-        Some(name) if name == SNAPPY => Codec::Snappy,
+        Some(name) if name == tier::SNAPPY => Codec::Snappy,
         _ => Codec::from(compression),
     };
     let name_of = |level: usize| {

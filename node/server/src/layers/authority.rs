@@ -19,10 +19,10 @@ use crate::admission::AdmissionPool;
 use crate::health::NodeHealth;
 use crate::metrics::authority as table;
 use crate::metrics::snapshot::Families;
-use crate::node::layered::ARRIVAL;
 use crate::security::keys;
 use crate::service::convert;
 use crate::service::kv::Counted;
+use crate::service::limits::ARRIVAL;
 use crate::system::space_of;
 
 /// The validator's directory under the node's root.

@@ -8,9 +8,10 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Histogram, HistogramOpts, HistogramVec};
 use thermocline_redis::{Frontend, Statistics};
 
-use super::requests::BUCKETS;
 use super::snapshot::Families;
-use super::{REDIS_BUFFER, REDIS_BUFFER_LIMIT, REDIS_CONFLICTS, REDIS_DURATION, REDIS_ERRORS, REDIS_SLOW_CLIENTS};
+use super::{
+    BUCKETS, REDIS_BUFFER, REDIS_BUFFER_LIMIT, REDIS_CONFLICTS, REDIS_DURATION, REDIS_ERRORS, REDIS_SLOW_CLIENTS,
+};
 
 #[derive(Debug)]
 pub(crate) struct RedisMetrics {

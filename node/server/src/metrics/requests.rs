@@ -11,12 +11,7 @@ use tonic::Code;
 use super::mobile::MobileMetrics;
 use super::resources::ResourceMetrics;
 use super::traffic::Traffic;
-use super::{Definition, REQUEST_DURATION, REQUESTS, REQUESTS_IN_FLIGHT};
-
-/// From a row-cache hit (tens of microseconds with the transport) to the longest a client waits; a factor of about 2.5
-/// between buckets tells a cache from a device and a device from a queue.
-pub(super) const BUCKETS: [f64; 14] =
-    [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
+use super::{BUCKETS, Definition, REQUEST_DURATION, REQUESTS, REQUESTS_IN_FLIGHT};
 
 /// A call of the data plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

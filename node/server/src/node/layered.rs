@@ -27,9 +27,6 @@ use crate::security::{Port, Security, SecurityService};
 use crate::system::{Load, LoadSampler, Roots};
 use crate::{facade, memory};
 
-/// The time that a request has to arrive.
-pub(crate) const ARRIVAL: Duration = super::serve::ARRIVAL;
-
 /// A running node without Raft shards.
 pub(crate) struct LayerNode {
     pub(crate) addresses: Addresses,

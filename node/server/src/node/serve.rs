@@ -50,15 +50,13 @@ use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, StatisticsService};
 use crate::service::backups::BackupsService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
-use crate::service::limits::MAX_MESSAGE_BYTES;
+use crate::service::limits::{ARRIVAL, MAX_MESSAGE_BYTES};
 use crate::service::records::RecordsService;
 use crate::{health, http};
 
 /// Calls of one connection that are read at once. What they all hold together is bounded by [`Counted`] while they
 /// arrive, and by admission from then on.
 const CALLS_PER_CONNECTION: usize = 256;
-/// Time for a request to arrive: a largest batch at 10 Mbit/s.
-pub(super) const ARRIVAL: Duration = Duration::from_secs(60);
 /// A client whose machine has vanished is noticed after this and the time of the answer.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 const KEEPALIVE_ANSWER: Duration = Duration::from_secs(10);

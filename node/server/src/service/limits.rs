@@ -1,5 +1,7 @@
 //! What a request may hold. Each bound is defined once, named in `docs`, and stated in the refusal.
 
+use std::time::Duration;
+
 use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
 
 use super::rejection::Rejection;
@@ -11,6 +13,8 @@ pub const MAX_BATCH_GET_KEYS: usize = 10_000;
 pub const MAX_BATCH_GET_BYTES: usize = 64 << 20;
 /// Keys and values of one batch of writes, in bytes.
 pub const MAX_BATCH_BYTES: usize = 64 << 20;
+/// Time for a request to arrive: a largest batch at 10 Mbit/s.
+pub(crate) const ARRIVAL: Duration = Duration::from_secs(60);
 /// Writes of one WriteMany.
 pub const MAX_WRITES: usize = 1024;
 /// Mutations of one batch.

@@ -34,8 +34,8 @@ use crate::config::{ByteSize, EdgeSettings};
 use crate::health::NodeHealth;
 use crate::metrics::snapshot::Families;
 use crate::metrics::{Metered, NodeMetrics, edge as table};
-use crate::node::layered::ARRIVAL;
 use crate::service::kv::Counted;
+use crate::service::limits::ARRIVAL;
 use crate::service::limits::MAX_MESSAGE_BYTES;
 
 /// All services of an edge. Cheap to clone.
