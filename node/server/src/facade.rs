@@ -17,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::AdmissionPool;
 use crate::cluster::{Cluster, Feature};
+use crate::convert;
 use crate::health::{HealthBoard, NodeHealth};
 use crate::memory;
 use crate::metrics::snapshot::{self, Facts};
 use crate::metrics::{NodeMetrics, ReplicaFigures};
 use crate::owned_range::OwnedRange;
 use crate::service::admin::shard_statuses;
-use crate::service::convert;
 use crate::system::{Load, LoadSampler, space_of};
 
 /// How often the system is asked for the load.

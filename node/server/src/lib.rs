@@ -15,6 +15,7 @@ pub mod args;
 mod clock;
 pub mod cluster;
 pub mod config;
+mod convert;
 mod disks;
 mod expiry;
 pub mod facade;

@@ -6,7 +6,7 @@ use thermocline_node_config::MemoryBudget;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{ByteSize, Settings};
-use crate::system::{LoadSampler, Roots, allocator, resident_bytes};
+use crate::system::{allocator, enforced_limit, resident_bytes};
 
 /// How often the resident size is compared with the limit.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -19,11 +19,6 @@ pub fn budget(settings: &Settings) -> MemoryBudget {
 /// The budget of a node with or without shards.
 pub fn divide(limit: u64, has_shards: bool) -> MemoryBudget {
     if has_shards { MemoryBudget::replicated(limit) } else { MemoryBudget::standalone(limit) }
-}
-
-/// The size at which the system kills the process.
-pub fn enforced_limit() -> u64 {
-    LoadSampler::new(Roots::default(), &[], None).memory_limit_bytes()
 }
 
 /// Trims the allocator whenever the process has grown near its limit, until the token is cancelled.

@@ -161,7 +161,7 @@ impl Node {
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
-                let journal = crate::feed::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
+                let journal = crate::cluster::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
                 Some(
                     Cluster::open_within(
                         (budget, dialer, journal),

@@ -3,7 +3,7 @@
 //! `book` (who is where), `lines`, `lane`, `routes` (connections), `greeting` (finding each other), `wire`, `appending`,
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
-//! `features` (feature negotiation), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
+//! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
 //! `figures` (shard statistics), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state).
 
 mod append_codec;
@@ -14,15 +14,18 @@ mod book;
 mod copies;
 mod directory;
 mod environment;
+mod feature_service;
 mod features;
 mod figures;
 mod fitness;
 mod greeting;
 mod hinting;
 mod integrity;
+mod journal;
 mod lane;
 mod limit;
 mod lines;
+mod negotiation;
 #[cfg(test)]
 mod peers_test;
 mod publishing;
@@ -61,9 +64,11 @@ pub use book::{Book, BookError, NodeEntry};
 pub use copies::{Copied, Copies};
 pub use directory::{Directory, DirectoryError};
 pub(crate) use environment::LocalNode;
-pub use features::{Feature, FeaturesService, NotEnabled};
+pub use feature_service::FeaturesService;
+pub use features::{Feature, NotEnabled};
 pub use figures::{Figures, Named, SplitKey};
 pub(crate) use fitness::FitnessService;
+pub(crate) use journal::open_journal;
 pub use lines::Lines;
 pub(crate) use lines::RedisPeer;
 pub(crate) use repair::RepairService;
@@ -162,8 +167,8 @@ impl Cluster {
         me: NodeEntry,
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
-        let budget = MemoryBudget::replicated(crate::memory::enforced_limit());
-        let journal = crate::feed::open_journal(budget.limit, engine, root, false);
+        let budget = MemoryBudget::replicated(crate::system::enforced_limit());
+        let journal = open_journal(budget.limit, engine, root, false);
         Self::open_within((budget, Dialer::default(), journal), settings, engine, root, number, me, clock).await
     }
 
@@ -254,7 +259,7 @@ impl Cluster {
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("hints", move || hinting::send_hints(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
-        let negotiate = move || features::negotiation::negotiate(Arc::clone(&cluster), token.clone());
+        let negotiate = move || negotiation::negotiate(Arc::clone(&cluster), token.clone());
         tasks.spawn(upkeep.clone().go_on("features", negotiate));
     }
 

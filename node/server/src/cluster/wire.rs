@@ -81,7 +81,7 @@ impl Wire {
         if enabled.is_empty() {
             return Ok(());
         }
-        let supported = features::supported_by(&self.lines, node).await;
+        let supported = super::feature_service::supported_by(&self.lines, node).await;
         let supported = supported.map_err(|status| AskError::Unreachable { node, reason: status.to_string() })?;
         features::lacking(&supported, &enabled).map_or(Ok(()), |lacking| {
             let reason = format!("{node} lacks features that the cluster has enabled ({lacking}); upgrade it first");

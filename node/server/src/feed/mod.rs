@@ -4,7 +4,6 @@
 //! node that can. For `Kv.Watch`, `service` admits a call, `plan` decides its polls, `watcher` makes them, `response` converts
 //! their pages, and `token` encodes the cursor.
 
-mod journal;
 mod plan;
 mod poll;
 mod response;
@@ -16,7 +15,6 @@ mod watcher;
 
 use std::sync::Arc;
 
-pub(crate) use self::journal::open_journal;
 pub(crate) use self::poll::{Poll, Polled};
 pub(crate) use self::service::WatchService;
 use crate::cluster::Cluster;

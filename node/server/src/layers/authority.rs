@@ -16,11 +16,11 @@ use tonic::service::Routes;
 
 use super::{Context, Layer, LayerError};
 use crate::admission::AdmissionPool;
+use crate::convert;
 use crate::health::NodeHealth;
 use crate::metrics::authority as table;
 use crate::metrics::snapshot::Families;
 use crate::security::keys;
-use crate::service::convert;
 use crate::service::kv::Counted;
 use crate::service::limits::ARRIVAL;
 use crate::system::space_of;

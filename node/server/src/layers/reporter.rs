@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Layer;
+use crate::convert;
 use crate::facade::FacadeError;
 use crate::health::{self, HealthBoard};
 use crate::http;
 use crate::metrics::snapshot::Families;
 use crate::metrics::{self as table, NodeMetrics};
-use crate::service::convert;
 use crate::system::Load;
 
 /// The counterpart of [`Facade`](crate::facade::Facade) for a layer.

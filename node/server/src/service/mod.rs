@@ -2,8 +2,8 @@
 
 pub mod admin;
 pub(crate) mod backups;
+pub(crate) mod clocks;
 pub mod consistency;
-pub mod convert;
 pub mod deadline;
 pub mod kv;
 pub mod limits;
@@ -12,3 +12,8 @@ pub mod rejection;
 pub mod status;
 
 pub use rejection::Rejection;
+
+/// The engine's reports as messages.
+pub mod convert {
+    pub use crate::convert::{load, millis, status};
+}

@@ -153,6 +153,11 @@ fn io_ratio(last: &Counters, now: &Counters, elapsed: Duration) -> f64 {
     (seconds / elapsed.as_secs_f64()).clamp(0.0, 1.0)
 }
 
+/// The size at which the system kills the process.
+pub(crate) fn enforced_limit() -> u64 {
+    LoadSampler::new(Roots::default(), &[], None).memory_limit_bytes()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

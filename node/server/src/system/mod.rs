@@ -18,6 +18,7 @@ pub use cgroup::{ControlGroup, CpuLimit};
 pub(crate) use deep_queue::DeepQueue;
 pub use device::{DeviceNumber, FileSystemSpace, device_of, space_of};
 pub use disk_statistics::busy_milliseconds;
+pub(crate) use load::enforced_limit;
 pub use load::{Load, LoadSampler, Roots};
 pub use pressure::io_stalled_microseconds;
 pub use process::{machine_memory_bytes, resident_bytes, used_cpu_ticks};

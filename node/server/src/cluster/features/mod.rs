@@ -1,18 +1,11 @@
 //! Feature negotiation for rolling upgrades.
 //!
 //! A replica stops at a log command that it does not know, so a node must not use anything new while an older node is in the cluster.
-//! Each node reports the features that it supports ([`FeaturesService`]). The leader of the meta group records a feature as enabled
+//! Each node reports the features that it supports (`feature_service`). The leader of the meta group records a feature as enabled
 //! once every member supports it, and every node copies that record into its [`Book`](super::Book) (`negotiation`). Code that needs
 //! a feature calls [`Book::require`](super::Book::require) first. A feature is never disabled.
 
-mod agreement;
-pub(super) mod negotiation;
-mod service;
-
 use std::collections::BTreeSet;
-
-pub use service::FeaturesService;
-pub(super) use service::supported_by;
 
 /// A behavior that not every released build has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

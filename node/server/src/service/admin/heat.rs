@@ -7,8 +7,8 @@ use thermocline_engine::heat::{KeyHeat, RangeHeat};
 use thermocline_engine::{CopyReport, Engine, EngineError, RecordKind, TierReport};
 use thermocline_proto::{MAX_KEY_BYTES, v1};
 
+use crate::convert::millis;
 use crate::security::Caller;
-use crate::service::convert::millis;
 use crate::service::{Rejection, limits};
 
 const DEFAULT_KEYS: u32 = 20;

@@ -59,7 +59,7 @@ fn check_key(context: &Context, field: &str, key: &[u8]) -> Result<(), Rejection
 impl ShardPlane {
     /// The data plane over a node's replicas.
     pub fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>) -> Self {
-        let node = Arc::new(LocalNode::new(Arc::clone(&cluster), crate::memory::enforced_limit()));
+        let node = Arc::new(LocalNode::new(Arc::clone(&cluster), crate::system::enforced_limit()));
         let peers = Arc::new(PeerLinks::new(Arc::clone(&cluster)));
         let store = Arc::new(Store::new(node, Arc::<Cluster>::clone(&cluster), peers, local.reader()));
         Self { cluster, local, store, scan_connections: ScanConnections::default() }

@@ -8,7 +8,7 @@ use thermocline_engine::Engine;
 use thermocline_shard::feed::Journal;
 use thermocline_shard::offload;
 
-use crate::cluster::log_room;
+use super::log_room;
 
 const SPOOL_DIRECTORY: &str = "archive-spool";
 

@@ -7,7 +7,7 @@ use thermocline_proto::replica::v1::features_server::Features;
 use thermocline_shard::NodeId;
 use tonic::{Code, Request, Response, Status};
 
-use super::{FeatureNames, supported};
+use super::features::{FeatureNames, supported};
 use crate::cluster::lines::Lines;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +25,7 @@ impl Features for FeaturesService {
 }
 
 /// Asks a node for its features. A build from before negotiation has none.
-pub(in crate::cluster) async fn supported_by(lines: &Lines, node: NodeId) -> Result<FeatureNames, Status> {
+pub(super) async fn supported_by(lines: &Lines, node: NodeId) -> Result<FeatureNames, Status> {
     let mut client = lines.features(node).map_err(|error| Status::unavailable(error.to_string()))?;
     match tokio::time::timeout(TIMEOUT, client.supported(wire::SupportedRequest {})).await {
         Ok(Ok(response)) => Ok(response.into_inner().names.into_iter().collect()),

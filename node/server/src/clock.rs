@@ -1,10 +1,6 @@
 //! The node's trusted clock: the only source of the time by which records expire and from which TTLs count.
 //!
-//! Greetings feed it, and [`thermocline_shard::clock`] decides. `reset` brings back
-//! a shard whose clock is in the future, and `service` offers that to administrators.
-
-mod reset;
-mod service;
+//! Greetings feed it, and [`thermocline_shard::clock`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +13,7 @@ use thermocline_shard::clock::{Comparison, Now, Peers, Report, Standing, Time, V
 use thermocline_shard::fitness::{Cause, Fitness};
 use tokio::sync::watch;
 
-pub(crate) use self::service::ClocksService;
-use crate::service::convert::millis;
+use crate::convert::millis;
 
 /// How long a write with an expiry waits for the first comparison.
 const FIRST_COMPARISON: Duration = Duration::from_secs(2);

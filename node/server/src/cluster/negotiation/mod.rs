@@ -1,5 +1,7 @@
 //! The task that enables features in the meta group, and copies the enabled ones to this node.
 
+mod agreement;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +10,8 @@ use futures::{StreamExt, stream};
 use thermocline_shard::{NodeId, ShardId};
 use tokio_util::sync::CancellationToken;
 
-use super::{FeatureNames, agreement, supported, supported_by};
+use super::feature_service::supported_by;
+use super::features::{FeatureNames, supported};
 use crate::cluster::{Cluster, DirectoryError};
 use crate::telemetry::chain;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::NodeId;
 
-use super::FeatureNames;
+use crate::cluster::features::FeatureNames;
 
 /// The nodes that have replicas of these shards, which are in key order.
 ///

@@ -1,5 +1,7 @@
 //! `thermocline.v1.Clocks`.
 
+mod reset;
+
 use std::sync::Arc;
 
 use thermocline_kv::Store;
@@ -10,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::reset::Reset;
+use self::reset::Reset;
 use crate::cluster::Cluster;
 
 pub(crate) struct ClocksService {
