@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thermocline_engine::classify::Policy;
-use thermocline_engine::{Engine, EngineStats, LsmStats};
+use thermocline_engine::{Engine, EngineStats};
 use thermocline_proto::v1;
 use thermocline_shard::Upkeep;
 use thermocline_shard::fitness::Cause;
@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use crate::admission::AdmissionPool;
 use crate::cluster::{Cluster, Feature};
 use crate::convert;
-use crate::health::{HealthBoard, NodeHealth};
+use crate::health_board::{HealthBoard, NodeHealth};
 use crate::memory;
 use crate::metrics::snapshot::{self, Facts};
-use crate::metrics::{NodeMetrics, ReplicaFigures};
+use crate::metrics::{NodeMetrics, ReplicaFigures, StorageFigures};
 use crate::owned_range::OwnedRange;
-use crate::service::admin::shard_statuses;
+use crate::shard_status;
 use crate::system::{Load, LoadSampler, space_of};
 
 /// How often the system is asked for the load.
@@ -74,14 +74,6 @@ pub enum FacadeError {
     Ended(#[from] tokio::task::JoinError),
 }
 
-/// The figures whose reading touches the devices.
-#[derive(Debug)]
-pub(crate) struct StorageFigures {
-    stats: EngineStats,
-    lsm: Vec<LsmStats>,
-    disk_usage: Vec<Option<f64>>,
-}
-
 impl Facade {
     /// How storage is: the store, the logs of the replicas, and their devices.
     pub fn storage_health(&self) -> NodeHealth {
@@ -114,7 +106,8 @@ impl Facade {
     pub async fn metrics_text(self: &Arc<Self>) -> Result<String, FacadeError> {
         let (facade, storage) = (Arc::clone(self), self.storage_figures().await?);
         let text = tokio::task::spawn_blocking(move || {
-            let shards = facade.cluster.as_deref().map(|cluster| shard_statuses(cluster, &[])).unwrap_or_default();
+            let shards =
+                facade.cluster.as_deref().map(|cluster| shard_status::statuses(cluster, &[])).unwrap_or_default();
             let facts = facade.facts(&storage, &shards);
             let budget = memory::divide(facts.load.memory_limit_bytes, facade.cluster.is_some());
             let features = Feature::SUPPORTED.iter().map(|feature| (feature.name(), facade.has_enabled(*feature)));
@@ -165,7 +158,7 @@ impl Facade {
             state_damage: cluster.and_then(Cluster::state_damage).unwrap_or_default().to_owned(),
             converts_replicas: cluster.is_some(),
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),
-            shards: cluster.map(|cluster| shard_statuses(cluster, &tiers)).unwrap_or_default(),
+            shards: cluster.map(|cluster| shard_status::statuses(cluster, &tiers)).unwrap_or_default(),
             round_trips: cluster.map(|cluster| cluster.trips.all()).into_iter().flatten().map(round_trip).collect(),
             node: self.node.clone(),
             version: crate::VERSION.to_owned(),

@@ -15,6 +15,7 @@ mod resources;
 mod scrub;
 mod security;
 pub mod snapshot;
+mod storage;
 mod traffic;
 
 pub(crate) use expiry::ExpiryMetrics;
@@ -24,6 +25,7 @@ pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
 pub(crate) use scrub::ScrubMetrics;
 pub(crate) use security::SecurityMetrics;
+pub(crate) use storage::StorageFigures;
 pub use traffic::{Metered, MeteredResponse};
 
 /// From a row-cache hit (tens of microseconds with the transport) to the longest a client waits; a factor of about 2.5

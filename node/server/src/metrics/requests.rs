@@ -51,7 +51,7 @@ impl Rpc {
 #[derive(Debug)]
 pub struct NodeMetrics {
     pub(crate) resources: ResourceMetrics,
-    pub(crate) storage: crate::last_known::LastKnown<crate::facade::StorageFigures>,
+    pub(crate) storage: crate::last_known::LastKnown<super::storage::StorageFigures>,
     pub(super) mobile: MobileMetrics,
     ended: IntCounterVec,
     duration: HistogramVec,

@@ -12,7 +12,7 @@ use thermocline_shard::fitness::{Cause, Fitness};
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
 use crate::admission::AdmissionState;
-use crate::health::NodeHealth;
+use crate::health_board::NodeHealth;
 use crate::system::Load;
 
 /// The reasons of moves that exist; each pair of neighbouring tiers begins at zero with each.

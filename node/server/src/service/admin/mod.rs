@@ -21,8 +21,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+pub use crate::shard_status::statuses as shard_statuses;
 pub use moves::MoveBoard;
-pub use shards::statuses as shard_statuses;
 pub use statistics::StatisticsService;
 
 use super::{Rejection, deadline, limits};
