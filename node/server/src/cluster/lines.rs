@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_kv::limits::MAX_MESSAGE_BYTES;
 use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::feed_client::FeedClient;
 use thermocline_proto::replica::v1::redis_peers_client::RedisPeersClient;
@@ -26,7 +27,6 @@ use tonic::{Request, Status};
 use super::book::Book;
 use super::lane::Lane;
 use super::routes::{Routes, with_ip};
-use crate::service::limits::MAX_MESSAGE_BYTES;
 
 /// A node that does not take a connection so soon is away.
 const CONNECT: Duration = Duration::from_secs(2);

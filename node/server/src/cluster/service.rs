@@ -355,7 +355,7 @@ impl Replicas for ReplicasService {
             engine.follow_placement(&hints)
         };
         let followed = tokio::task::spawn_blocking(follow).await.map_err(stopped)?;
-        followed.map_err(|error| crate::service::status::of_engine(&error))?;
+        followed.map_err(|error| Status::from(thermocline_kv::KvError::of_engine(&error)))?;
         Ok(Response::new(wire::FollowPlacementResponse {}))
     }
 
