@@ -145,6 +145,7 @@ fn watch_space(inner: &Inner, interval: Duration) {
         }
         slept = Duration::ZERO;
         inner.refresh_space();
+        inner.fit_caches();
     }
 }
 

@@ -40,6 +40,7 @@ use crate::mover::{Bucket, MoverControl};
 use crate::placement::Placement;
 use crate::prefetch::Prefetch;
 use crate::quarantine::Quarantine;
+use crate::read::cache_split::CacheSplit;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) group_sync: GroupSync,
     pub(crate) loads: Loads,
     pub(crate) row_cache: RowCache,
+    pub(crate) cache_split: CacheSplit,
     pub(crate) readers: Readers,
     pub(crate) held_ranges: HeldRanges,
     pub(crate) leases: Arc<Leases>,

@@ -23,6 +23,7 @@ use crate::options::EngineOptions;
 use crate::placement::Placement;
 use crate::prefetch::Prefetch;
 use crate::quarantine::Quarantine;
+use crate::read::cache_split::CacheSplit;
 use crate::read::held::HeldRanges;
 use crate::read::part_readers::PartReaders;
 use crate::read::readers::Readers;
@@ -197,7 +198,7 @@ fn open_inner(
         .map(|(i, spec)| Watched::new(format!("tier {}", i.name), i.path.clone(), spec.settings.reserve_bytes))
         .collect();
     watched.push(Watched::new("log".to_owned(), root.wal(), tiers[0].1.settings.reserve_bytes));
-    let row_cache_bytes = options.row_cache_bytes.unwrap_or(options.memory_bytes / 10);
+    let cache_split = CacheSplit::new(options, database.cache_bytes());
     let heat = Temperature::open(
         root.heat(),
         &database,
@@ -227,7 +228,8 @@ fn open_inner(
         buffered: Buffered::new(environment.clone()),
         group_sync: GroupSync::default(),
         loads: Loads::default(),
-        row_cache: RowCache::new(row_cache_bytes),
+        row_cache: RowCache::new(cache_split.rows),
+        cache_split,
         readers: Readers::default(),
         held_ranges: HeldRanges::default(),
         fences: Fences::default(),

@@ -1,5 +1,6 @@
 //! Reading: the row cache, point reads over the tiers, scans at one snapshot.
 
+pub(crate) mod cache_split;
 pub(crate) mod held;
 pub(crate) mod merge;
 mod multi;

@@ -210,6 +210,10 @@ impl RowCache {
         self.rows.used_bytes()
     }
 
+    pub(crate) fn set_capacity(&self, bytes: u64) {
+        self.rows.set_capacity(bytes);
+    }
+
     pub(crate) fn capacity_bytes(&self) -> u64 {
         self.rows.capacity_bytes()
     }

@@ -38,7 +38,7 @@ struct Rows {
 /// The rows.
 pub(super) struct RowTable {
     shards: Box<[Shard]>,
-    shard_capacity: u64,
+    shard_capacity: AtomicU64,
 }
 
 impl RowTable {
@@ -47,8 +47,16 @@ impl RowTable {
         let shards = 1 << (bytes / SHARD_BYTES).clamp(1, MAX_SHARDS).ilog2();
         Self {
             shards: (0..shards).map(|_| Shard { rows: RwLock::default(), bytes: AtomicU64::new(0) }).collect(),
-            shard_capacity: bytes / shards,
+            shard_capacity: AtomicU64::new(bytes / shards),
         }
+    }
+
+    fn shard_capacity(&self) -> u64 {
+        self.shard_capacity.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_capacity(&self, bytes: u64) {
+        self.shard_capacity.store(bytes / self.shards.len() as u64, Ordering::Relaxed);
     }
 
     /// The shard of a hash. The table takes its slot from the low bits and its byte of hash from the highest.
@@ -92,8 +100,8 @@ impl RowTable {
     /// Adds a row, or puts it in the place of the one with its key; takes others out until it fits. A row that is too
     /// large for the cache is not kept.
     pub(super) fn insert(&self, row: Row) {
-        let cost = row.cost();
-        if cost > self.shard_capacity / LARGEST_ROW {
+        let (cost, capacity) = (row.cost(), self.shard_capacity());
+        if cost > capacity / LARGEST_ROW {
             self.remove(row.at());
             return;
         }
@@ -108,7 +116,7 @@ impl RowTable {
             bytes -= old.cost();
             gone.push(old);
         }
-        while bytes + cost > self.shard_capacity {
+        while bytes + cost > capacity {
             match rows.take_one() {
                 Some(row) => {
                     bytes -= row.cost();
@@ -124,7 +132,7 @@ impl RowTable {
     /// Whether the row would have to take another's place.
     pub(super) fn is_full_for(&self, at: RowKey<'_>, value_bytes: usize) -> bool {
         let more = (at.key.len() + value_bytes) as u64;
-        self.shard(at.hash()).bytes.load(Ordering::Relaxed) + more > self.shard_capacity / 10 * 9
+        self.shard(at.hash()).bytes.load(Ordering::Relaxed) + more > self.shard_capacity() / 10 * 9
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -132,7 +140,7 @@ impl RowTable {
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
-        self.shard_capacity * self.shards.len() as u64
+        self.shard_capacity() * self.shards.len() as u64
     }
 }
 

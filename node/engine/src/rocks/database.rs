@@ -83,7 +83,6 @@ pub(crate) struct Database {
     max_wal_bytes: u64,
     options: Options,
     cache: Cache,
-    cache_bytes: u64,
     pub(super) synced: Synced,
     pub(crate) events: Arc<BackgroundEvents>,
     /// Acknowledged from the page cache.
@@ -174,7 +173,6 @@ impl Database {
             max_wal_bytes: options.max_wal_bytes,
             options: rocks,
             cache,
-            cache_bytes,
             synced,
             events,
             wal: WriteOptions::default(),
@@ -365,8 +363,13 @@ impl Database {
     }
 
     /// The bound of the block cache, in bytes.
-    pub(crate) const fn cache_bytes(&self) -> u64 {
-        self.cache_bytes
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        self.cache.get_capacity() as u64
+    }
+
+    pub(crate) fn set_cache_bytes(&self, bytes: u64) {
+        // A clone is a handle of the same cache.
+        self.cache.clone().set_capacity(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
     /// A numeric property of a tier; 0 where RocksDB does not know.

@@ -6,7 +6,7 @@ use crate::support::{Folder, NodeProcess, batch, move_range, noise, put, put_mut
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sequential_point_reads_of_cold_data_use_most_of_what_is_prefetched() {
-    const RECORDS: u64 = 2000;
+    const RECORDS: u64 = 2500;
     const VALUE_BYTES: usize = 4000;
     let key = |number: u64| format!("row/{number:06}");
     let folder = Folder::new();

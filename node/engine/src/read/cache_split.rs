@@ -1,0 +1,70 @@
+//! Divides memory between the block cache and the row cache.
+//!
+//! A row holds a hot record without its cold neighbours, and stays cached through overwrites and compactions. A tenth of a small
+//! node's memory holds few rows, so the row cache borrows from the block cache while indexes and filters leave room there.
+
+use crate::engine::Inner;
+use crate::options::EngineOptions;
+
+/// The row cache borrows until it has this size ...
+const AMPLE_ROW_BYTES: u64 = 64 << 20;
+/// ... and leaves the block cache half of its size, and this many times the size of all indexes and filters.
+const METADATA_HEADROOM: u64 = 4;
+/// Estimates of the filter bytes of a record, and of the bytes of files that one byte of index covers.
+const FILTER_BYTES: u64 = 2;
+const BYTES_PER_INDEX_BYTE: u64 = 512;
+
+/// The capacities of both caches, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CacheSplit {
+    pub(crate) rows: u64,
+    blocks: u64,
+    is_fixed: bool,
+}
+
+impl CacheSplit {
+    /// The split before borrowing. It is fixed if the options state the size of either cache.
+    pub(crate) fn new(options: &EngineOptions, blocks: u64) -> Self {
+        let stated_blocks: u64 = options.tiers.iter().map(|tier| tier.profile.cache_bytes).sum();
+        Self {
+            rows: options.row_cache_bytes.unwrap_or(options.memory_bytes / 10),
+            blocks,
+            is_fixed: options.row_cache_bytes.is_some() || stated_blocks <= blocks,
+        }
+    }
+
+    /// The split for a store with so many records and bytes of files.
+    fn fitted(self, records: u64, bytes: u64) -> Self {
+        let metadata = records * FILTER_BYTES + bytes / BYTES_PER_INDEX_BYTE;
+        let spare = self.blocks.saturating_sub(metadata * METADATA_HEADROOM).min(self.blocks / 2);
+        let borrowed = if self.is_fixed { 0 } else { spare.min(AMPLE_ROW_BYTES.saturating_sub(self.rows)) };
+        Self { rows: self.rows + borrowed, blocks: self.blocks - borrowed, ..self }
+    }
+}
+
+impl Inner {
+    /// Fits the caches to the store's current size. A cache that shrinks evicts at its next inserts.
+    pub(crate) fn fit_caches(&self) {
+        let total = |name| (0..self.tiers.len()).map(|tier| self.database.property(tier, name)).sum();
+        let split = self.cache_split.fitted(total("rocksdb.estimate-num-keys"), total("rocksdb.live-sst-files-size"));
+        self.row_cache.set_capacity(split.rows);
+        self.database.set_cache_bytes(split.blocks);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_borrow_only_what_indexes_and_filters_leave() {
+        let small = CacheSplit { rows: 10 << 20, blocks: 32 << 20, is_fixed: false };
+        let mib = |split: CacheSplit| (split.rows >> 20, split.blocks >> 20);
+        assert_eq!(mib(small.fitted(1 << 20, 1 << 30)), (26, 16));
+        assert_eq!(mib(small.fitted(2 << 20, 1 << 30)), (18, 24));
+        assert_eq!(small.fitted(10 << 20, 10 << 30), small);
+        for unchanged in [CacheSplit { is_fixed: true, ..small }, CacheSplit { rows: 64 << 20, ..small }] {
+            assert_eq!(unchanged.fitted(0, 0), unchanged);
+        }
+    }
+}
