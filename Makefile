@@ -14,7 +14,7 @@ CARGO := cargo
 # All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
 RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
 
-.PHONY: help bootstrap run test test-faults test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
+.PHONY: help bootstrap run test test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
 	test-authority bench-authority test-edge test-redis test-valkey bench-edge \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
@@ -43,6 +43,12 @@ test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong cl
 	@scripts/build
 	@scripts/nextest run --locked --workspace --test layers --run-ignored all -E \
 		'test(/^(last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)'
+
+test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires
+	@scripts/build
+	@SIMULATION_SEEDS=$${SIMULATION_SEEDS:-30} HISTORY_SECONDS=$${HISTORY_SECONDS:-150} \
+		scripts/nextest run --locked --workspace --profile long -E \
+		'package(thermocline-simulation-tests) | test(/^(raft::lease|group::lease|leases)::|^a_cluster_stays_linearizable/)'
 
 test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build
 	@scripts/build

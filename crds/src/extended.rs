@@ -10,7 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, CustomResourceDefinitionVersion, JSONSchemaProps,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::core::schema::StructuralSchemaRewriter;
+use kube::core::schema::{OptionalEnum, StructuralSchemaRewriter};
 use kube::{CustomResourceExt, Resource, ResourceExt};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -132,7 +132,7 @@ impl<K: Extensible> Resource for Extended<K> {
 /// The CRD of a kind, with its further fields.
 pub(crate) fn definition<K: Extensible + CustomResourceExt>() -> CustomResourceDefinition {
     let settings = SchemaSettings::openapi3().with(|settings| settings.inline_subschemas = true);
-    let generator = settings.with_transform(StructuralSchemaRewriter).into_generator();
+    let generator = settings.with_transform(StructuralSchemaRewriter).with_transform(OptionalEnum).into_generator();
     // A schema that does not convert leaves its fields out of the committed CRD, which a test compares.
     let added: JSONSchemaProps =
         serde_json::from_value(generator.into_root_schema_for::<K::Extensions>().to_value()).unwrap_or_default();

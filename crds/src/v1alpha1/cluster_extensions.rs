@@ -34,9 +34,24 @@ pub struct ClusterExtensions {
     /// Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreFrom>,
+    /// How a shard's leader confirms its leadership for a linearizable read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_confirmation: Option<ReadConfirmation>,
     /// Further fields of `listeners`.
     #[serde(default, skip_serializing_if = "ListenerExtensions::is_empty")]
     pub listeners: ListenerExtensions,
+}
+
+/// How a shard's leader confirms its leadership for a linearizable read. `Lease` needs no message, and assumes that each node's
+/// monotonic clock runs within 10 % of real time. `Quorum` takes a round trip, and assumes nothing. A change causes a rolling
+/// restart. Default: `Lease`, or `Quorum` if a build without leases bootstrapped the cluster.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadConfirmation {
+    /// By a leader lease.
+    Lease,
+    /// By a round trip to a quorum.
+    Quorum,
 }
 
 /// Further fields of a StorageCluster's `spec.listeners`.

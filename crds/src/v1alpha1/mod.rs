@@ -24,8 +24,8 @@ mod tuning;
 pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus};
 pub use cluster_extensions::{
-    Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, RoleSecrets,
-    ServiceType, Tls, TlsMode,
+    Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, ReadConfirmation,
+    RoleSecrets, ServiceType, Tls, TlsMode,
 };
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{

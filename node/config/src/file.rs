@@ -13,6 +13,19 @@ use crate::{
 pub const BACKGROUND_JOBS_KEY: &str = "backgroundJobs";
 /// The key of [`NodeFile::security_directory`].
 pub const SECURITY_DIRECTORY_KEY: &str = "securityDirectory";
+/// The environment variable that overrides [`NodeFile::read_confirmation`]. Builds without leases refuse the field, but ignore this.
+pub const READ_CONFIRMATION_VARIABLE: &str = "THERMOCLINE_READ_CONFIRMATION";
+
+/// How a shard's leader confirms that it still leads before it serves a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum ReadConfirmation {
+    /// By a leader lease, which assumes bounded clock drift.
+    Lease,
+    /// By a round trip to a quorum.
+    Quorum,
+}
 
 /// Everything that a configuration file can contain.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -35,6 +48,8 @@ pub struct NodeFile {
     pub archive: Option<ArchiveConfig>,
     /// The Redis listener of an Active node.
     pub redis: Option<RedisConfig>,
+    /// `lease` or `quorum`. Default: `lease`, unless a build without leases bootstrapped the cluster.
+    pub read_confirmation: Option<ReadConfirmation>,
 }
 
 /// Repeats the fields of [`NodeConfig`], because `serde(flatten)` accepts unknown fields and loses the position of errors.
@@ -61,6 +76,7 @@ struct Fields {
     authority: Option<AuthorityConfig>,
     archive: Option<ArchiveConfig>,
     redis: Option<RedisConfig>,
+    read_confirmation: Option<ReadConfirmation>,
 }
 
 impl From<Fields> for NodeFile {
@@ -68,7 +84,17 @@ impl From<Fields> for NodeFile {
         let Fields { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy, .. } = fields;
         let config = NodeConfig { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy };
         let Fields { background_jobs, security_directory, checkpoint_directory, .. } = fields;
-        let Fields { edge, authority, archive, redis, .. } = fields;
-        Self { config, background_jobs, security_directory, checkpoint_directory, edge, authority, archive, redis }
+        let Fields { edge, authority, archive, redis, read_confirmation, .. } = fields;
+        Self {
+            config,
+            background_jobs,
+            security_directory,
+            checkpoint_directory,
+            edge,
+            authority,
+            archive,
+            redis,
+            read_confirmation,
+        }
     }
 }

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use serde::de::{Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use file::{BACKGROUND_JOBS_KEY, NodeFile, SECURITY_DIRECTORY_KEY};
+pub use file::{BACKGROUND_JOBS_KEY, NodeFile, READ_CONFIRMATION_VARIABLE, ReadConfirmation, SECURITY_DIRECTORY_KEY};
 pub use layers::{ArchiveConfig, AuthorityConfig, EdgeConfig, RedisConfig};
 pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 

@@ -143,7 +143,8 @@ impl Node {
         metrics: Arc<NodeMetrics>,
         security: Option<Arc<Security>>,
     ) -> Result<Self, NodeError> {
-        let Configuration { settings, tuning, archive, redis, checkpoint_directory, .. } = configuration;
+        let Configuration { settings, tuning, archive, redis, checkpoint_directory, read_confirmation, .. } =
+            configuration;
         let bound = Bound::bind(&settings).and_then(|bound| bound.with_redis(redis.map(|redis| redis.listen)));
         let bound = bound.map_err(|error| cause(error, &settings.root))?;
         let addresses = bound.addresses();
@@ -163,7 +164,7 @@ impl Node {
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
                 let journal = crate::cluster::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
                 Some(
-                    Cluster::open_within(
+                    Box::pin(Cluster::open_within(
                         (budget, dialer, journal),
                         shards,
                         &engine,
@@ -171,7 +172,7 @@ impl Node {
                         seed("node number"),
                         me,
                         clock,
-                    )
+                    ))
                     .await?,
                 )
             }
@@ -234,6 +235,8 @@ impl Node {
         node.background.spawn(upkeep.go_on("saturation", sample));
         if let Some(cluster) = node.facade.cluster.clone() {
             cluster.run(&mut node.background, &node.running);
+            let confirm = node.running.clone().run_until_cancelled_owned(cluster.confirm_reads_by(read_confirmation));
+            node.background.spawn(async { confirm.await.unwrap_or_default() });
         }
         let open_files = descriptors::limit();
         let connections = ConnectionLimits::within(open_files, budget.connections(), settings.shards.is_some());

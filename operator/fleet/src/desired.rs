@@ -265,7 +265,7 @@ fn add_pool(
         let faster = tiers.iter().take(tiers.len().saturating_sub(1)).map(|tier| tier.name.as_str());
         let mut run = run_of(config, &place.runs_in);
         let redis = parts.redis_port.map(|port| RedisConfig::new((place.address, port).into()));
-        run.edit_sections(|sections| sections.redis = redis);
+        run.edit_sections(|sections| (sections.redis, sections.read_confirmation) = (redis, parts.read_confirmation));
         let node = DesiredNode {
             run,
             pool: pool_name.to_owned(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{
-    MigrationPolicy, PoolExtensions, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool, ValidatedTier,
-    ZONE_LABEL,
+    MigrationPolicy, PoolExtensions, ReadConfirmation, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool,
+    ValidatedTier, ZONE_LABEL,
 };
 use thermocline_crds::validate::{self, Violation};
 use thermocline_crds::{Extensible, Kind, Object, Validated};
@@ -21,6 +21,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) pools: BTreeMap<&'a str, ValidatedPool>,
     pool_extensions: BTreeMap<&'a str, PoolExtensions>,
     pub(crate) redis_port: Option<u16>,
+    pub(crate) read_confirmation: Option<ReadConfirmation>,
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
     /// The objects of nodes, with whether they are to go and what they told last.
     pub(crate) nodes: BTreeMap<&'a str, &'a StorageNode>,
@@ -39,6 +40,7 @@ impl<'a> Parts<'a> {
             pools: BTreeMap::new(),
             pool_extensions: BTreeMap::new(),
             redis_port: None,
+            read_confirmation: None,
             policies: Vec::new(),
             nodes: BTreeMap::new(),
             zones: BTreeMap::new(),
@@ -52,6 +54,7 @@ impl<'a> Parts<'a> {
             match (object.validated(), object) {
                 (Ok(Validated::StorageCluster(cluster)), Object::StorageCluster(raw)) => {
                     parts.redis_port = raw.extensions().listeners.redis;
+                    parts.read_confirmation = raw.extensions().read_confirmation;
                     parts.clusters.insert(object.name(), cluster);
                     parts.uids.insert(object.name(), object.metadata().uid.clone().unwrap_or_default());
                 }

@@ -128,6 +128,16 @@ impl Client {
         }
     }
 
+    /// Repeats one action on one key. A put writes a new value each time.
+    #[cfg(test)]
+    pub async fn repeat(mut self, action: fn(u64) -> Action) {
+        loop {
+            let value = self.history.values.fetch_add(1, Ordering::SeqCst) + 1;
+            self.call(0, &key(0, 0), action(value)).await;
+            tokio::time::sleep(Duration::from_millis(self.pause)).await;
+        }
+    }
+
     /// Reads keys once more, each until it is answered.
     pub async fn read_all(mut self, keys: Vec<String>, unread: Arc<AtomicU64>) {
         for key in keys {

@@ -13,16 +13,19 @@ pub enum Flaw {
     ReadsWithoutQuorum,
     /// A retry is taken for a new write.
     RetriesForgotten,
+    /// The monotonic clock stands still while its node is paused, so a leader lease outlasts its grants.
+    ClockMissesPauses,
 }
 
 impl Flaw {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::EntriesNotSynced,
         Self::VoteNotSaved,
         Self::StateNotSynced,
         Self::ReadsWithoutQuorum,
         Self::RetriesForgotten,
+        Self::ClockMissesPauses,
     ];
 
     /// As the command line has it.
@@ -34,6 +37,7 @@ impl Flaw {
             Self::StateNotSynced => "state-not-synced",
             Self::ReadsWithoutQuorum => "reads-without-quorum",
             Self::RetriesForgotten => "retries-forgotten",
+            Self::ClockMissesPauses => "clock-misses-pauses",
         }
     }
 }

@@ -10,7 +10,7 @@ use anyhow::Context;
 use parking_lot::Mutex;
 use thermocline_shard::NodeId;
 use thermocline_shard::host::{Host, HostPlace, LogBounds, SendRates};
-use thermocline_shard::raft::Pace;
+use thermocline_shard::raft::{Leases, Pace};
 use thermocline_shard::transaction::Resolver;
 use tokio::runtime::{Builder, Runtime};
 
@@ -42,6 +42,11 @@ pub struct Node {
     pub latency: u64,
     /// Whether it resolves abandoned transactions.
     pub resolves: bool,
+    /// Whether its leaders use leases, and their reads.
+    pub read_leases: Leases,
+    /// The rate of its monotonic clock, in percent of real time.
+    pub clock_rate: u64,
+    monotonic_micros: Arc<AtomicU64>,
     folder: PathBuf,
     network: Arc<Network>,
     observer: Arc<Observer>,
@@ -88,6 +93,9 @@ impl Node {
             store,
             latency,
             resolves: false,
+            read_leases: Leases::default(),
+            clock_rate: 100,
+            monotonic_micros: Arc::default(),
             folder,
             network,
             observer,
@@ -109,8 +117,8 @@ impl Node {
     pub fn start(&mut self) -> anyhow::Result<()> {
         let runtime = paused_runtime()?;
         let (now, skew) = (Arc::clone(&self.now), Arc::clone(&self.skew));
-        let steady = Arc::clone(&self.now);
-        let wire = Wire::new(self.id, Arc::clone(&self.network));
+        let steady = Arc::clone(&self.monotonic_micros);
+        let wire = Wire::new(self.id, Arc::clone(&self.network), self.read_leases.clone());
         let place = HostPlace {
             node: self.id,
             store: Arc::clone(&self.store),
@@ -122,7 +130,7 @@ impl Node {
                 let millis = BEGINNING + now.load(Ordering::SeqCst);
                 millis.saturating_add_signed(skew.load(Ordering::SeqCst))
             }),
-            steady: Arc::new(move || Duration::from_millis(steady.load(Ordering::SeqCst))),
+            steady: Arc::new(move || Duration::from_micros(steady.load(Ordering::SeqCst))),
         };
         let (service, failed) = (Arc::new(Mutex::new(None)), Arc::new(Mutex::new(None)));
         let (opened, reason) = (Arc::clone(&service), Arc::clone(&failed));
@@ -242,6 +250,9 @@ impl Node {
 
     /// A millisecond passes.
     pub fn step(&mut self, now: u64) {
+        if !(self.is_paused() && self.flaw == Some(Flaw::ClockMissesPauses)) {
+            self.monotonic_micros.fetch_add(self.clock_rate * 10, Ordering::SeqCst);
+        }
         if let Some(missed) = &mut self.paused {
             *missed += 1;
             return;

@@ -23,6 +23,8 @@ pub struct Plan {
     pub tellers: u64,
     /// Whether a client takes leases. A shard that has applied one no longer logs plain writes, so some runs have none.
     pub leases: bool,
+    /// Whether leaders confirm reads by lease.
+    pub read_leases: bool,
     /// What a client waits between two calls, in milliseconds at most.
     pub pause: u64,
     /// The network where nothing is wrong with it.
@@ -52,6 +54,7 @@ impl Plan {
             flaw: None,
             tellers: 0,
             leases: !seed.is_multiple_of(4),
+            read_leases: !seed.is_multiple_of(5),
             nodes: chance.random_range(4..=5),
             clients: chance.random_range(4..=8),
             pause: chance.random_range(20..=80),

@@ -43,6 +43,8 @@ pub struct Report {
     pub hardware: HardwareFaults,
     /// Leases that were seen to expire.
     pub expired: u64,
+    /// Reads that a leader lease confirmed.
+    pub lease_reads: u64,
 }
 
 impl fmt::Display for Report {
@@ -65,7 +67,7 @@ impl fmt::Display for Report {
         writeln!(formatter, "committed={} abandoned={}", self.transactions.0, self.transactions.1)?;
         let HardwareFaults { full_disks, failed_disks, hung_disks, wrong_clocks } = self.hardware;
         write!(formatter, "full-disks={full_disks} failed-disks={failed_disks} hung-disks={hung_disks} ")?;
-        writeln!(formatter, "wrong-clocks={wrong_clocks} expired={}", self.expired)?;
+        writeln!(formatter, "wrong-clocks={wrong_clocks} expired={} lease-reads={}", self.expired, self.lease_reads)?;
         write!(
             formatter,
             "kills={} power-losses={} pauses={} cuts={} others={}",

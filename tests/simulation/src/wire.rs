@@ -12,7 +12,7 @@ use thermocline_engine::{KeyRange, LogicalHash};
 use thermocline_shard::command::{Freeze, Thaw};
 use thermocline_shard::host::{AskError, Asks, FrozenShard, Index, Indexed};
 use thermocline_shard::machine::Snapshot;
-use thermocline_shard::raft::{Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
+use thermocline_shard::raft::{Leases, Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardId};
 
 use crate::message::{Answer, Call};
@@ -28,12 +28,13 @@ const ASK: Duration = Duration::from_secs(5);
 pub struct Wire {
     from: NodeId,
     network: Arc<Network>,
+    leases: Leases,
 }
 
 impl Wire {
     /// From a node.
-    pub const fn new(from: NodeId, network: Arc<Network>) -> Self {
-        Self { from, network }
+    pub const fn new(from: NodeId, network: Arc<Network>, leases: Leases) -> Self {
+        Self { from, network, leases }
     }
 
     async fn send(&self, to: ReplicaId, node: NodeId, call: Call, within: Duration) -> Result<Answer, TransportError> {
@@ -101,6 +102,10 @@ fn unexpected(to: ReplicaId, answer: &Answer) -> TransportError {
 }
 
 impl Transport for Wire {
+    fn leases(&self) -> Option<Leases> {
+        Some(self.leases.clone())
+    }
+
     async fn append_entries(
         &self,
         to: ReplicaId,

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
+use rand::RngExt;
 use thermocline_engine::KeyRange;
 use thermocline_shard::job::JobKind;
 use thermocline_shard::machine::ShardStore;
@@ -18,7 +19,7 @@ use crate::clients::{CLIENTS, Client, History};
 use crate::dispatch::Dispatcher;
 use crate::faults::Faults;
 use crate::hardware::{Hardware, INJECTED};
-use crate::invariant::{Held, Outcome, Violation, linearizable};
+use crate::invariant::{Held, Outcome, Progress, Violation, leases_are_exclusive, linearizable};
 use crate::leases::Leases;
 use crate::network::{Body, Network, Packet};
 use crate::node::{Node, paused_runtime};
@@ -38,6 +39,9 @@ const GROWN: u64 = 60_000;
 const AT_REST: u64 = 120_000;
 /// It has been at rest for so long: a job may be about to begin its next step.
 const RESTED: u64 = 1_000;
+/// The rates of monotonic clocks that leader leases allow, in percent.
+const SLOWEST_CLOCK: u64 = 90;
+const FASTEST_CLOCK: u64 = 110;
 
 /// A run.
 pub struct World {
@@ -137,8 +141,11 @@ impl World {
     }
 
     fn begin(&mut self) -> Held {
+        let mut clocks = generator(self.plan.seed, "clocks");
         for node in self.nodes.values_mut() {
             node.resolves = self.plan.tellers > 0;
+            node.read_leases.set_enabled(self.plan.read_leases);
+            node.clock_rate = if clocks.random_bool(0.5) { SLOWEST_CLOCK } else { FASTEST_CLOCK };
             node.start().map_err(|error| broken(&error))?;
         }
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
@@ -245,12 +252,23 @@ impl World {
                 self.observer.judge(Err(Violation::of("a replica starts from what it wrote", said)));
             }
         }
+        self.observer.judge(leases_are_exclusive(&self.progress()));
         if let Some(said) = panics::first() {
             self.observer.judge(Err(Violation::of("nothing panics", said)));
         }
         if self.now.is_multiple_of(1000) {
             self.done.extend(jobs_done(&self.nodes));
         }
+    }
+
+    /// Includes paused nodes, which may resume and serve a read at any moment.
+    fn progress(&self) -> Vec<Progress> {
+        let residents = self.nodes.values().filter_map(Node::host).flat_map(|host| host.all());
+        let progress = residents.map(|resident| {
+            let (shard, replica) = (resident.shard(), resident.replica());
+            Progress { shard, replica: replica.id(), applied: replica.applied(), has_lease: replica.has_lease() }
+        });
+        progress.collect()
     }
 
     /// All changes of members end, and all replicas have everything.
@@ -422,6 +440,7 @@ impl World {
             wrongs: self.faults.counts(),
             hardware: self.hardware.counts(),
             expired: self.leases.expired(),
+            lease_reads: self.nodes.values().map(|node| node.read_leases.lease_reads()).sum(),
         }
     }
 }
@@ -441,3 +460,7 @@ fn broken(error: &anyhow::Error) -> Violation {
 #[cfg(test)]
 #[path = "failover_test.rs"]
 mod failover;
+
+#[cfg(test)]
+#[path = "read_lease_test.rs"]
+mod read_lease;

@@ -98,7 +98,8 @@ fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
     let changes = ["splits", "merges", "done", "exchanges", "snapshots", "transfers", "purges", "expired"];
     let faults =
         ["kills", "power-losses", "pauses", "cuts", "full-disks", "failed-disks", "hung-disks", "wrong-clocks"];
-    let minimums: Vec<_> = changes.into_iter().chain(faults).map(|figure| (figure, 2)).collect();
+    let minimums: Vec<_> =
+        changes.into_iter().chain(faults).map(|figure| (figure, 2)).chain([("lease-reads", 100)]).collect();
     let runs = run_until_covered(&minimums, |seed| holds(seed, SECONDS));
     // How much of a run its faults leave is up to the seed; together they must have left more.
     assert!(total(&runs, "answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");

@@ -73,13 +73,18 @@ impl Cluster {
 
     /// Whether a node has enabled each feature that its build supports.
     pub fn features(&self, node: &str) -> Result<BTreeMap<String, bool>> {
-        let index = (0..).zip(NODES).find(|(_, name)| *name == node).context("no such node")?.0;
-        let [_, _, http, _] = self.site.ports;
         let feature = |line: &str| {
             let (name, value) = line.strip_prefix("thermocline_feature_enabled{feature=\"")?.split_once("\"} ")?;
             Some((name.to_owned(), value == "1"))
         };
-        Ok(scrape((self.site.address_of(index), http).into())?.lines().filter_map(feature).collect())
+        Ok(self.metrics(node)?.lines().filter_map(feature).collect())
+    }
+
+    /// A node's metrics, as text.
+    pub fn metrics(&self, node: &str) -> Result<String> {
+        let index = (0..).zip(NODES).find(|(_, name)| *name == node).context("no such node")?.0;
+        let [_, _, http, _] = self.site.ports;
+        scrape((self.site.address_of(index), http).into())
     }
 
     /// Stops all tier moves, also after a restart, so that records stay in their tiers.

@@ -102,6 +102,10 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         expected.check_records(cluster)?;
         expected.rewrite_probes(cluster)
     })?;
+    for node in NODES {
+        let is_unused = |line: &str| line == r#"thermocline_read_confirmations_total{by="lease"} 0"#;
+        ensure!(cluster.metrics(node)?.lines().any(is_unused), "{node} uses leases that nobody has asked for");
+    }
     load.check_replicas(&cluster)?;
     load.finish(&cluster)?;
     cluster.on_both_replicas(|| expected.check_records(&cluster))?;

@@ -217,6 +217,15 @@ spec:
                 default: false
                 description: 'Suspends reconciliation: no node is started, stopped or reconfigured. Running nodes keep serving.'
                 type: boolean
+              readConfirmation:
+                description: |-
+                  How a shard's leader confirms its leadership for a linearizable read. `Lease` needs no message, and assumes that each node's
+                  monotonic clock runs within 10 % of real time. `Quorum` takes a round trip, and assumes nothing. A change causes a rolling
+                  restart. Default: `Lease`, or `Quorum` if a build without leases bootstrapped the cluster.
+                enum:
+                - Lease
+                - Quorum
+                type: string
               restoreFrom:
                 description: Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
                 properties:

@@ -59,6 +59,11 @@ fn features_key() -> Bytes {
     [FIRST_OWN_KEY, b"features"].concat().into()
 }
 
+/// Exists if the build that bootstrapped the cluster had leader leases.
+fn leases_key() -> Bytes {
+    [FIRST_OWN_KEY, b"leases"].concat().into()
+}
+
 /// The key of the restore's state.
 fn restore_key() -> Bytes {
     [FIRST_OWN_KEY, b"restore"].concat().into()
@@ -99,12 +104,20 @@ impl Directory {
         Err(DirectoryError::Raced)
     }
 
-    /// Writes the first number there is, once.
+    /// Writes the first number there is, and a new cluster's defaults, once.
     ///
     /// # Errors
     /// When the meta group does not answer.
     pub async fn begin(&self, first: u64) -> Result<(), DirectoryError> {
+        if self.get(counter()).await?.is_none() {
+            self.put_if(leases_key(), Bytes::new(), Expected::Absent(true)).await?;
+        }
         self.put_if(counter(), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await.map(drop)
+    }
+
+    /// Whether a node without `readConfirmation` uses leases.
+    pub(super) async fn defaults_to_leases(&self) -> Result<bool, DirectoryError> {
+        Ok(self.get(leases_key()).await?.is_some())
     }
 
     /// The features that the cluster has enabled.

@@ -23,6 +23,7 @@ mod hinting;
 mod integrity;
 mod journal;
 mod lane;
+mod leases;
 mod limit;
 mod lines;
 mod negotiation;

@@ -15,7 +15,7 @@ use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{AskError, Asks, FrozenShard, SendRates};
 use thermocline_shard::machine::Snapshot;
 use thermocline_shard::operation::Outcome;
-use thermocline_shard::raft::{Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
+use thermocline_shard::raft::{Leases, Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
 use thermocline_shard::{NodeId, RangeError, ReplicaId, Role, ShardId};
 use tonic::{Code, Response, Status};
 
@@ -43,12 +43,21 @@ pub struct Wire {
     copies: Arc<Copies>,
     appending: Arc<Appending>,
     fitness: Fitness,
+    pub(super) leases: Leases,
 }
 
 impl Wire {
     /// A wire that sends snapshots by these rates, together no faster than `limit`.
     pub fn new(lines: Lines, rates: Arc<SendRates>, limit: Limit, copies: Arc<Copies>) -> Self {
-        Self { lines, rates, limit: Arc::new(limit), copies, appending: Arc::default(), fitness: Fitness::default() }
+        Self {
+            lines,
+            rates,
+            limit: Arc::new(limit),
+            copies,
+            appending: Arc::default(),
+            fitness: Fitness::default(),
+            leases: Leases::default(),
+        }
     }
 
     /// Lets the replicas act on this fitness.
@@ -198,6 +207,10 @@ impl Transport for Wire {
 
     fn fitness(&self) -> Fitness {
         self.fitness.clone()
+    }
+
+    fn leases(&self) -> Option<Leases> {
+        Some(self.leases.clone())
     }
 }
 

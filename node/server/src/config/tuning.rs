@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use thermocline_engine::{BackgroundJobs, Codec, Codecs, Medium, Profile, Tuning};
 use thermocline_node_config::{
-    ArchiveConfig, AuthorityConfig, BACKGROUND_JOBS_KEY, NodeFile, ProfileConfig, RedisConfig,
+    ArchiveConfig, AuthorityConfig, BACKGROUND_JOBS_KEY, NodeFile, ProfileConfig, ReadConfirmation, RedisConfig,
 };
 use thermocline_notation::document;
 
@@ -32,6 +32,8 @@ pub struct Configuration {
     pub archive: Option<ArchiveConfig>,
     /// The Redis listener of an Active node.
     pub redis: Option<RedisConfig>,
+    /// How leaders confirm reads, if not by the cluster's default.
+    pub read_confirmation: Option<ReadConfirmation>,
 }
 
 impl Configuration {
@@ -46,6 +48,7 @@ impl Configuration {
             authority: None,
             archive: None,
             redis: None,
+            read_confirmation: None,
         }
     }
 
@@ -73,6 +76,7 @@ impl Configuration {
             authority: file.authority.clone(),
             archive: file.archive.clone(),
             redis: file.redis.clone(),
+            read_confirmation: file.read_confirmation,
         })
     }
 }

@@ -9,6 +9,7 @@ use thermocline_engine::{
 };
 use thermocline_node_config::MemoryBudget;
 use thermocline_shard::fitness::{Cause, Fitness};
+use thermocline_shard::raft::Leases;
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
 use crate::admission::AdmissionState;
@@ -80,6 +81,14 @@ pub(crate) fn render_budget(budget: &MemoryBudget) -> Result<String, prometheus:
     for (part, bytes) in budget.parts() {
         out.set(&table::MEMORY_BUDGET, &[part], bytes as f64);
     }
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
+/// The reads that leases and quorums have confirmed, in the same format.
+pub(crate) fn render_confirmations(leases: Option<&Leases>) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    out.set(&table::READ_CONFIRMATIONS, &["lease"], leases.map_or(0, Leases::lease_reads) as f64);
+    out.set(&table::READ_CONFIRMATIONS, &["quorum"], leases.map_or(0, Leases::quorum_reads) as f64);
     TextEncoder::new().encode_to_string(&out.families)
 }
 

@@ -3,7 +3,7 @@
 //! `types` and `pace` (what openraft is told), `encoding` (bytes on disk and wire), `log` (its log and vote), `logs` (where they
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
 //! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network`,
-//! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back).
+//! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back), `lease` (leader leases).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
@@ -16,6 +16,7 @@ mod freshness;
 pub mod fuzz;
 mod group_view;
 mod hedge;
+mod lease;
 mod leisure;
 mod log;
 mod log_size;
@@ -33,6 +34,8 @@ mod types;
 
 pub use freshness::SteadyClock;
 pub use group_view::GroupView;
+#[doc(hidden)]
+pub use lease::Leases;
 pub use leisure::Unhurried;
 pub use log::ReplicaLog;
 pub use logs::{Durable, Logs};

@@ -130,6 +130,12 @@ pub trait Transport: Clone + Send + Sync + 'static {
     fn fitness(&self) -> Fitness {
         Fitness::default()
     }
+
+    /// Makes this node's replicas grant leader leases, which needs a running [`SteadyClock`](super::SteadyClock). By default they do not.
+    #[doc(hidden)]
+    fn leases(&self) -> Option<super::Leases> {
+        None
+    }
 }
 
 /// The snapshots that a replica sends.

@@ -27,6 +27,18 @@ impl Pace {
         self.election * 3 / 2
     }
 
+    /// How long a replica neither votes nor campaigns after a request of its leader. No election starts sooner anyway. A later build
+    /// must not shorten it, because the leases of this one rely on it.
+    pub(super) const fn grant(self) -> Duration {
+        self.election
+    }
+
+    /// How long a leader serves reads after the start of a ReadIndex round. It ends before the grants do if every clock's rate is
+    /// within 10 % of real time: 0.8 / 0.9 < 1 / 1.1.
+    pub(super) fn read_lease(self) -> Duration {
+        self.grant() * 4 / 5
+    }
+
     /// How long a replica that heard its leader need not look whether it is to stand for election. With the time until the next
     /// sign of life is due and one tick of openraft it is shorter than the longest election. openraft does not know of signs
     /// that nobody answers, and may stand as soon as it looks: so this outlasts two signs that are late.

@@ -12,8 +12,10 @@ mod quorum_loss;
 mod reading;
 mod rebuilding;
 mod rest;
+mod rounds;
 mod standing;
 mod succession;
+mod voting;
 mod watchdog;
 
 use std::collections::BTreeMap;
@@ -24,10 +26,7 @@ use std::time::Duration;
 
 use openraft::Raft;
 use openraft::errors::{ClientWriteError, Fatal, InitializeError, RaftError};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use parking_lot::Mutex;
 use thermocline_engine::LogicalHash;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -37,6 +36,7 @@ use tokio::time::Instant;
 use super::freshness::SteadyClock;
 use super::group_view::GroupView;
 use super::hedge::{Confirmed, Hedge};
+use super::lease::{Lease, LeaseTransport};
 use super::leisure::{Leisure, Unhurried};
 use super::log::ReplicaLog;
 use super::log_size::LogSizes;
@@ -47,7 +47,7 @@ use super::pace::{Pace, config};
 use super::replaced::Replaced;
 use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
-use super::types::{EncodedCommand, Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
+use super::types::{EncodedCommand, Member, Metrics, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::command::Command;
 use crate::damage::Damage;
 use crate::fitness::Cause;
@@ -56,6 +56,7 @@ use crate::machine::{Applied, Hashes, ShardStore, Snapshot};
 use crate::{ReplicaId, Role};
 
 use acknowledged::Acknowledged;
+use confirmation::{Confirmations, Confirmer};
 pub use errors::{HashError, ProposeError, ReadIndexError, RefusalError, SnapshotError, StartError};
 use pulse::Pulse;
 use reading::Reader;
@@ -100,6 +101,8 @@ pub struct RaftReplica<S: ShardStore> {
     replica: ReplicaId,
     role: Role,
     raft: Handle<S>,
+    /// Kept, because cloning openraft's receiver for each request is contended.
+    metrics: Metrics,
     log: ReplicaLog,
     pace: Pace,
     acknowledged: Mutex<Acknowledged>,
@@ -121,8 +124,8 @@ pub struct RaftReplica<S: ShardStore> {
     joins: bool,
     /// Of one that stores data.
     reader: Option<Reader>,
-    confirmations: reading::Confirmations,
-    confirmed: Confirmed,
+    confirmations: Confirmations,
+    lease: Arc<Lease>,
     awaited: Awaited,
     replaced: Arc<Replaced>,
     damage: Arc<Damage>,
@@ -157,6 +160,9 @@ impl<S: ShardStore> RaftReplica<S> {
             log.begin_behind(applied).await.map_err(StartError::Log)?;
         }
         let sizes = log.sizes().await.map_err(StartError::ReadLog)?;
+        let has_voted = log.saved_vote().map_err(StartError::ReadLog)?.is_some();
+        let lease = Arc::new(Lease::new(transport.leases(), Arc::clone(&steady), pace, has_voted));
+        let transport = LeaseTransport { inner: transport, lease: Arc::clone(&lease) };
         let (unheard, silent) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
         let copying = Arc::<Copying>::default();
         let leisure = Arc::<Leisure>::default();
@@ -170,12 +176,17 @@ impl<S: ShardStore> RaftReplica<S> {
         });
         let raft = Raft::new(replica, Arc::new(config), network, log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
+        lease.attach(raft.metrics());
         let heard = Arc::new(Mutex::new(Instant::now()));
         let followed = Arc::<Mutex<Option<Instant>>>::default();
         let needed = Arc::<Notify>::default();
         let succession = Succession::new(replica, role, transport.fitness(), Arc::clone(&copying), Arc::clone(&sizes));
         let succession = Arc::new(succession);
         let mut tasks = JoinSet::new();
+        let confirmations = Arc::new(rounds::Rounds::new());
+        let confirmer =
+            Confirmer { raft: raft.clone(), lease: Arc::clone(&lease), succession: Arc::clone(&succession), confirmed };
+        tasks.spawn(confirmer.run(Arc::clone(&confirmations)));
         let pulse = Pulse {
             raft: raft.clone(),
             log: log.clone(),
@@ -185,6 +196,8 @@ impl<S: ShardStore> RaftReplica<S> {
             silent,
             followed: Arc::clone(&followed),
             succession: Arc::clone(&succession),
+            lease: Arc::clone(&lease),
+            confirmations: Arc::clone(&confirmations),
         };
         tasks.spawn(pulse.beat(Arc::clone(&steady)));
         if role == Role::Witness {
@@ -197,6 +210,7 @@ impl<S: ShardStore> RaftReplica<S> {
         Ok(Self {
             replica,
             role,
+            metrics: raft.metrics(),
             raft,
             log,
             pace,
@@ -212,8 +226,8 @@ impl<S: ShardStore> RaftReplica<S> {
             tasks,
             joins,
             reader,
-            confirmations: reading::Confirmations::new(),
-            confirmed,
+            confirmations,
+            lease,
             awaited,
             replaced,
             damage,
@@ -298,8 +312,11 @@ impl<S: ShardStore> RaftReplica<S> {
     pub async fn change_voters(&self, voters: Vec<ReplicaId>, members_changed_at: u64) -> Result<(), ProposeError> {
         use openraft::async_runtime::WatchReceiver;
         let voters: std::collections::BTreeSet<ReplicaId> = voters.into_iter().collect();
+        if !voters.contains(&self.replica) {
+            self.revoke_lease();
+        }
         // openraft compares whole ids. Where the index is not that of the last change, no term makes them equal.
-        let last = *self.raft.metrics().borrow_watched().membership_config.log_id();
+        let last = *self.metrics.borrow_watched().membership_config.log_id();
         let last_membership_log_id = last.map(|last| openraft::LogId::new(last.leader_id, members_changed_at));
         let unchanged = openraft::raft::Precondition::LastMembershipLogId { last_membership_log_id };
         let changed = self.raft.change_membership_if(voters, false, [unchanged]).await;
@@ -347,14 +364,14 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Whether it believes to lead; cheaper than [`group`](Self::group).
     pub fn leads(&self) -> bool {
         use openraft::async_runtime::WatchReceiver;
-        let leader = self.raft.metrics().borrow_watched().current_leader;
+        let leader = self.metrics.borrow_watched().current_leader;
         leader == Some(self.replica) && !self.is_withdrawn()
     }
 
     /// Whether the members are changing, as far as it knows; cheaper than [`group`](Self::group).
     pub fn is_joint(&self) -> bool {
         use openraft::async_runtime::WatchReceiver;
-        self.raft.metrics().borrow_watched().membership_config.membership().get_joint_config().len() > 1
+        self.metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
 
     /// Where it is sending another one a snapshot, the entry behind which that one will want the log.
@@ -380,7 +397,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// The group as this replica sees it now.
     pub fn group(&self) -> GroupView {
         use openraft::async_runtime::WatchReceiver;
-        let mut group = GroupView::of(&self.raft.metrics().borrow_watched());
+        let mut group = GroupView::of(&self.metrics.borrow_watched());
         if group.leads() && self.is_withdrawn() {
             group.leader = None;
         }
@@ -395,7 +412,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// The term that it is in.
     pub fn term(&self) -> u64 {
         use openraft::async_runtime::WatchReceiver;
-        self.raft.metrics().borrow_watched().current_term
+        self.metrics.borrow_watched().current_term
     }
 
     /// Its id.
@@ -411,7 +428,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// The index of the last entry applied.
     pub fn applied(&self) -> Option<u64> {
         use openraft::async_runtime::WatchReceiver;
-        self.raft.metrics().borrow_watched().last_applied.map(|id| id.index)
+        self.metrics.borrow_watched().last_applied.map(|id| id.index)
     }
 
     /// The replica's state now, as it would be sent to another one.
@@ -420,7 +437,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// When nothing was applied yet, or it cannot be read.
     pub async fn take_snapshot(&self) -> Result<(Vote, SnapshotMeta, Snapshot), SnapshotError> {
         use openraft::async_runtime::WatchReceiver;
-        let vote = self.raft.metrics().borrow_watched().vote;
+        let vote = self.metrics.borrow_watched().vote;
         let current = self.raft.get_snapshot().await.map_err(|source| SnapshotError::Group(Box::new(source)))?;
         match current.map(|current| current.snapshot) {
             Some(SnapshotData::Source(source)) => {
@@ -450,6 +467,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let has_failed = self.succession.fitness.has(Cause::DiskFailed);
         let waiting = has_failed.then(|| self.waiting_appends.try_acquire()).transpose();
         let _waiting = waiting.map_err(|_| refused())?;
+        self.lease.grant(&request.vote);
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || self.has_full_frozen_log()) {
             return self.without_entries(request).await;
@@ -472,7 +490,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// The leader of a vote lives. Heeded by who follows it: whoever has seen a later vote does not any more.
     pub fn on_sign(&self, vote: &Vote) {
         use openraft::async_runtime::WatchReceiver;
-        if self.raft.metrics().borrow_watched().vote == *vote {
+        if self.metrics.borrow_watched().vote == *vote {
             let now = Instant::now();
             *self.heard.lock() = now;
             *self.followed.lock() = Some(now);
@@ -493,41 +511,6 @@ impl<S: ShardStore> RaftReplica<S> {
         }
     }
 
-    /// A candidate asks for a vote.
-    ///
-    /// # Errors
-    /// When this one has stopped.
-    pub async fn on_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        pre: bool,
-    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
-        let theirs = request.last_log_id;
-        let answer = if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await }?;
-        if pre && self.has_live_leader() {
-            return Ok(VoteResponse::new(answer.vote, answer.last_log_id, false));
-        }
-        if !answer.vote_granted && answer.last_log_id > theirs {
-            self.needed.notify_one();
-        }
-        Ok(answer)
-    }
-
-    /// The leader asks this one to lead.
-    ///
-    /// # Errors
-    /// When this one has stopped, or has no data.
-    pub async fn on_transfer_leader(
-        &self,
-        request: TransferLeaderRequest<TypeConfig>,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, RefusalError> {
-        if self.awaits_snapshot() || self.damage.is_halted() {
-            return Err(RefusalError::AwaitsSnapshot { replica: self.replica });
-        }
-        let answer = self.raft.handle_transfer_leader(request).await;
-        answer.map_err(|fatal| RefusalError::Stopped(RaftError::Fatal(fatal)))
-    }
-
     /// A snapshot has arrived.
     ///
     /// # Errors
@@ -543,6 +526,7 @@ impl<S: ShardStore> RaftReplica<S> {
             let reason = "a data replica cannot install a witness's snapshot, which has no data".to_owned();
             return Err(ProposeError::Membership { replica: self.replica, reason });
         }
+        self.lease.grant(&vote);
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = installed.map_err(|source| ProposeError::stopped(self.replica, source))?;
@@ -554,6 +538,7 @@ impl<S: ShardStore> RaftReplica<S> {
 
     /// Ends the replica's part; its log and state stay. Nothing more is applied or installed once this returns.
     pub async fn stop(&self) {
+        self.revoke_lease();
         self.tasks.lock().abort_all();
         if let Some(reader) = &self.reader {
             reader.stop();

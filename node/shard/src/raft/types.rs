@@ -62,6 +62,7 @@ pub(super) type Membership = openraft::Membership<ReplicaId, Member>;
 pub(super) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// How far a snapshot is, and who belonged to the group then.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
+pub(super) type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;
 pub(super) type MembershipError = openraft::errors::MembershipError<ReplicaId>;
 
 /// The bytes of the commands in `entries`.

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use thermocline_crds::v1alpha1::Layer;
-use thermocline_node_config::{ArchiveConfig, AuthorityConfig, EdgeConfig, RedisConfig};
+use thermocline_crds::v1alpha1::{Layer, ReadConfirmation};
+use thermocline_node_config::{ArchiveConfig, AuthorityConfig, EdgeConfig, READ_CONFIRMATION_VARIABLE, RedisConfig};
 
 use crate::desired::run_of;
 use crate::home::{NodeRun, SECURED};
@@ -26,6 +26,8 @@ pub(crate) struct Sections {
     pub(crate) archive: Option<ArchiveConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) redis: Option<RedisConfig>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) read_confirmation: Option<ReadConfirmation>,
     /// The DNS name of a node that has no `shards.advertise`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host: Option<String>,
@@ -69,6 +71,14 @@ impl NodeRun {
     #[must_use]
     pub fn redis(&self) -> Option<SocketAddr> {
         self.sections().redis.map(|redis| redis.listen)
+    }
+
+    /// The environment variables for settings that an older node must ignore. Internal to Thermocline's crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn variables(&self) -> Vec<(&'static str, &'static str)> {
+        let spelled = |by| if by == ReadConfirmation::Lease { "lease" } else { "quorum" };
+        self.sections().read_confirmation.map(|by| (READ_CONFIRMATION_VARIABLE, spelled(by))).into_iter().collect()
     }
 
     /// The `--set` values that complete its configuration file.

@@ -51,6 +51,20 @@ fn edge_and_authority_pools_alone_restart_no_active_node() {
 }
 
 #[test]
+fn read_confirmation_restarts_active_nodes_and_adds_no_field_that_a_released_node_refuses() {
+    let nodes = |text: &str| of(&objects(text, &[]), &mut Memory::default()).nodes;
+    let before = nodes(MANIFESTS);
+    for (stated, value) in [("Lease", "lease"), ("Quorum", "quorum")] {
+        let after = nodes(&MANIFESTS.replace("listeners:", &format!("readConfirmation: {stated}, listeners:")));
+        let (old, new) = (&before["main-0"].run, &after["main-0"].run);
+        assert_eq!((old.variables(), new.variables()), (vec![], vec![("THERMOCLINE_READ_CONFIRMATION", value)]));
+        assert_eq!((&old.config, old.overrides()), (&new.config, new.overrides()));
+        assert_ne!(old.fingerprint, new.fingerprint);
+        assert!(after.iter().all(|(name, node)| node.pool == "main" || *node == before[name]));
+    }
+}
+
+#[test]
 fn an_archive_survives_the_removal_of_its_field_and_of_its_pool() {
     let unlinked = MANIFESTS.replace(ARCHIVE, "");
     for objects in [objects(MANIFESTS, &["ledger"]), objects(&unlinked, &[]), objects(&unlinked, &["ledger"])] {

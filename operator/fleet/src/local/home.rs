@@ -264,6 +264,7 @@ impl LocalHome {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("THERMOCLINE_")) {
             command.env_remove(name);
         }
+        command.envs(run.variables());
         if std::env::var_os(MALLOC).is_none() {
             command.env(MALLOC, HUGE_PAGES);
         }

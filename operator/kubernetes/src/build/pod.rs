@@ -243,11 +243,12 @@ fn environment(run: &NodeRun) -> Vec<EnvVar> {
     let zone = run.config.shards.as_ref().map(|_| r#"shards.zone="$(ZONE)""#.to_owned());
     let secured = run.is_secured().then(|| format!("{SECURITY_DIRECTORY_KEY}={}", security::DIRECTORY));
     let settings: Vec<String> = zone.into_iter().chain(secured).chain(run.overrides()).collect();
-    vec![
+    let always = [
         EnvVar { name: "ZONE".to_owned(), value: None, value_from: Some(from) },
         plain(SETTINGS, &settings.join(";")),
         plain("THERMOCLINE_LOG_FORMAT", "json"),
-    ]
+    ];
+    always.into_iter().chain(run.variables().into_iter().map(|(name, value)| plain(name, value))).collect()
 }
 
 fn probe(path: &str, period: i32) -> Probe {

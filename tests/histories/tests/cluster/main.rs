@@ -89,11 +89,11 @@ async fn must_hold(number: u8, run: Run) {
     let members = members.must_all_serve().await;
     let rest = hand.must_come_to_rest().await;
     copies::must_be_equal(&hand, &rest).await;
-    counts.extend([("elections", hand.elections(&members.killed))]);
+    counts.extend([("elections", hand.elections(&members.killed)), ("lease reads", members.lease_reads())]);
     println!("{name}: {counts}");
     drop(members);
     let mut least = least(seconds);
-    least.extend([("elections", counts.get("kills").max(1))]);
+    least.extend([("elections", counts.get("kills").max(1)), ("lease reads", 100)]);
     Minimums(least).check(&counts).unwrap();
     assert!(silence < PATIENCE, "no client was answered for {silence:?}");
 }

@@ -7,7 +7,7 @@ use thermocline_faults::{Crossing, Fault, Rule, Signal, Surroundings, signal};
 use tokio::runtime::Handle;
 
 use crate::hand::{Hand, Hosts, Lead};
-use crate::support::{AroundError, Node, Place, host};
+use crate::support::{AroundError, Node, Place, host, http_get};
 
 pub const NODES: usize = 4;
 /// What of a node others connect to: its data plane, its replicas.
@@ -26,6 +26,8 @@ pub struct Members {
     pub killed: Vec<Lead>,
     /// The node that was killed last.
     down: usize,
+    /// The reads that killed processes had served under a lease.
+    past_lease_reads: u64,
 }
 
 fn address(host: IpAddr, port: u16) -> SocketAddr {
@@ -34,6 +36,13 @@ fn address(host: IpAddr, port: u16) -> SocketAddr {
 
 fn numbered(first: usize) -> Vec<String> {
     (first..first + NODES).map(|number| host(u8::try_from(number).unwrap())).collect()
+}
+
+fn lease_reads(host: IpAddr) -> Option<u64> {
+    let metrics = http_get(&host.to_string(), "/metrics")?;
+    metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(r#"thermocline_read_confirmations_total{by="lease"} "#)?.parse().ok())
 }
 
 impl Members {
@@ -60,7 +69,7 @@ impl Members {
         let nodes = tokio::task::block_in_place(|| starts.collect());
         let told = Hosts { own, advertised };
         let (hand, excused) = (Hand::of(&told).await, vec![false; NODES]);
-        (Self { nodes, hosts, crossings, excused, hand, killed: Vec::new(), down: 0 }, told)
+        (Self { nodes, hosts, crossings, excused, hand, killed: Vec::new(), down: 0, past_lease_reads: 0 }, told)
     }
 
     /// What passes between two nodes, forward from `one`: connections of either of them.
@@ -85,7 +94,13 @@ impl Members {
         println!("node {node} is killed, which leads shard {shard} in term {term}");
         self.killed.push((shard, term));
         self.down = node;
+        self.past_lease_reads += lease_reads(self.hosts[node]).unwrap_or(0);
         self.nodes[node].kill();
+    }
+
+    /// The reads that all nodes have served under a lease.
+    pub fn lease_reads(&self) -> u64 {
+        self.past_lease_reads + self.hosts.iter().copied().filter_map(lease_reads).sum::<u64>()
     }
 
     /// Lets a device of a node have no space, or have it again.

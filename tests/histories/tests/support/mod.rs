@@ -192,13 +192,18 @@ fn log_file(folder: &Path, start: u32) -> PathBuf {
 
 /// What a node answers to those who ask whether traffic should come; `None` where it does not answer.
 fn readiness(host: &str) -> Option<String> {
+    http_get(host, "/readyz")?.lines().last().map(str::to_owned)
+}
+
+/// A node's HTTP response, with its headers.
+pub fn http_get(host: &str, path: &str) -> Option<String> {
     let address = format!("{host}:7402").parse().ok()?;
     let mut connection = TcpStream::connect_timeout(&address, READINESS).ok()?;
     connection.set_read_timeout(Some(READINESS)).ok()?;
-    connection.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").ok()?;
+    connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
     let mut answer = String::new();
     connection.read_to_string(&mut answer).ok()?;
-    answer.lines().last().map(str::to_owned)
+    Some(answer)
 }
 
 fn spawn(folder: &Path, around: Option<&Surrounding>, start: u32) -> Child {

@@ -17,6 +17,7 @@ mod expiry;
 mod full_tiers;
 mod isolation;
 mod last_copy;
+mod leases;
 mod lost_state;
 mod mobile;
 mod model;

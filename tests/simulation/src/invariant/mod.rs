@@ -6,6 +6,7 @@ mod elections;
 mod linearizable;
 mod logs;
 mod ranges;
+mod read_leases;
 mod votes;
 
 use std::fmt;
@@ -15,6 +16,7 @@ pub use elections::Elections;
 pub use linearizable::{Action, Operation, Outcome, linearizable};
 pub use logs::{EntryId, LogMatching, Mirror, before_all};
 pub use ranges::Ranges;
+pub use read_leases::{Progress, leases_are_exclusive};
 pub use votes::{Promise, Votes};
 
 /// An invariant that does not hold.

@@ -21,12 +21,14 @@ pub enum Feature {
     ClockReset,
     /// Leaders replicate the effects of commands, and one call to a peer may read several shards.
     RequestCore,
+    /// Followers grant leader leases, and honour them after a restart.
+    Leases,
 }
 
 impl Feature {
     /// The features that this build supports.
     pub const SUPPORTED: &[Self] =
-        &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset, Self::RequestCore];
+        &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset, Self::RequestCore, Self::Leases];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
@@ -37,6 +39,7 @@ impl Feature {
             Self::Operations => "operations",
             Self::ClockReset => "clock-reset",
             Self::RequestCore => "request-core",
+            Self::Leases => "leases",
         }
     }
 }

@@ -53,6 +53,8 @@ async fn each_read_is_served_or_declined_by_itself_and_none_without_a_quorum() {
 
     let others = || (0..3).filter(|node| *node != leader);
     others().for_each(|node| cluster.signal(node, Signal::STOP));
+    // The last lease that they granted ends within an election timeout.
+    tokio::time::sleep(thermocline_shard::raft::Pace::default().election).await;
     let outcomes = get_many(&cluster, leader, &[&["first"]]).await;
     others().for_each(|node| cluster.signal(node, Signal::CONT));
     assert_eq!(outcomes.unwrap().iter().map(shown).collect::<Vec<_>>(), ["declined"]);

@@ -1,70 +1,94 @@
-//! Concurrent reads share one leadership confirmation (a ReadIndex round).
-//!
-//! A round covers the reads that arrived before it started. A read that arrives later waits for the next one, because another leader
-//! may have committed a write in between.
+//! How a leader confirms that it may serve a read: by its lease, or else by a ReadIndex round, which also renews the lease.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 
-use tokio::sync::Mutex;
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{Fatal, ForwardToLeader, LinearizableReadError, RaftError};
 
-/// The rounds of one replica, which run one at a time.
-#[derive(Debug)]
-pub(super) struct Rounds<T> {
-    started: AtomicU64,
-    /// The number and outcome of the last finished round. Locked while a round runs.
-    finished: Mutex<Option<(u64, T)>>,
+use super::reading::refused;
+use super::rounds::Rounds;
+use super::succession::{Succession, WITHDRAWAL_POLL};
+use super::{Handle, ProposeError, RaftReplica};
+use crate::Role;
+use crate::machine::ShardStore;
+use crate::raft::hedge::Confirmed;
+use crate::raft::lease::Lease;
+use crate::raft::types::TypeConfig;
+
+type Confirmation = Result<(), RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>;
+
+/// The ReadIndex rounds of a replica.
+pub(super) type Confirmations = Arc<Rounds<Confirmation>>;
+
+/// Runs a replica's ReadIndex rounds.
+pub(super) struct Confirmer<S: ShardStore> {
+    pub(super) raft: Handle<S>,
+    pub(super) lease: Arc<Lease>,
+    pub(super) succession: Arc<Succession>,
+    pub(super) confirmed: Confirmed,
 }
 
-impl<T: Clone> Rounds<T> {
-    pub(super) fn new() -> Self {
-        Self { started: AtomicU64::new(0), finished: Mutex::new(None) }
+impl<S: ShardStore> Confirmer<S> {
+    pub(super) fn run(self, rounds: Confirmations) -> impl Future<Output = ()> {
+        let this = Arc::new(self);
+        rounds.run(move || Arc::clone(&this).round())
     }
 
-    /// The outcome of a round that started after this call: another caller's, or else `round`.
-    ///
-    /// If the caller that runs a round is cancelled, the next caller starts its own.
-    pub(super) async fn join<F: Future<Output = T>>(&self, round: impl FnOnce() -> F) -> T {
-        let too_early = self.started.load(Ordering::SeqCst);
-        let mut finished = self.finished.lock().await;
-        if let Some((_, outcome)) = finished.as_ref().filter(|(number, _)| *number > too_early) {
-            return outcome.clone();
+    async fn round(self: Arc<Self>) -> Confirmation {
+        let started = self.lease.begin_round();
+        let read = tokio::select! {
+            biased;
+            read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex) => read,
+            () = self.deposed() => Err(RaftError::APIError(ForwardToLeader::empty().into())),
+        }?;
+        self.confirmed.increment();
+        if let Some(started) = started {
+            self.lease.acquire(*read.committed_leader_id(), started);
         }
-        let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
-        let outcome = round().await;
-        *finished = Some((number, outcome.clone()));
-        outcome
+        Ok(())
+    }
+
+    /// Resolves soon after the replica has withdrawn or lost its leadership. It may never apply the read index then.
+    async fn deposed(&self) {
+        loop {
+            tokio::time::sleep(WITHDRAWAL_POLL).await;
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            if !metrics.state.is_leader() || self.succession.is_withdrawn(&metrics) {
+                return;
+            }
+        }
     }
 }
 
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use std::future::{pending, ready};
-    use std::pin::pin;
-
-    use futures::poll;
-    use tokio::sync::oneshot;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn reads_that_arrive_during_a_round_share_the_next_one() {
-        let (rounds, (finish, running)) = (Rounds::new(), oneshot::channel());
-        let mut first = pin!(rounds.join(|| async { running.await.unwrap() }));
-        let (mut second, mut third) = (pin!(rounds.join(|| ready(2))), pin!(rounds.join(|| ready(3))));
-        assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
-        finish.send(1).unwrap();
-        assert_eq!([first.await, second.await, third.await], [1, 2, 2]);
-        assert_eq!(rounds.join(|| ready(4)).await, 4);
+impl<S: ShardStore> RaftReplica<S> {
+    /// Waits until a read here sees everything that was acknowledged or read before this call.
+    ///
+    /// # Errors
+    /// When another replica leads, or this one has stopped.
+    pub async fn read_barrier(&self) -> Result<(), ProposeError> {
+        if self.try_read_barrier() {
+            return Ok(());
+        }
+        if self.is_withdrawn() {
+            return Err(ProposeError::NotLeader { replica: self.replica, leader: None });
+        }
+        let outcome = self.confirmations.join().await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)));
+        outcome.map(|()| self.lease.count_quorum_read()).map_err(|error| refused(self.replica, error))
     }
 
-    #[tokio::test]
-    async fn a_cancelled_round_is_replaced() {
-        let rounds = Rounds::new();
-        assert_eq!(rounds.join(|| ready(1)).await, 1);
-        let (mut cancelled, mut next) = (Box::pin(rounds.join(pending)), pin!(rounds.join(|| ready(3))));
-        assert!(poll!(&mut cancelled).is_pending() && poll!(&mut next).is_pending());
-        drop(cancelled);
-        assert_eq!(next.await, 3);
+    pub(super) fn try_read_barrier(&self) -> bool {
+        let has_lease = self.has_lease();
+        if has_lease {
+            self.lease.count_lease_read();
+        }
+        has_lease
+    }
+
+    /// Whether its lease covers a read now. Unlike a read, this does not keep the lease alive.
+    #[doc(hidden)]
+    pub fn has_lease(&self) -> bool {
+        self.role == Role::Data && self.lease.covers_reads() && !self.is_withdrawn()
     }
 }

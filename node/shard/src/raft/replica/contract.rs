@@ -93,6 +93,10 @@ impl<S: ShardStore> Replica for RaftReplica<S> {
         self.read_barrier().await
     }
 
+    fn try_read_barrier(&self) -> bool {
+        self.try_read_barrier()
+    }
+
     async fn follower_barrier(&self) -> Result<Duration, ReadIndexError> {
         self.follower_barrier().await
     }

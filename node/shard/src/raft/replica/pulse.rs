@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::Handle;
+use super::confirmation::Confirmations;
 use super::quorum_loss::QuorumLoss;
 use super::rest::{Rest, Sign};
 use super::succession::{Retreating, Succession};
@@ -17,6 +18,7 @@ use crate::ReplicaId;
 use crate::machine::ShardStore;
 use crate::raft::freshness::SteadyClock;
 use crate::raft::group_view::GroupView;
+use crate::raft::lease::Lease;
 use crate::raft::log::ReplicaLog;
 use crate::raft::network::Transport;
 use crate::raft::pace::{Pace, until_next};
@@ -46,6 +48,8 @@ pub(super) struct Pulse<S: ShardStore, T> {
     /// When a leader was heard that the replica follows.
     pub(super) followed: Arc<Mutex<Option<Instant>>>,
     pub(super) succession: Arc<Succession>,
+    pub(super) lease: Arc<Lease>,
+    pub(super) confirmations: Confirmations,
 }
 
 impl<S: ShardStore, T: Transport> Pulse<S, T> {
@@ -88,6 +92,11 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
             };
             if let Some(successor) = successor {
                 self.step_aside(successor).await;
+            }
+            // Leases are renewed here, so that the rounds of all shards share a message to each peer. A round may have to wait for
+            // the previous one, so it does not replace the heartbeat.
+            if self.lease.tick() {
+                self.confirmations.request();
             }
             if asks && self.raft.trigger().heartbeat().await.is_err() {
                 return;

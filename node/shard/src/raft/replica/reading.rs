@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ReadPolicy;
-use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::errors::{LinearizableReadError, RaftError};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::confirmation::Rounds;
 use super::errors::ReadIndexError;
 use super::{Handle, ProposeError, RaftReplica};
 use crate::machine::ShardStore;
@@ -27,9 +26,6 @@ use crate::{ReplicaId, Role};
 const WAITING: usize = 1024;
 
 type Answer = Result<Told, ReadIndexError>;
-
-/// The leadership confirmations of a replica.
-pub(super) type Confirmations = Rounds<Result<(), RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>>;
 
 /// What a replica knows of how new its state is, and who finds out more.
 pub(super) struct Reader {
@@ -122,7 +118,10 @@ async fn read_index<S: ShardStore>(replica: ReplicaId, raft: &Handle<S>) -> Resu
     linearizer.map(|found| found.read_log_id().index()).map_err(|error| refused(replica, error))
 }
 
-fn refused(replica: ReplicaId, error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>) -> ProposeError {
+pub(super) fn refused(
+    replica: ReplicaId,
+    error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>,
+) -> ProposeError {
     match error {
         RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
             ProposeError::NotLeader { replica, leader: forward.leader_id }
@@ -138,32 +137,10 @@ fn refused(replica: ReplicaId, error: RaftError<TypeConfig, LinearizableReadErro
 impl<S: ShardStore> RaftReplica<S> {
     /// The node of the leader, as far as this replica knows. Cheaper than [`group`](Self::group).
     pub fn leader_node(&self) -> Option<crate::NodeId> {
-        let metrics = self.raft.metrics();
-        let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&metrics);
+        let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&self.metrics);
         let is_current = |leader: &ReplicaId| *leader != self.replica || !self.succession.is_withdrawn(&metrics);
         let leader = metrics.current_leader.filter(is_current)?;
         metrics.membership_config.membership().get_node(&leader).map(|member| member.node)
-    }
-
-    /// Waits until a read here sees everything that was acknowledged before this call.
-    ///
-    /// By ReadIndex: a quorum says that nobody else leads. A lease would be cheaper and is wrong after a fast restart.
-    ///
-    /// # Errors
-    /// When another replica leads, or this one has stopped.
-    pub async fn read_barrier(&self) -> Result<(), ProposeError> {
-        let withdrawn = || Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(ForwardToLeader::empty())));
-        let round = || async {
-            if self.is_withdrawn() {
-                return withdrawn();
-            }
-            tokio::select! {
-                biased;
-                read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex) => read.map(|_| self.confirmed.increment()),
-                () = self.withdrawal() => withdrawn(),
-            }
-        };
-        self.confirmations.join(round).await.map_err(|error| refused(self.replica, error))
     }
 
     /// As [`read_barrier`](Self::read_barrier), of a replica that need not lead. Returns when the leader was asked.

@@ -110,6 +110,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let deposed = || ProposeError::NotLeader { replica, leader: None };
         let is_own = |last: &LogId| vote.leader_id.node_id == replica && last.leader_id.term == vote.leader_id.term;
         let last = meta.last_log_id.filter(is_own).ok_or_else(deposed)?;
+        self.lease.announce(Some(last));
         let _sending = self.copying.track(to, last.index);
         let response = transport.snapshot(to, member, vote, meta, snapshot).await?;
         if response.vote == vote { Ok(()) } else { Err(deposed().into()) }

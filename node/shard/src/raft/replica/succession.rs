@@ -30,7 +30,7 @@ const LAG_HEARTBEATS: usize = 5;
 /// It also lacks at most this much of the newer entries.
 const LAG_BYTES: u64 = 8 << 20;
 /// How often a waiting request checks whether its replica has withdrawn.
-const WITHDRAWAL_POLL: Duration = Duration::from_millis(500);
+pub(super) const WITHDRAWAL_POLL: Duration = Duration::from_millis(500);
 
 /// What a replica knows about who should lead its group.
 pub(super) struct Succession {

@@ -17,7 +17,8 @@ use thermocline_shard::command::{Command, Write, Writes};
 use thermocline_shard::fitness::Fitness;
 use thermocline_shard::machine::{Answer, Applied, ShardStore, Snapshot};
 use thermocline_shard::raft::{
-    Member, Pace, RaftReplica, ReplicaPlace, SnapshotMeta, SteadyClock, Transport, TransportError, TypeConfig, Vote,
+    Leases, Member, Pace, RaftReplica, ReplicaPlace, SnapshotMeta, SteadyClock, Transport, TransportError, TypeConfig,
+    Vote,
 };
 use thermocline_shard::session::{ClientId, RequestId};
 use thermocline_shard::{Epoch, NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
@@ -49,6 +50,7 @@ pub struct Switchboard {
     late: Arc<AtomicU64>,
     /// Of each replica's node.
     fitness: Arc<Mutex<BTreeMap<ReplicaId, Fitness>>>,
+    leases: Leases,
 }
 
 /// The way from one replica to the others.
@@ -98,6 +100,10 @@ impl Line {
 }
 
 impl Transport for Line {
+    fn leases(&self) -> Option<Leases> {
+        Some(self.board.leases.clone())
+    }
+
     fn fitness(&self) -> Fitness {
         self.board.fitness.lock().unwrap().entry(self.from).or_default().clone()
     }
@@ -353,6 +359,10 @@ impl Group {
 
     pub fn replica(&self, replica: ReplicaId) -> Arc<RaftReplica<Engine>> {
         self.board.replicas.lock().unwrap()[&replica].clone()
+    }
+
+    pub const fn leases(&self) -> &Leases {
+        &self.board.leases
     }
 
     pub fn fitness(&self, replica: ReplicaId) -> Fitness {
