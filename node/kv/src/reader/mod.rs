@@ -3,6 +3,8 @@
 //! Every read starts in place, with only memory in *reach*. If the engine needs a tier's device, the read runs again on a thread of
 //! that tier's queue. A slow or blocked device therefore fills only its own queue.
 
+#[cfg(test)]
+mod tests;
 mod view;
 
 use bytes::Bytes;

@@ -1,0 +1,70 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+
+use futures::FutureExt;
+use thermocline_engine::{Durability, EngineOptions, Environment, Medium, TierSpec};
+use thermocline_shard::program::RecordSource;
+
+use super::*;
+use crate::admission::{AdmissionError, Limits};
+
+const PLAN: ReadPlan<'_> = ReadPlan { keys: &[], heats: true, deadline: None };
+
+fn reader(running: usize) -> (Reader, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut tier = TierSpec::new("hot", 0, Medium::Nvme, directory.path().join("hot"), 1 << 30);
+    tier.settings.reserve_bytes = 1 << 20;
+    let engine = Engine::open(EngineOptions::new(vec![tier], 64 << 20), Environment::system(7)).unwrap();
+    (Reader::new(engine, AdmissionPool::new(Limits { running, waiting: 0, bytes: 16 << 20 })), directory)
+}
+
+fn put(engine: &Engine, keys: &[&str], value: &[u8]) {
+    for key in keys {
+        engine.put(key.as_bytes(), value, Durability::Wal).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn memory_answers_without_a_thread() {
+    let (reader, _directory) = reader(0);
+    put(reader.engine(), &["a"], b"1");
+    assert!(reader.get(&"a".into(), None).await.unwrap().is_some());
+    let both = reader.run(PLAN, |view| Ok([view.record(b"a")?.is_some(), view.record(b"b")?.is_some()]));
+    assert_eq!(both.await.unwrap(), [true, false]);
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_only_the_reads_of_its_tier() {
+    let (pool, (release, held)) = (AdmissionPool::new(Limits { running: 1, waiting: 0, bytes: 1 }), mpsc::channel());
+    let mut stuck = Box::pin(pool.run_on(1, 0, None, move || held.recv()));
+    assert!((&mut stuck).now_or_never().is_none());
+    assert_eq!(pool.run_on(1, 0, None, || ()).await, Err(AdmissionError::QueueFull { waiting: 0 }));
+    assert_eq!(pool.run_on(0, 0, None, || ()).await, Ok(()));
+    release.send(()).unwrap();
+    assert_eq!(stuck.await, Ok(Ok(())));
+}
+
+#[tokio::test]
+async fn a_view_starts_over_if_a_record_changes_between_its_reads() {
+    let (reader, _directory) = reader(1);
+    let (engine, is_first) = (reader.engine().clone(), AtomicBool::new(true));
+    put(&engine, &["a", "b"], b"old");
+    let values = reader.run(PLAN, move |view| {
+        let a = view.record(b"a")?;
+        if is_first.swap(false, Ordering::Relaxed) {
+            put(&engine, &["a", "b"], b"new");
+        }
+        Ok([a, view.record(b"b")?].map(|record| record.unwrap().value))
+    });
+    assert_eq!(values.await.unwrap(), ["new", "new"]);
+}
+
+#[tokio::test]
+async fn a_page_ends_before_the_first_key_that_it_has_not_read() {
+    let (reader, _directory) = reader(MAX_WINDOW);
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    put(reader.engine(), &names, &vec![7; PAGE_BYTES]);
+    reader.engine().flush().unwrap();
+    let page = reader.get_many(ReadPlan { keys: &names.map(Bytes::from), ..PLAN }).await.unwrap();
+    assert!((1..=FIRST_WINDOW).contains(&page.len()) && page.iter().all(Option::is_some), "{} records", page.len());
+}
