@@ -57,11 +57,11 @@ pub struct Args {
     #[arg(long, env = "THERMOCLINE_LOG", value_name = "FILTER", default_value = "info,openraft=error")]
     pub log: String,
 
-    /// Maximum number of requests that run in the engine concurrently.
+    /// Maximum number of requests that run in the engine concurrently, for each tier.
     #[arg(long, env = "THERMOCLINE_MAX_RUNNING", value_name = "N", default_value_t = 64, value_parser = at_least_one)]
     pub max_running: usize,
 
-    /// Maximum number of queued requests. Further requests are refused with RESOURCE_EXHAUSTED.
+    /// Maximum number of queued requests, for each tier. Further requests are refused with RESOURCE_EXHAUSTED.
     #[arg(long, env = "THERMOCLINE_MAX_WAITING", value_name = "N", default_value_t = 4096)]
     pub max_waiting: usize,
 
