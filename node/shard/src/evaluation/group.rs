@@ -4,18 +4,22 @@ use std::cell::Cell;
 
 use prost::Message;
 use thermocline_engine::{EngineError, KeyRange};
+use thermocline_proto::MAX_VALUE_BYTES;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
 
 use super::{Cause, Evaluation, Overlay, conditions, evaluate};
-use crate::operation::{Kind, Operation, Outcome, expires_at, has_session};
+use crate::operation::{Kind, Operation, Outcome, expires_at, has_session, unevaluated};
 use crate::program::RecordSource;
 
 /// The effects of a group share one log entry. It ends at this many operations, bytes of effects and replies, or program steps.
 pub(crate) const GROUP_OPERATIONS: usize = 512;
 const GROUP_BYTES: usize = 1 << 20;
 const GROUP_STEPS: usize = 100_000;
+/// Each replica holds several copies of an entry, also when it replays its log, and the smallest node has room for two of the largest
+/// values. A program with a larger effect is logged unevaluated.
+const MAX_EFFECT_BYTES: usize = 2 * MAX_VALUE_BYTES - GROUP_BYTES;
 /// The memory of a change besides its encoding.
 const CHANGE_BYTES: usize = size_of::<wire::Change>();
 /// Stands for the version of a change that is not in the log yet. No record has it, so it fails every `WATCH`.
@@ -85,7 +89,7 @@ impl Context<'_> {
 
     fn effect_of(&self, of: &Operation, evaluation: Evaluation, until_ms: Option<u64>, follows: bool) -> Evaluated {
         let Evaluation { mut kind, kept_versions, reply, .. } = evaluation;
-        let mut bytes = reply.as_ref().map_or(0, Outcome::encoded_len);
+        let mut bytes = 0;
         if let Kind::Update(update) = &mut kind {
             bytes += update.changes.len() * CHANGE_BYTES;
             // The next operation of the group must see the deadline that is stored.
@@ -97,7 +101,12 @@ impl Context<'_> {
         let operation = Some(Operation { epoch: of.epoch, request_id, retry: of.retry, kind: Some(kind) });
         let guard = wire::Guard { term: self.term, from_ms: self.now_ms, until_ms: until_ms.unwrap_or(0), follows };
         let effect = wire::Effect { operation, guard: Some(guard), kept_versions };
-        Evaluated { bytes: bytes + effect.encoded_len(), effect, reply }
+        bytes += effect.encoded_len();
+        if bytes > MAX_EFFECT_BYTES && matches!(of.kind, Some(Kind::Program(_))) {
+            // Its size still ends the group, and reserves the memory that apply needs.
+            return Evaluated { effect: unevaluated(of.clone()), reply: None, bytes };
+        }
+        Evaluated { bytes: bytes + reply.as_ref().map_or(0, Outcome::encoded_len), effect, reply }
     }
 }
 

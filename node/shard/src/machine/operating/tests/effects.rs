@@ -155,6 +155,16 @@ fn a_group_ends_at_its_size_limit_and_before_a_version_that_is_not_assigned() {
 }
 
 #[test]
+fn a_program_whose_effect_is_too_large_for_an_entry_is_logged_unevaluated_and_ends_its_group() {
+    let (_directory, shard) = write_only();
+    let large = redis(&["SETRANGE a 8000000 x", "SETRANGE b 8000000 x"]);
+    let evaluated = shard.evaluate(vec![large.clone(), redis(&["APPEND a x"])], None);
+    let command = operation::unevaluated(Operation { epoch: 1, ..operation::new(large, None) });
+    assert!(matches!(&evaluated[..], [only] if only.effect == command && only.reply.is_none()));
+    assert!(shard.evaluate(vec![redis(&["SETRANGE a 8000000 x"])], None)[0].effect.guard.is_some());
+}
+
+#[test]
 fn an_unevaluated_write_of_an_unreadable_record_halts_a_replica_unless_it_is_the_only_copy() {
     let (_directory, mut shard) = write_only();
     shard.machine.set_only_copy(true);
