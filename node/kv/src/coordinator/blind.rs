@@ -1,6 +1,7 @@
 //! Group commit of writes that read nothing. A transaction costs each of its shards two log entries however many keys it has, so
 //! the writes that arrive during one transaction share the next.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +23,22 @@ const PREPARE_TIMEOUT: Duration = Duration::from_millis(LOCK_TIMEOUTS_MS[0]);
 
 pub(super) struct Write {
     changes: Vec<Change>,
+    bytes: usize,
     /// `None`: the group had no effect, perhaps because of another write.
     reply: oneshot::Sender<Option<Result<()>>>,
+}
+
+/// Splits writes into those that share a transaction, and the rest. A transaction keeps only the last change of a key, so a watch would
+/// miss an earlier one.
+fn split_disjoint(writes: Vec<Write>) -> (Vec<Write>, Vec<Write>) {
+    let mut taken = BTreeSet::<Bytes>::new();
+    writes.into_iter().partition(|write| {
+        let is_disjoint = !write.changes.iter().any(|change| taken.contains(&change.key));
+        if is_disjoint {
+            taken.extend(write.changes.iter().map(|change| change.key.clone()));
+        }
+        is_disjoint
+    })
 }
 
 impl Coordinator {
@@ -34,8 +49,11 @@ impl Coordinator {
         if bytes <= GROUP_BYTES / 2 {
             let (reply, replied) = oneshot::channel();
             // With one key for all, any writes can share a group.
-            let groups =
-                self.blind_writes.lock().push(Write { changes: changes.clone(), reply }, vec![Bytes::new()], bytes)?;
+            let groups = self.blind_writes.lock().push(
+                Write { changes: changes.clone(), bytes, reply },
+                vec![Bytes::new()],
+                bytes,
+            )?;
             self.start_writes(groups);
             if let Some(result) = replied.await.map_err(|_| unended())? {
                 return result;
@@ -53,7 +71,9 @@ impl Coordinator {
 
     async fn write_group(self: Arc<Self>, group: Group<Write>) {
         let (mut update, mut replies, mut open) = (Update::default(), Vec::new(), Open::new(None));
-        for write in group.jobs {
+        let (writes, later) = split_disjoint(group.jobs);
+        self.blind_writes.lock().defer(later.into_iter().map(|write| (write.bytes, write)), &group.keys);
+        for write in writes {
             update.changes.extend(write.changes);
             replies.push(write.reply);
         }
@@ -83,5 +103,25 @@ impl Coordinator {
             Some(obstacle) => committed(&obstacle),
             None => committed(&open.transaction.commit(&*self.dispatcher).await?),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thermocline_shard::operation::plain;
+
+    use super::*;
+
+    #[test]
+    fn writes_to_one_key_do_not_share_a_transaction() {
+        // Each letter is a key, and the size numbers the write.
+        let writes = ["ab", "bc", "cd", "a"].into_iter().enumerate().map(|(bytes, letters)| Write {
+            changes: letters.bytes().map(|letter| plain(vec![letter].into(), None)).collect(),
+            bytes,
+            reply: oneshot::channel().0,
+        });
+        let (now, later) = split_disjoint(writes.collect());
+        let numbers = |writes: &[Write]| writes.iter().map(|write| write.bytes).collect::<Vec<_>>();
+        assert_eq!((numbers(&now), numbers(&later)), (vec![0, 2], vec![1, 3]));
     }
 }
