@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use thermocline_proto::replica::v1::Shortage;
-use thermocline_proto::{MISROUTED_METADATA, v1};
+use thermocline_proto::{MISROUTED_METADATA, UNDER_RESERVE, v1};
 use tonic::metadata::BinaryMetadataValue;
 use tonic::{Code, Status};
 
@@ -23,6 +23,17 @@ pub fn with_routes(mut status: Status, shards: Vec<v1::ShardRoute>) -> Status {
 
 fn trailer_of(status: &Status) -> Option<v1::Misrouted> {
     v1::Misrouted::decode(status.metadata().get_bin(MISROUTED_METADATA)?.to_bytes().ok()?).ok()
+}
+
+/// Released nodes name a shortage only in the message of their refusal.
+fn shortage_in(message: &str) -> Shortage {
+    if message.contains("is full at its size") {
+        Shortage::TiersFull
+    } else if message.contains(UNDER_RESERVE) {
+        Shortage::UnderReserve
+    } else {
+        Shortage::Unspecified
+    }
 }
 
 impl ErrorKind {
@@ -88,6 +99,7 @@ impl KvError {
     }
 
     pub fn of_refusal(refusal: v1::Refusal, shortage: Shortage) -> Self {
+        let shortage = if shortage == Shortage::Unspecified { shortage_in(&refusal.message) } else { shortage };
         let kind = ErrorKind::of_code(Code::from(refusal.code.cast_signed()), shortage);
         kind.error(refusal.message).with_trailer(refusal.misrouted)
     }
@@ -144,6 +156,16 @@ mod tests {
     fn a_peer_learns_which_resource_is_exhausted() {
         for kind in [ErrorKind::Overloaded, ErrorKind::TiersFull, ErrorKind::UnderReserve] {
             assert_eq!(at_peer(&kind.error("refused")).kind(), kind);
+        }
+    }
+
+    #[test]
+    fn the_shortage_of_a_released_node_is_not_taken_for_overload() {
+        for error in [
+            ErrorKind::TiersFull.error("tier hot is full at its size of 8 MiB"),
+            ErrorKind::UnderReserve.error("tier hot is under its reserve"),
+        ] {
+            assert_eq!(KvError::of_refusal(error.to_refusal(), Shortage::Unspecified).kind(), error.kind());
         }
     }
 

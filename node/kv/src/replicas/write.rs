@@ -96,18 +96,18 @@ impl Replicas {
         if let Some(reason) = self.node.full_device() {
             return Err(ErrorKind::UnderReserve.error(reason));
         }
-        if let Some(Kind::Update(update)) = &operation.kind {
-            let values = update.changes.iter().filter_map(|change| change.value.as_ref());
-            values.for_each(|value| self.reader.pool().value_sizes().saw(value.len()));
-        }
         self.hold(operation)
     }
 
-    /// Reserves the memory of a write.
+    /// Reserves the memory of a write, and notes the sizes of its values for later reads.
     pub(crate) fn hold(&self, operation: &Operation) -> Result<HeldBytes> {
         let (bytes, mut held) = (limits::memory_of(operation), self.reader.pool().request_bytes());
         limits::fits_memory(bytes, self.node.memory_limit())?;
         self.reader.pool().grow(&mut held, bytes)?;
+        if let Some(Kind::Update(update)) = &operation.kind {
+            let values = update.changes.iter().filter_map(|change| change.value.as_ref());
+            values.for_each(|value| self.reader.pool().value_sizes().saw(value.len()));
+        }
         Ok(held)
     }
 

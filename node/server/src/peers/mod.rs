@@ -9,6 +9,7 @@ mod unary;
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{Stream, stream};
@@ -29,6 +30,8 @@ use crate::cluster::{Cluster, Feature};
 /// Calls in flight on one stream, and calls that wait for it. It exceeds the default `--max-waiting` of all tiers together, so
 /// calls that wait for a slow device cannot fill the stream.
 const MAX_CALLS: usize = 20_000;
+/// A peer's deadline is up to this much earlier than the sender's, so that its refusal arrives before the sender gives up.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
 
 /// The connections of the request core.
 pub(crate) struct PeerLinks {
@@ -64,6 +67,7 @@ impl Peers for PeerLinks {
             return Box::pin(unary::forward(lines, node, context.forwarded_header(), call, timeout));
         }
         let header = (context.api == Api::Kv || !context.zone.is_empty()).then(|| context.forwarded_header());
+        let timeout = timeout.saturating_sub(DEADLINE_MARGIN.min(timeout / 10));
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
         Box::pin(self.exchanges.call(lines, node, ShardCall { id: 0, kind: Some(call.clone()), header, timeout_ms }))
     }
