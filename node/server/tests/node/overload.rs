@@ -11,20 +11,26 @@ use tonic::{Code, Request, Status};
 
 use crate::support::{self, Folder, NodeProcess, PATIENCE, batch, get, noise, put, put_mutation, value, within};
 
+/// A write that occupies the writers' queue while it reads a slow key.
+fn slow_write(key: &'static str) -> v1::WriteRequest {
+    let exists = v1::Condition { key: key.into(), expected: Some(v1::condition::Expected::Exists(true)) };
+    v1::WriteRequest { conditions: vec![exists], ..batch(vec![put_mutation("written", "value")]) }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_finds_no_room_is_refused_at_once_and_served_when_there_is_some() {
     let folder = Folder::new();
     let (node, key) = support::slow_read(&folder, &["--max-running", "1", "--max-waiting", "1"]).await;
     let kv = node.kv().await;
     kv.clone().put(put("key", "value")).await.unwrap();
-    let reading = |key: &'static str| {
+    let writing = |request: v1::WriteRequest| {
         let mut kv = kv.clone();
-        tokio::spawn(async move { kv.get(get(key)).await })
+        tokio::spawn(async move { kv.write(request).await })
     };
-    let running = reading(key);
+    let running = writing(slow_write(key));
     within("the slow read", || (node.metric("thermocline_admission_running{pool=\"requests\"}")? > 0.0).then_some(()));
-    let waiting = reading("absent");
-    within("the read behind it", || {
+    let waiting = writing(batch(vec![put_mutation("queued", "value")]));
+    within("the write behind it", || {
         (node.metric("thermocline_admission_waiting{pool=\"requests\"}")? > 0.0).then_some(())
     });
     let refused = kv.clone().put(put("key", "lost")).await.unwrap_err();
@@ -36,8 +42,9 @@ async fn a_request_that_finds_no_room_is_refused_at_once_and_served_when_there_i
     assert_eq!(node.http("/readyz").0, 200);
     node.admin().await.list_moves(v1::ListMovesRequest {}).await.unwrap();
 
-    assert!(running.await.unwrap().unwrap().into_inner().record.is_some());
-    assert!(waiting.await.unwrap().unwrap().into_inner().record.is_none());
+    assert!(running.await.unwrap().unwrap().into_inner().condition_failed.is_none());
+    waiting.await.unwrap().unwrap();
+    assert_eq!(value(&mut kv.clone(), "queued").await.unwrap(), b"value");
     assert_eq!(value(&mut kv.clone(), "key").await.unwrap(), b"value");
 }
 
@@ -46,8 +53,8 @@ async fn requests_that_hold_too_many_bytes_together_are_refused() {
     let folder = Folder::new();
     let (node, key) = support::slow_read(&folder, &["--max-running", "1", "--max-request-mebibytes", "72"]).await;
     let kv = node.kv().await;
-    let mut reader = kv.clone();
-    let running = tokio::spawn(async move { reader.get(get(key)).await });
+    let mut slow = kv.clone();
+    let running = tokio::spawn(async move { slow.write(slow_write(key)).await });
     within("the slow read", || (node.metric("thermocline_admission_running{pool=\"requests\"}")? > 0.0).then_some(()));
     // 40 MiB each: one has room beside the read, two have not.
     let half = || batch((0..5).map(|i| put_mutation(format!("large/{i}"), vec![0; 8 << 20])).collect());
@@ -151,15 +158,15 @@ async fn a_read_ends_at_its_deadline_and_the_node_says_why() {
     let folder = Folder::new();
     let (node, key) = support::slow_read(&folder, &["--max-running", "1"]).await;
     let mut kv = node.kv().await;
-    let late = |timeout: Duration| {
+    let late = |key: &'static str, timeout: Duration| {
         let mut request = Request::new(get(key));
         request.set_timeout(timeout);
         request
     };
     let began = Instant::now();
     // The first while it runs, the second while it waits for the first, which goes on without its client.
-    for _ in 0..2 {
-        let expired = kv.get(late(Duration::from_millis(400))).await.unwrap_err();
+    for key in [key, support::OTHER_SLOW_KEY] {
+        let expired = kv.get(late(key, Duration::from_millis(400))).await.unwrap_err();
         // On a busy machine the client's own clock may come first; it says CANCELLED.
         assert!(matches!(expired.code(), Code::DeadlineExceeded | Code::Cancelled), "{expired}");
     }
@@ -171,6 +178,9 @@ async fn a_read_ends_at_its_deadline_and_the_node_says_why() {
         };
         (ended("DEADLINE_EXCEEDED") + ended("CANCELLED") == 2.0).then_some(())
     });
-    assert!(kv.get(late(PATIENCE)).await.unwrap().into_inner().record.is_some(), "with time enough it is answered");
+    assert!(
+        kv.get(late(support::OTHER_SLOW_KEY, PATIENCE)).await.unwrap().into_inner().record.is_some(),
+        "with time enough it is answered"
+    );
     assert!(began.elapsed() > expired_after);
 }

@@ -325,11 +325,15 @@ pub async fn move_range(
     told
 }
 
-/// A node whose cold tier has one value that takes about two seconds to read; the key.
+/// The second value of [`slow_read`]. Reading the first does not bring it into the block cache.
+pub const OTHER_SLOW_KEY: &str = "slow/other";
+
+/// A node whose cold tier has two values that each take about two seconds to read; the key of the first.
 pub async fn slow_read(folder: &Folder, arguments: &[&str]) -> (NodeProcess, &'static str) {
     let key = "slow/value";
     let node = NodeProcess::start(folder, &[]);
     node.kv().await.put(put(key, noise(7, 128 << 10))).await.unwrap();
+    node.kv().await.put(put(OTHER_SLOW_KEY, noise(8, 128 << 10))).await.unwrap();
     let told = move_range(&mut node.admin().await, "slow/", "slow0", "cold").await;
     assert_eq!(told.last().unwrap().state, "completed", "{told:?}");
     // What was moved is in memory at first; recovery writes it to files.
