@@ -63,10 +63,11 @@ impl<S: ShardStore> Machine<S> {
         });
         let written = self.store.apply_changes(&overlay.changes, &records);
         written.map_err(|source| MachineError::Store { replica, source })?;
-        self.publish_ledger();
         if let Some((recorder, (position, frame))) = self.recording.recorder.as_mut().zip(spooled) {
             recorder.publish(position, frame);
         }
+        // Last: a transaction is acknowledged while it holds its locks, so a watch that finds them gone must find its frame.
+        self.publish_ledger();
         Ok(())
     }
 }
