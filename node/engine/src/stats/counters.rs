@@ -13,8 +13,9 @@ use crate::mover::MoveReason;
 use crate::spread::SpreadCounter;
 use crate::write::batch::Mutation;
 
-/// One in so many operations of a thread is timed: asking the clock twice costs as much as a cached read.
-const TIMED: u32 = 8;
+/// One in so many operations of a thread is timed: asking the clock twice costs as much as a cached read. A read starts up to
+/// five timers, one of its own and one for each tier, so a larger prime gives each of them its turn.
+const TIMED: u32 = 7;
 
 /// A moment to measure from; empty for an operation that is not timed.
 #[derive(Debug, Clone, Copy)]
