@@ -104,7 +104,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     })?;
     for node in NODES {
         let is_unused = |line: &str| line == r#"thermocline_read_confirmations_total{by="lease"} 0"#;
-        ensure!(cluster.metrics(node)?.lines().any(is_unused), "{node} uses leases that nobody has asked for");
+        ensure!(cluster.metrics(node)?.lines().any(is_unused), "{node} uses leases that were not configured");
     }
     load.check_replicas(&cluster)?;
     load.finish(&cluster)?;

@@ -131,7 +131,7 @@ impl<S: RecordSource> RecordSource for Expiries<S> {
     }
 }
 
-/// Fails every read. Nobody sees the error, so it allocates no message.
+/// Fails every read. The error is discarded, so it allocates no message.
 struct NoRecords;
 
 impl RecordSource for NoRecords {
