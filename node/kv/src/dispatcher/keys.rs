@@ -91,8 +91,6 @@ impl Dispatcher {
         options: &wire::ReadKeys,
         max_bytes: usize,
     ) -> Result<Vec<Option<v1::DetailedRecord>>> {
-        // A released node sends no stamps, so its further keys would be read in vain.
-        let keys = if self.node.require(Feature::RequestCore).is_ok() { keys } else { &keys[..keys.len().min(1)] };
         let context = Context::unrouted();
         let mut round = Round::new(self, &context, keys);
         round.template = wire::ReadKeys { any_order: true, ..options.clone() };
