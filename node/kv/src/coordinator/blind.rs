@@ -1,7 +1,6 @@
 //! Group commit of writes that read nothing. A transaction costs each of its shards two log entries however many keys it has, so
 //! the writes that arrive during one transaction share the next.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,37 +22,26 @@ const PREPARE_TIMEOUT: Duration = Duration::from_millis(LOCK_TIMEOUTS_MS[0]);
 
 pub(super) struct Write {
     changes: Vec<Change>,
-    bytes: usize,
     /// `None`: the group had no effect, perhaps because of another write.
     reply: oneshot::Sender<Option<Result<()>>>,
 }
 
-/// Splits writes into those that share a transaction, and the rest. A transaction keeps only the last change of a key, so a watch would
-/// miss an earlier one.
-fn split_disjoint(writes: Vec<Write>) -> (Vec<Write>, Vec<Write>) {
-    let mut taken = BTreeSet::<Bytes>::new();
-    writes.into_iter().partition(|write| {
-        let is_disjoint = !write.changes.iter().any(|change| taken.contains(&change.key));
-        if is_disjoint {
-            taken.extend(write.changes.iter().map(|change| change.key.clone()));
-        }
-        is_disjoint
-    })
+/// The changes of a group, with one step for each write.
+fn in_steps(writes: Vec<Vec<Change>>) -> Vec<Change> {
+    let steps = (1..).zip(writes);
+    steps.flat_map(|(step, changes)| changes.into_iter().map(move |change| Change { step, ..change })).collect()
 }
 
 impl Coordinator {
     pub(super) async fn write_blind(self: &Arc<Self>, changes: Vec<Change>) -> Result<()> {
         let size =
             |change: &Change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + LOCK_OVERHEAD_BYTES;
-        let bytes = changes.iter().map(size).sum();
-        if bytes <= GROUP_BYTES / 2 {
+        let bytes: usize = changes.iter().map(size).sum();
+        if bytes <= GROUP_BYTES / 2 && self.has_request_core() {
             let (reply, replied) = oneshot::channel();
             // With one key for all, any writes can share a group.
-            let groups = self.blind_writes.lock().push(
-                Write { changes: changes.clone(), bytes, reply },
-                vec![Bytes::new()],
-                bytes,
-            )?;
+            let groups =
+                self.blind_writes.lock().push(Write { changes: changes.clone(), reply }, vec![Bytes::new()], bytes)?;
             self.start_writes(groups);
             if let Some(result) = replied.await.map_err(|_| unended())? {
                 return result;
@@ -70,13 +58,9 @@ impl Coordinator {
     }
 
     async fn write_group(self: Arc<Self>, group: Group<Write>) {
-        let (mut update, mut replies, mut open) = (Update::default(), Vec::new(), Open::new(None));
-        let (writes, later) = split_disjoint(group.jobs);
-        self.blind_writes.lock().defer(later.into_iter().map(|write| (write.bytes, write)), &group.keys);
-        for write in writes {
-            update.changes.extend(write.changes);
-            replies.push(write.reply);
-        }
+        let (writes, replies): (Vec<_>, Vec<_>) =
+            group.jobs.into_iter().map(|write| (write.changes, write.reply)).unzip();
+        let (update, mut open) = (Update { conditions: Vec::new(), changes: in_steps(writes) }, Open::new(None));
         let result = {
             let mut written = Box::pin(self.write_once(&mut open, update));
             let in_time = timeout(MAX_TURN, &mut written).await;
@@ -113,15 +97,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_to_one_key_do_not_share_a_transaction() {
-        // Each letter is a key, and the size numbers the write.
-        let writes = ["ab", "bc", "cd", "a"].into_iter().enumerate().map(|(bytes, letters)| Write {
-            changes: letters.bytes().map(|letter| plain(vec![letter].into(), None)).collect(),
-            bytes,
-            reply: oneshot::channel().0,
-        });
-        let (now, later) = split_disjoint(writes.collect());
-        let numbers = |writes: &[Write]| writes.iter().map(|write| write.bytes).collect::<Vec<_>>();
-        assert_eq!((numbers(&now), numbers(&later)), (vec![0, 2], vec![1, 3]));
+    fn each_write_of_a_group_is_a_step() {
+        // Each letter is a key.
+        let write = |letters: &str| letters.bytes().map(|letter| plain(vec![letter].into(), None)).collect::<Vec<_>>();
+        let steps = in_steps(vec![write("ab"), write("bc")]).into_iter().map(|change| (change.key[0], change.step));
+        assert_eq!(steps.collect::<Vec<_>>(), [(b'a', 1), (b'b', 1), (b'b', 2), (b'c', 2)]);
     }
 }

@@ -82,6 +82,8 @@ impl Coordinator {
 
     /// The outcomes of the first programs.
     async fn run_together(&self, open: &mut Open, programs: &[Program]) -> Attempted<Vec<Outcome>> {
+        // A released node ignores steps, and would keep only the last change of a key.
+        let programs = if self.has_request_core() { programs } else { &programs[..programs.len().min(1)] };
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(outcomes) = self.run_optimistically(open, programs).await? {

@@ -43,17 +43,6 @@ impl<J> Queue<J> {
         Ok(self.schedule(vec![Group { jobs: vec![job], keys, bytes }]))
     }
 
-    /// Returns jobs of a running group, each with its size, to the front of the queue. `keys` must be busy.
-    pub(super) fn defer(&mut self, jobs: impl Iterator<Item = (usize, J)>, keys: &[Bytes]) {
-        let mut waiting: Vec<_> =
-            jobs.map(|(bytes, job)| Group { jobs: vec![job], keys: keys.to_vec(), bytes }).collect();
-        if !waiting.is_empty() {
-            self.wanted.extend(keys.iter().cloned());
-            waiting.append(&mut self.waiting);
-            self.waiting = waiting;
-        }
-    }
-
     /// Frees a group's keys, and returns the groups that can start now.
     pub(super) fn release(&mut self, keys: &[Bytes]) -> Vec<Group<J>> {
         for key in keys {
@@ -106,17 +95,6 @@ mod tests {
 
     fn names(groups: Vec<Group<&str>>) -> Vec<String> {
         groups.into_iter().map(|group| group.jobs.join("+")).collect()
-    }
-
-    #[test]
-    fn a_deferred_job_starts_first_in_the_next_group() {
-        let mut queue = Queue::default();
-        assert_eq!(names(queue.push("first", keys("a"), 1).unwrap()), ["first"]);
-        queue.defer(std::iter::once((1, "second")), &keys("a"));
-        assert_eq!(names(queue.release(&keys("a"))), ["second"]);
-        assert!(queue.push("fourth", keys("a"), 1).unwrap().is_empty());
-        queue.defer(std::iter::once((1, "third")), &keys("a"));
-        assert_eq!(names(queue.release(&keys("a"))), ["third+fourth"]);
     }
 
     #[test]

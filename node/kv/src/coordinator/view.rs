@@ -36,7 +36,7 @@ pub(super) struct Heads {
 pub(super) struct Evaluated {
     /// For the first programs, at least one: the reply, or the stubs that must be recalled first.
     pub(super) outcomes: Vec<Outcome>,
-    /// Their changes, on the condition that the heads which they used are unchanged.
+    /// Their changes, with one step for each program, on the condition that the heads which they used are unchanged.
     pub(super) update: Update,
     pub(super) has_read_elements: bool,
 }
@@ -86,7 +86,8 @@ impl Heads {
         let used = vec![false; self.keys.len()];
         let mut view = View { heads: self, elements, used, changes: BTreeMap::new(), has_read_elements: false };
         let (mut outcomes, mut bytes, mut steps, mut frees_space) = (Vec::new(), 0, 0, true);
-        for program in programs {
+        let mut changes = Vec::new();
+        for (step, program) in (0..).zip(programs) {
             if bytes > OUTPUT_BYTES || steps > STEPS {
                 break;
             }
@@ -108,14 +109,18 @@ impl Heads {
             outcomes.push(Outcome::Reply(effects.reply));
             for (key, entry) in effects.changes {
                 bytes += key.len() + entry.as_ref().map_or(0, |entry| entry.value.len());
-                view.changes.insert(key, entry.map(|entry| Entry { version: UNCOMMITTED_VERSION, ..entry }));
+                if outcomes.len() < programs.len() {
+                    let uncommitted = entry.clone().map(|entry| Entry { version: UNCOMMITTED_VERSION, ..entry });
+                    view.changes.insert(key.clone(), uncommitted);
+                }
+                changes.push(Change { step, ..change_of((key, entry)) });
             }
         }
         let used =
             self.keys.iter().zip(&self.records).zip(view.used).filter_map(|(head, is_used)| is_used.then_some(head));
         let conditions =
             used.map(|(key, record)| v1::Condition { key: key.clone(), expected: Some(unchanged(record.as_ref())) });
-        let changes = view.changes.into_iter().map(|change| Change { frees_space, ..change_of(change) });
+        let changes = changes.into_iter().map(|change| Change { frees_space, ..change });
         let update = Update { conditions: conditions.collect(), changes: changes.collect() };
         Ok(Evaluated { outcomes, update, has_read_elements: view.has_read_elements })
     }
@@ -242,6 +247,7 @@ mod tests {
         assert_eq!(evaluated.outcomes, [reply(":2\r\n"), reply(""), recall, reply(":3\r\n"), reply("+OK\r\n")]);
         let Update { conditions, changes } = evaluated.update;
         assert_eq!(conditions.into_iter().map(|condition| condition.key).collect::<Vec<_>>(), ["a", "s"]);
-        assert_eq!(changes.into_iter().filter_map(|change| change.value).collect::<Vec<_>>(), ["3", "1"]);
+        assert_eq!(changes.iter().map(|change| change.step).collect::<Vec<_>>(), [0, 3, 4]);
+        assert_eq!(changes.into_iter().filter_map(|change| change.value).collect::<Vec<_>>(), ["2", "3", "1"]);
     }
 }

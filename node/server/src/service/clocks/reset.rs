@@ -196,8 +196,14 @@ async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Res
     let Some(record) = Box::pin(store.get(listed.key)).await? else { return Ok(false) };
     let unchanged = v1::Condition { key: record.key.clone(), expected: Some(Expected::VersionEquals(listed.version)) };
     let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: listed.expires_at_ms - by_ms });
-    let change =
-        Change { key: record.key, value: Some(record.value), expiry, r#type: record.r#type, frees_space: true };
+    let change = Change {
+        key: record.key,
+        value: Some(record.value),
+        expiry,
+        r#type: record.r#type,
+        frees_space: true,
+        step: 0,
+    };
     Ok(Box::pin(store.write(vec![unchanged], vec![change])).await?.condition_failed.is_none())
 }
 

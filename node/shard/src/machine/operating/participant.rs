@@ -23,20 +23,26 @@ impl<S: ShardStore> Scope<'_, S> {
         if !are_storable(&update.changes, self.range) {
             return blocked(Obstacle::Invalid);
         }
-        let mut keys: BTreeMap<Bytes, Option<Change>> = lock_keys.into_iter().map(|key| (key, None)).collect();
-        keys.extend(update.conditions.into_iter().map(|condition| (condition.key, None)));
-        keys.extend(update.changes.into_iter().map(|change| (change.key.clone(), Some(change))));
+        let unchanged = lock_keys.into_iter().chain(update.conditions.into_iter().map(|condition| condition.key));
+        let mut keys: BTreeMap<Bytes, (Vec<Change>, Option<Change>)> =
+            unchanged.map(|key| (key, (Vec::new(), None))).collect();
+        for change in update.changes {
+            let (earlier, last) = keys.entry(change.key.clone()).or_default();
+            earlier.extend(last.take().filter(|last| last.step < change.step));
+            *last = Some(change);
+        }
         let version = self.version;
         let transaction =
             transaction.or_else(|| Some(wire::TransactionId { anchor: keys.keys().next()?.clone(), version }));
-        for (key, change) in keys {
+        for (key, (earlier, change)) in keys {
             // A repeated prepare keeps the first version: the decision may already depend on it.
             let version = match self.ledger.lock_of(&key) {
                 None => version,
                 Some(lock) if lock.change.is_none() && change.is_some() => lock.version,
                 Some(_) => continue,
             };
-            self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms });
+            self.ledger
+                .lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms, earlier });
         }
         Outcome::Prepared(version)
     }
@@ -73,18 +79,32 @@ impl<S: ShardStore> Scope<'_, S> {
         let Some(range) = finish.span.as_ref().and_then(range_of).filter(|_| finish.version <= MAX_VERSION) else {
             return blocked(Obstacle::Invalid);
         };
-        // Later writes to these keys need versions above the transaction's.
-        let behind = finish.version.saturating_sub(self.version);
-        self.ledger.header.version_offset += behind;
-        self.version += behind;
-        let locks = self.ledger.locks_in(&range).filter(|(_, lock)| lock.transaction == finish.transaction);
-        for key in locks.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            // A lock above the decision's version comes from a delayed prepare, after the change was applied.
-            let lock = self.ledger.unlock(&key).filter(|lock| lock.version <= finish.version);
-            if let Some(change) = lock.and_then(|lock| lock.change) {
-                self.stage(change, finish.version, Cause::Change);
-            }
+        let (mut keys, mut last_step) = (Vec::new(), 0);
+        for (key, lock) in self.ledger.locks_in(&range).filter(|(_, lock)| lock.transaction == finish.transaction) {
+            keys.push(key.clone());
+            last_step = lock.earlier.iter().chain(&lock.change).map(|change| change.step).fold(last_step, u32::max);
+        }
+        let first = self.version.max(finish.version);
+        if u64::from(last_step) > MAX_VERSION - first {
+            return blocked(Obstacle::VersionsExhausted);
+        }
+        // A lock above the decision's version comes from a delayed prepare, after the change was applied.
+        let locks = keys.iter().filter_map(|key| self.ledger.unlock(key)).filter(|lock| lock.version <= finish.version);
+        let mut changes: Vec<Change> = locks.flat_map(|lock| lock.earlier.into_iter().chain(lock.change)).collect();
+        // Each step has a position of its own in the change feed, which needs them in order.
+        changes.sort_by_key(|change| change.step);
+        self.skip_to(first);
+        for change in changes {
+            let step = u64::from(change.step);
+            self.skip_to(first + step);
+            self.stage(change, finish.version + step, Cause::Change);
         }
         Outcome::Done(self.version)
+    }
+
+    /// Raises the operation's version, and with it those of all later writes.
+    const fn skip_to(&mut self, version: u64) {
+        self.ledger.header.version_offset += version - self.version;
+        self.version = version;
     }
 }

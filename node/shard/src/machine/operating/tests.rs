@@ -9,6 +9,7 @@ use thermocline_proto::v1::condition::Expected;
 
 use super::*;
 use crate::command::{Command, Split};
+use crate::feed::{Cursor, Journal, Page, Span};
 use crate::machine::{Beginning, Group, MemoryStore, Snapshot, Step};
 use crate::operation::{Change, Operation, Update, plain, span_of};
 use crate::session::ClientId;
@@ -114,6 +115,13 @@ fn prepare(transaction: Option<&wire::TransactionId>, keys: &[&'static str]) -> 
     let changes = keys.iter().map(|key| plain((*key).into(), Some("staged".into()))).collect();
     let update = Some(Update { conditions: Vec::new(), changes });
     Kind::Prepare(wire::Prepare { transaction: transaction.cloned(), update, ..wire::Prepare::default() })
+}
+
+/// The first prepare of commands that share a transaction. Each value is its step.
+fn prepare_steps(steps: &[(&'static str, u32)]) -> Kind {
+    let changes = steps.iter().map(|&(key, step)| Change { step, ..plain(key.into(), Some(step.to_string().into())) });
+    let update = Some(Update { conditions: Vec::new(), changes: changes.collect() });
+    Kind::Prepare(wire::Prepare { update, ..wire::Prepare::default() })
 }
 
 fn commit(transaction: &wire::TransactionId, version: u64) -> Kind {
@@ -251,6 +259,22 @@ fn a_delayed_prepare_does_not_apply_a_change_twice() {
     shard.version_of(prepare(Some(&transaction), &["z"]));
     shard.finish(&transaction, decided);
     assert_eq!((shard.stored("z"), shard.machine.ledger().locks()), (Some(("put".into(), later)), 0));
+}
+
+#[test]
+fn the_feed_has_each_step_of_a_transaction_under_its_own_version() {
+    let mut shard = Shard::begun(MemoryStore::default());
+    let version = shard.version_of(prepare_steps(&[("a", 0), ("a", 1), ("a", 5000), ("b", 1)]));
+    let (mut shard, journal, decided) = (shard.reopened(LEFT), Arc::new(Journal::new(1 << 20)), 1 << 30);
+    shard.machine.record_in(Arc::clone(&journal), shard.index).unwrap();
+    let (mut cursor, mut page) = (Cursor::new(Span::ALL, shard.machine.position().unwrap()), Page::new(1 << 20, false));
+    shard.finish(&wire::TransactionId { anchor: "a".into(), version }, decided);
+
+    journal.read(&mut cursor, shard.machine.position().unwrap(), &mut page);
+    let seen = page.into_changes().into_iter().map(|change| (change.key[0], change.version - decided));
+    assert_eq!(seen.collect::<Vec<_>>(), [(b'a', 0), (b'a', 1), (b'b', 1), (b'a', 5000)]);
+    assert_eq!(shard.stored("a"), Some(("5000".into(), decided + 5000)));
+    assert!(shard.version_of(put("a", 0)) > decided + 5000);
 }
 
 #[test]
