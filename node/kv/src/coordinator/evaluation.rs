@@ -105,10 +105,17 @@ impl ProgramReader {
         Ok(evaluated.outcomes.pop().filter(|_| is_valid))
     }
 
+    /// Whether conditions on records that were read earlier have all held at one moment since.
     pub(super) async fn still_hold(&self, conditions: &[Condition]) -> Result<bool> {
         let keys: Vec<Bytes> = conditions.iter().map(|condition| condition.key.clone()).collect();
-        let options = wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() };
-        let records = self.dispatcher.read_all(&keys, &options, self.max_bytes()).await?;
+        // An unchanged version has lasted since the earlier read, but a missing key may have existed meanwhile.
+        let records = if conditions.iter().any(|condition| condition.expected == Some(unchanged(None))) {
+            Box::pin(self.dispatcher.read_atomically(&keys, true, self.max_bytes())).await?
+        } else {
+            let options = wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() };
+            Some(self.dispatcher.read_all(&keys, &options, self.max_bytes()).await?)
+        };
+        let Some(records) = records else { return Ok(false) };
         Ok(conditions
             .iter()
             .zip(records)

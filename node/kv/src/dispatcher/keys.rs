@@ -38,6 +38,30 @@ pub struct Found {
     pub record: Option<v1::DetailedRecord>,
     pub staleness_ms: u64,
     is_stable: bool,
+    revision: Option<Revision>,
+}
+
+/// A state that a key never returns to. Absence alone is none: the key may be created and deleted again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Revision {
+    Version(u64),
+    /// The shard's clock has passed this expiry, so no later record has it.
+    Expired(u64),
+    Absent {
+        incarnation: u64,
+        stamp: u64,
+    },
+}
+
+impl Revision {
+    /// `None` for a missing key without a stamp, or during a write to its stripe.
+    fn of(record: &v1::DetailedRecord, mark: Option<WriteMark>, stamp: Option<u64>) -> Option<Self> {
+        Some(match (record.version, record.expires_at_ms) {
+            (0, 0) => Self::Absent { incarnation: mark?.incarnation, stamp: stamp.filter(|stamp| *stamp != u64::MAX)? },
+            (0, expires_at_ms) => Self::Expired(expires_at_ms),
+            (version, _) => Self::Version(version),
+        })
+    }
 }
 
 /// The positions of keys that one call reads.
@@ -108,19 +132,19 @@ impl Dispatcher {
         for _ in 0..ATOMIC_ROUNDS {
             let mut round = Round::new(self, &context, keys);
             round.template.omit_plain_values = omit_plain_values;
-            let found = round.complete(max_bytes).await?;
+            let mut found = round.complete(max_bytes).await?;
+            if self.node.require(Feature::RequestCore).is_err() {
+                // A released node sends no stamps and locks no keys for a read, so absence has to count as a version.
+                for missing in found.iter_mut().filter(|found| found.record.is_none()) {
+                    missing.revision = Some(Revision::Version(0));
+                }
+            }
             if is_snapshot(&found, &earlier) {
                 return Ok(Some(found.into_iter().map(|found| found.record).collect()));
             }
-            earlier = found.iter().map(Found::version).collect();
+            earlier = found.iter().map(|found| found.revision).collect();
         }
         Ok(None)
-    }
-}
-
-impl Found {
-    fn version(&self) -> Option<u64> {
-        self.record.as_ref().map(|record| record.version)
     }
 }
 
@@ -135,9 +159,11 @@ fn ordered_prefix(results: Vec<Option<Result<Found>>>) -> Vec<Result<Option<v1::
     prefix.collect()
 }
 
-/// Whether all records were current when their round started. A version that the round before saw too has lasted across that moment.
-fn is_snapshot(found: &[Found], earlier: &[Option<u64>]) -> bool {
-    let held = |(position, found): (usize, &Found)| found.is_stable || earlier.get(position) == Some(&found.version());
+/// Whether all records were current when their round started. A revision that the round before saw too has lasted across that moment.
+fn is_snapshot(found: &[Found], earlier: &[Option<Revision>]) -> bool {
+    let held = |(position, found): (usize, &Found)| {
+        found.is_stable || (found.revision.is_some() && earlier.get(position) == Some(&found.revision))
+    };
     found.len() == 1 || found.iter().enumerate().all(held)
 }
 
@@ -232,9 +258,10 @@ impl<'a> Round<'a> {
         for (index, (position, record)) in positions.iter().zip(page.records).enumerate() {
             bytes += record.value.len();
             let is_stable = mark.zip(page.stamps.get(index)).is_some_and(|(mark, stamp)| *stamp <= mark.stamp);
+            let revision = Revision::of(&record, page.mark, page.stamps.get(index).copied());
             let record =
                 (record.version != 0).then(|| v1::DetailedRecord { key: self.keys[*position].clone(), ..record });
-            self.results[*position] = Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable }));
+            self.results[*position] = Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable, revision }));
         }
         bytes
     }
@@ -269,7 +296,7 @@ mod tests {
 
     fn found(version: u64, is_stable: bool) -> Found {
         let record = Some(v1::DetailedRecord { version, ..v1::DetailedRecord::default() });
-        Found { record, staleness_ms: 0, is_stable }
+        Found { record, staleness_ms: 0, is_stable, revision: Some(Revision::Version(version)) }
     }
 
     #[test]
@@ -288,7 +315,25 @@ mod tests {
         assert!(is_snapshot(&[found(1, true), found(2, true)], &[]));
         let doubtful = [found(1, true), found(2, false)];
         assert!(!is_snapshot(&doubtful, &[]));
-        assert!(!is_snapshot(&doubtful, &[Some(1), Some(1)]));
-        assert!(is_snapshot(&doubtful, &[None, Some(2)]));
+        assert!(!is_snapshot(&doubtful, &[Some(Revision::Version(1)); 2]));
+        assert!(is_snapshot(&doubtful, &[None, Some(Revision::Version(2))]));
+    }
+
+    #[test]
+    fn a_key_that_is_missing_in_two_rounds_may_have_existed_between_them() {
+        let missing = |(incarnation, stamp, expires_at_ms): (u64, u64, u64)| {
+            let record = v1::DetailedRecord { expires_at_ms, ..v1::DetailedRecord::default() };
+            Revision::of(&record, Some(WriteMark { incarnation, stamp: 0 }), Some(stamp))
+        };
+        let held = |before, after| {
+            let again = Found { record: None, staleness_ms: 0, is_stable: false, revision: missing(after) };
+            is_snapshot(&[found(1, true), again], &[None, missing(before)])
+        };
+        assert!(held((1, 5, 0), (1, 5, 0)));
+        assert!(!held((1, 5, 0), (1, 7, 0)), "created and deleted");
+        assert!(!held((1, 5, 0), (2, 5, 0)), "another node");
+        assert!(!held((1, u64::MAX, 0), (1, u64::MAX, 0)), "being written");
+        assert!(held((1, u64::MAX, 900), (1, u64::MAX, 900)));
+        assert!(!held((1, u64::MAX, 900), (1, u64::MAX, 901)), "created and expired");
     }
 }

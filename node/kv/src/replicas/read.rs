@@ -159,8 +159,8 @@ impl Replicas {
         for (index, (key, permit)) in read.keys.iter().zip(permit_of_key).take(page.records.len()).enumerate() {
             let permit = &permits[permit];
             self.confirm(permit, key)?;
-            hide(&mut page, index, permit.reading.clock_ms());
-            if is_expired(page.records[index].expires_at_ms, page.now_ms) {
+            let is_hidden = hide(&mut page, index, permit.reading.clock_ms()).is_some();
+            if !is_hidden && is_expired(page.records[index].expires_at_ms, page.now_ms) {
                 return Err(self
                     .router
                     .unavailable("a record has expired, and its shard has not logged the time", key));
@@ -215,7 +215,9 @@ fn hide(page: &mut wire::Page, index: usize, now_ms: u64) -> Option<u64> {
     is_expired(page.records[index].expires_at_ms, now_ms).then(|| {
         // Expiry changes a record without a write, perhaps only just now.
         page.stamps[index] = u64::MAX;
-        std::mem::take(&mut page.records[index]).expires_at_ms
+        let expires_at_ms = page.records[index].expires_at_ms;
+        page.records[index] = DetailedRecord { expires_at_ms, ..DetailedRecord::default() };
+        expires_at_ms
     })
 }
 
