@@ -26,7 +26,7 @@ pub(super) struct Write {
     reply: oneshot::Sender<Option<Result<()>>>,
 }
 
-/// The changes of a group, with one step for each write.
+/// The changes of a group, with one step for each write. They start at 1, so that a shard stores all its locks in one record.
 fn in_steps(writes: Vec<Vec<Change>>) -> Vec<Change> {
     let steps = (1..).zip(writes);
     steps.flat_map(|(step, changes)| changes.into_iter().map(move |change| Change { step, ..change })).collect()

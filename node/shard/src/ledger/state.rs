@@ -19,6 +19,7 @@ const MARKER: [u8; 17] = [0xff; 17];
 const HEADER: u8 = 0;
 const LOCK: u8 = 1;
 const DECISION: u8 = 2;
+const LOCK_SET: u8 = 3;
 /// While a shard's locks hold this much, a further transaction waits.
 const MAX_LOCK_BYTES: usize = 8 << 20;
 
@@ -31,6 +32,12 @@ fn tag_and_name(key: &[u8]) -> Option<(&u8, &[u8])> {
     key.get(PREFIX_BYTES..)?.strip_prefix(&MARKER)?.split_first()
 }
 
+/// The transaction whose set stores a lock. `None` if the lock has its own record, which is all that released builds read. A step
+/// proves that the cluster has none of those.
+fn set_of(lock: &wire::Lock) -> Option<TransactionKey> {
+    lock.change.as_ref().is_some_and(|change| change.step > 0).then(|| transaction_key(lock.transaction.as_ref()))
+}
+
 /// A shard's clock, locks and decisions, and which of them have changed since the last store write.
 #[derive(Debug, Default)]
 pub(crate) struct LedgerState {
@@ -39,7 +46,10 @@ pub(crate) struct LedgerState {
     lock_bytes: usize,
     decisions: BTreeMap<TransactionKey, wire::Decision>,
     stored_header: wire::LedgerHeader,
-    changed_locks: BTreeSet<Bytes>,
+    /// With repeats.
+    changed_locks: Vec<Bytes>,
+    changed_lock_records: BTreeSet<Bytes>,
+    changed_lock_sets: BTreeSet<TransactionKey>,
     changed_decisions: BTreeSet<TransactionKey>,
 }
 
@@ -52,6 +62,11 @@ impl LedgerState {
                 None => {}
                 Some((&HEADER, _)) => state.header = Message::decode(value.clone())?,
                 Some((&LOCK, name)) => state.lock(key.slice_ref(name), Message::decode(value.clone())?),
+                Some((&LOCK_SET, _)) => {
+                    for lock in wire::LockSet::decode(value.clone())?.locks {
+                        state.lock(lock.change.as_ref().map(|change| change.key.clone()).unwrap_or_default(), lock);
+                    }
+                }
                 Some(_) => state.decide(Message::decode(value.clone())?),
             }
         }
@@ -102,13 +117,26 @@ impl LedgerState {
     }
 
     pub(crate) fn lock(&mut self, key: Bytes, lock: wire::Lock) {
-        self.set_lock(&key, Some(lock));
-        self.changed_locks.insert(key);
+        self.note_record(&key, &lock);
+        if let Some(former) = self.set_lock(&key, Some(lock)) {
+            self.note_record(&key, &former);
+        }
+        self.changed_locks.push(key);
     }
 
     pub(crate) fn unlock(&mut self, key: &Bytes) -> Option<wire::Lock> {
-        self.changed_locks.insert(key.clone());
-        self.set_lock(key, None)
+        let former = self.set_lock(key, None)?;
+        self.note_record(key, &former);
+        self.changed_locks.push(key.clone());
+        Some(former)
+    }
+
+    /// Marks the record that stores a lock as changed.
+    fn note_record(&mut self, key: &Bytes, lock: &wire::Lock) {
+        match set_of(lock) {
+            Some(transaction) => self.changed_lock_sets.insert(transaction),
+            None => self.changed_lock_records.insert(key.clone()),
+        };
     }
 
     fn set_lock(&mut self, key: &Bytes, lock: Option<wire::Lock>) -> Option<wire::Lock> {
@@ -177,11 +205,30 @@ impl LedgerState {
             ([prefix, &MARKER, &[tag], name].concat().into(), value.map(|value| value.encode_to_vec().into()))
         }
         let header = (self.header != self.stored_header).then(|| record(prefix, HEADER, &[], Some(&self.header)));
-        let locks = self.changed_locks.iter().map(|key| record(prefix, LOCK, key, self.locks.get(key)));
-        let decisions = self.changed_decisions.iter().map(|key @ (anchor, version)| {
-            record(prefix, DECISION, &[&version.to_be_bytes(), anchor.as_ref()].concat(), self.decisions.get(key))
-        });
-        header.into_iter().chain(locks).chain(decisions).collect()
+        let locks = self
+            .changed_lock_records
+            .iter()
+            .map(|key| record(prefix, LOCK, key, self.locks.get(key).filter(|lock| set_of(lock).is_none())));
+        let name = |(anchor, version): &TransactionKey| [&version.to_be_bytes()[..], &anchor[..]].concat();
+        let held = self.held_lock_sets();
+        let sets = self.changed_lock_sets.iter().map(|key| record(prefix, LOCK_SET, &name(key), held.get(key)));
+        let decisions =
+            self.changed_decisions.iter().map(|key| record(prefix, DECISION, &name(key), self.decisions.get(key)));
+        header.into_iter().chain(locks).chain(sets).chain(decisions).collect()
+    }
+
+    /// The changed sets that still have locks.
+    fn held_lock_sets(&self) -> BTreeMap<TransactionKey, wire::LockSet> {
+        let mut sets = BTreeMap::<TransactionKey, wire::LockSet>::new();
+        if self.changed_lock_sets.is_empty() {
+            return sets;
+        }
+        for lock in self.locks.values() {
+            if let Some(transaction) = set_of(lock).filter(|transaction| self.changed_lock_sets.contains(transaction)) {
+                sets.entry(transaction).or_default().locks.push(lock.clone());
+            }
+        }
+        sets
     }
 
     /// Updates a copy once the changes are stored. Returns whether any lock changed.
@@ -193,6 +240,8 @@ impl LedgerState {
                 None => copy.decisions.remove(&key),
             };
         }
+        self.changed_lock_records.clear();
+        self.changed_lock_sets.clear();
         let changed = std::mem::take(&mut self.changed_locks);
         for key in &changed {
             copy.set_lock(key, self.locks.get(key).cloned());

@@ -278,6 +278,31 @@ fn the_feed_has_each_step_of_a_transaction_under_its_own_version() {
 }
 
 #[test]
+fn the_locks_of_steps_share_a_record_that_follows_a_split_and_a_snapshot() {
+    let stored = |shard: &Shard<MemoryStore>, replica| {
+        let found = shard.machine.store().records(&records::key(records::SESSION, replica)).unwrap();
+        let besides_header = found.iter().filter(|(key, _)| crate::ledger::is_ledger_record(key)).count() - 1;
+        (besides_header, shard.reopened(replica).machine.ledger().locks())
+    };
+    let mut shard = Shard::begun(MemoryStore::default());
+    let version =
+        shard.version_of(Kind::Prepare(wire::Prepare { lock_keys: vec!["a".into()], ..wire::Prepare::default() }));
+    let transaction = wire::TransactionId { anchor: "a".into(), version };
+    let Kind::Prepare(steps) = prepare_steps(&[("a", 1), ("x", 1), ("y", 2)]) else { panic!("not a prepare") };
+    shard.version_of(Kind::Prepare(wire::Prepare { transaction: Some(transaction.clone()), ..steps }));
+    assert_eq!(stored(&shard, LEFT), (1, 3));
+
+    let split = Split { at: "m".into(), epoch: Epoch(1), right: ShardId(2), replicas: vec![(LEFT, RIGHT)] };
+    shard.apply(Command::Split(split).encode());
+    assert_eq!([stored(&shard, LEFT), stored(&shard, RIGHT)], [(1, 1), (1, 2)]);
+    let mut moved = Shard::begun(MemoryStore::default());
+    moved.version_of(prepare_steps(&[("outdated", 1)]));
+    moved.machine.install(&Snapshot::take(&**shard.machine.store(), RIGHT, Role::Data).unwrap()).unwrap();
+    shard.finish(&transaction, 1 << 30);
+    assert_eq!([stored(&shard, LEFT), stored(&moved, LEFT)], [(0, 0), (1, 2)]);
+}
+
+#[test]
 fn a_retried_request_gets_the_outcome_of_its_committed_attempt() {
     let mut shard = Shard::begun(MemoryStore::default());
     let transaction = shard.start(&["a"]);
