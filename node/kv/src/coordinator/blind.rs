@@ -58,25 +58,28 @@ impl Coordinator {
     }
 
     async fn write_group(self: Arc<Self>, group: Group<Write>) {
-        let (writes, replies): (Vec<_>, Vec<_>) =
-            group.jobs.into_iter().map(|write| (write.changes, write.reply)).unzip();
-        let (update, mut open) = (Update { conditions: Vec::new(), changes: in_steps(writes) }, Open::new(None));
-        let result = {
-            let mut written = Box::pin(self.write_once(&mut open, update));
-            let in_time = timeout(MAX_TURN, &mut written).await;
-            let next = self.blind_writes.lock().release(&group.keys);
+        let (Group { jobs, keys, .. }, (turn, turn_ended)) = (group, oneshot::channel());
+        let start_next = async {
+            let _ = timeout(MAX_TURN, turn_ended).await;
+            let next = self.blind_writes.lock().release(&keys);
             self.start_writes(next);
-            match in_time {
-                Ok(result) => result,
-                Err(_) => written.await,
-            }
         };
-        let result = match result {
+        futures::future::join(Box::pin(self.write_together(jobs, turn)), start_next).await;
+    }
+
+    /// Dropping `turn` starts the next group.
+    async fn write_together(&self, jobs: Vec<Write>, turn: oneshot::Sender<()>) {
+        let (writes, replies): (Vec<_>, Vec<_>) = jobs.into_iter().map(|write| (write.changes, write.reply)).unzip();
+        let (update, mut open) = (Update { conditions: Vec::new(), changes: in_steps(writes) }, Open::new(None));
+        let result = match Box::pin(self.write_once(&mut open, update)).await {
             Ok(()) => Some(Ok(())),
             Err(failure @ Failure::Unknown(_)) => Some(Err(error_of(failure))),
             Err(_) => None,
         };
-        self.close(open, move || replies.into_iter().for_each(|reply| drop(reply.send(result.clone()))), || ()).await;
+        // Under load the turn lasts through Finish, so that the clients that are answered now can join the next group.
+        let turn = (replies.len() > 1 && result.is_some()).then_some(turn);
+        let reply = move || replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
+        self.close(open, reply, move || drop(turn)).await;
     }
 
     async fn write_once(&self, open: &mut Open, update: Update) -> Attempted<()> {
