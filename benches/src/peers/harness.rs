@@ -17,6 +17,7 @@ use crate::tiers::devices::Speed;
 const MIN_SHARDS: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
 const FILL_TIMEOUT: Duration = Duration::from_hours(2);
+const SPLIT_TIMEOUT: Duration = Duration::from_mins(2);
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(6);
 
 /// A goal as it is printed, and the least ratio that meets it.
@@ -56,10 +57,20 @@ impl Harness<'_> {
         system.set_slow_device(Speed::NVME)
     }
 
-    /// Gives the controller time to finish the splits that a fill has made due.
+    /// Waits for the splits that a fill has made due. Fails if they leave too few shards for a valid measurement.
     pub async fn await_splits(&self, system: &System) -> anyhow::Result<()> {
-        let end = Instant::now() + 20 * self.settings.length();
-        while system.leaders().await?.iter().sum::<usize>() < MIN_SHARDS && Instant::now() < end {
+        let (start, timeout) = (Instant::now(), SPLIT_TIMEOUT.max(20 * self.settings.length()));
+        loop {
+            let leaders = system.leaders().await?;
+            let shards: usize = leaders.iter().sum();
+            if shards >= MIN_SHARDS {
+                break;
+            }
+            ensure!(
+                start.elapsed() < timeout,
+                "the benchmark needs at least {MIN_SHARDS} shards, but the cluster has {shards} after waiting {timeout:?} \
+                 for splits (leaders per node: {leaders:?})"
+            );
             tokio::time::sleep(SECOND).await;
         }
         system.nodes()?.cluster.whole(2).await

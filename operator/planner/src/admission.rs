@@ -63,7 +63,10 @@ pub(crate) fn admit(view: &View<'_>, ledger: &mut Ledger, candidate: Candidate) 
     for id in candidate.change.shards() {
         let shard = view.fleet.shard(id).ok_or_else(gone)?;
         if candidate.change.leaves_nothing() {
-            shard_has_no_move(ledger, shard, candidate.priority)?;
+            // The approval may never come, and the shard would grow without bound.
+            if !ledger.awaits_approval(id) {
+                shard_has_no_move(ledger, shard, candidate.priority)?;
+            }
         } else {
             shard_is_free(view, ledger, shard, candidate.priority, candidate.reason)?;
         }

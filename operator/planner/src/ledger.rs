@@ -33,8 +33,8 @@ pub(crate) struct Ledger {
     accounts: Vec<Account>,
     /// Of each pool, by [`Resource::BALANCED`].
     deviations: Vec<[Deviation; 2]>,
-    /// Shards that something is done to, or is to be: then how urgent that is.
-    busy: BTreeMap<ShardId, Option<Priority>>,
+    /// Shards that something is done to, or is to be, with the phase and the priority of that move.
+    busy: BTreeMap<ShardId, (OpenPhase, Priority)>,
     pub cluster: ClusterCounts,
     /// Bytes that open moves will take, without those that cannot wait.
     pub open_bytes: u64,
@@ -70,7 +70,7 @@ impl Ledger {
                 ledger.count(view, &open.change, open.priority);
             }
             if open.phase != OpenPhase::Running {
-                ledger.busy.extend(open.change.shards().map(|shard| (shard, Some(open.priority))));
+                ledger.busy.extend(open.change.shards().map(|shard| (shard, (open.phase, open.priority))));
             }
             ledger.shift(view, &open.change);
         }
@@ -83,7 +83,12 @@ impl Ledger {
     /// Whether something else is done to a shard, or is to be that is as urgent: what only waits holds up nothing that
     /// is more urgent.
     pub fn is_busy(&self, shard: ShardId, priority: Priority) -> bool {
-        self.busy.get(&shard).is_some_and(|waits| waits.is_none_or(|waits| waits <= priority))
+        self.busy.get(&shard).is_some_and(|(phase, other)| *phase == OpenPhase::Running || *other <= priority)
+    }
+
+    /// Whether the shard's open move waits for approval.
+    pub fn awaits_approval(&self, shard: ShardId) -> bool {
+        matches!(self.busy.get(&shard), Some((OpenPhase::Proposed, _)))
     }
 
     /// Open moves of a node.
@@ -215,7 +220,7 @@ impl Ledger {
     }
 
     fn count(&mut self, view: &View<'_>, change: &Change, priority: Priority) {
-        self.busy.extend(change.shards().map(|shard| (shard, None)));
+        self.busy.extend(change.shards().map(|shard| (shard, (OpenPhase::Running, priority))));
         let critical = u32::from(priority == Priority::Critical);
         let place = |node: Option<NodeId>| node.and_then(|node| view.fleet.place_of(node));
         let (from, to) = (place(change.from()), place(change.to()));

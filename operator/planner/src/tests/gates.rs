@@ -124,6 +124,23 @@ fn a_shard_with_an_open_move_gets_no_other() {
 }
 
 #[test]
+fn a_split_supersedes_a_move_only_while_that_awaits_approval() {
+    let mut parts = fleet(vec![node(1), node(2), node(3)], vec![shard(1, &[1, 2, 3])]);
+    parts.shards[0].bytes[0].1 = 9 * GIB;
+    let key = [parts.shards[0].start.as_slice(), &[1]].concat();
+    parts.shards[0].split_keys = vec![crate::fleet::SplitKey { key, load_left: 0.5, bytes_left: 0.5 }];
+    for priority in [Priority::Normal, Priority::High] {
+        let beside = |phase| {
+            let open = OpenMove { change: transfer(1, 1, 2), reason: Reason::NodeOverload, priority, phase, bytes: 0 };
+            planned(FleetParts { open: vec![open], ..parts.clone() }, &Policies::default())
+        };
+        assert_eq!(kinds(&beside(OpenPhase::Proposed)), [ChangeKind::SplitShard]);
+        assert_refused(&beside(OpenPhase::Approved), RefusalKind::ShardBusy);
+        assert_refused(&beside(OpenPhase::Running), RefusalKind::ShardBusy);
+    }
+}
+
+#[test]
 fn a_move_that_only_waits_holds_up_none_that_is_more_urgent() {
     let mut parts = failed();
     let open = |phase| {
