@@ -45,7 +45,7 @@ pub use coordinator::Isolation;
 pub use dispatcher::{Dispatcher, Found};
 pub use error::{ErrorKind, KvError, Result, printable};
 pub use reader::{PAGE_BYTES, PAGE_KEYS, ReadPlan, Reader, View};
-pub use replicas::{Permit, Replicas, Served, staleness_ms};
+pub use replicas::{IndependentReads, Permit, ReadGroup, ReadOutcome, Replicas, Served, staleness_ms};
 pub use router::{Access, Attempts, FORWARD_TIMEOUT, Router, ShardHint};
 pub use status::with_routes;
 pub use store::Store;

@@ -7,6 +7,8 @@
 mod tests;
 mod view;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -15,8 +17,8 @@ use tokio::time::Instant;
 
 use self::view::ReadSet;
 pub use self::view::View;
-use crate::Result;
 use crate::admission::AdmissionPool;
+use crate::{KvError, Result};
 
 /// The keys that one page reads.
 pub const PAGE_KEYS: usize = 1024;
@@ -66,7 +68,7 @@ impl Reader {
     }
 
     /// The first half of [`get`](Self::get): the record if memory has it, or else the tier to [`fetch`](Self::fetch) it from.
-    pub fn get_in_place(&self, key: &[u8]) -> Result<Probe<Option<Record>>> {
+    pub(crate) fn get_in_place(&self, key: &[u8]) -> Result<Probe<Option<Record>>> {
         Ok(self.engine.probe(key, 0)?)
     }
 
@@ -118,6 +120,32 @@ impl Reader {
         }
         records.truncate(misses.next().map_or(usize::MAX, |(index, _)| index));
         Ok(())
+    }
+
+    /// Probes the first keys in turn, on one thread that reads only the fastest tier's device. Stops after `budget` or at the size
+    /// of a page, but not before the first key.
+    pub(crate) async fn probe_fastest(
+        &self,
+        keys: Vec<Bytes>,
+        budget: Duration,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Result<Probe<Option<Record>>>>> {
+        let (engine, key_bytes) = (self.engine.clone(), keys.iter().map(Bytes::len).sum::<usize>());
+        let run = move || {
+            let (start, mut probes, mut bytes) = (Instant::now(), Vec::with_capacity(keys.len()), 0);
+            for key in keys {
+                let probed = engine.probe(&key, 1).map_err(KvError::from);
+                if let Ok(Probe::Ready(record)) = &probed {
+                    bytes += value_bytes(record.as_ref());
+                }
+                probes.push(probed);
+                if bytes >= PAGE_BYTES || start.elapsed() >= budget {
+                    break;
+                }
+            }
+            probes
+        };
+        Ok(self.pool.run_on(0, key_bytes, deadline, run).await?)
     }
 
     /// Reads a record on the queue of `tier`, and then on those of the slower tiers that it needs.

@@ -68,3 +68,16 @@ async fn a_page_ends_before_the_first_key_that_it_has_not_read() {
     let page = reader.get_many(ReadPlan { keys: &names.map(Bytes::from), ..PLAN }).await.unwrap();
     assert!((1..=FIRST_WINDOW).contains(&page.len()) && page.iter().all(Option::is_some), "{} records", page.len());
 }
+
+#[tokio::test]
+async fn a_run_on_the_fastest_tier_stops_at_its_time_or_size_limit() {
+    let (reader, _directory) = reader(1);
+    let names = ["a", "b", "c", "d"];
+    put(reader.engine(), &names, &vec![7; PAGE_BYTES / 2]);
+    reader.engine().flush().unwrap();
+    for (budget, count) in [(Duration::ZERO, 1), (Duration::MAX, 2)] {
+        let probes = reader.probe_fastest(names.map(Bytes::from).into(), budget, None).await.unwrap();
+        assert_eq!(probes.len(), count);
+        assert!(probes.iter().all(|probed| matches!(probed, Ok(Probe::Ready(Some(_))))));
+    }
+}

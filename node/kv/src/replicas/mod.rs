@@ -1,5 +1,6 @@
 //! Serves calls on the replicas of this node. It never forwards or retries.
 
+mod independent;
 mod permit;
 mod read;
 mod write;
@@ -10,6 +11,7 @@ use thermocline_engine::KeyRange;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
 
+pub use self::independent::{IndependentReads, ReadGroup, ReadOutcome};
 pub use self::permit::{Permit, staleness_ms};
 use crate::environment::Node;
 use crate::evaluator::Evaluator;

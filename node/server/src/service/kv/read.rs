@@ -1,7 +1,7 @@
 //! Get and BatchGet.
 
 use bytes::Bytes;
-use thermocline_engine::{Attributes, Record};
+use thermocline_engine::Record;
 use thermocline_kv::{KvError, PAGE_BYTES, ReadPlan, Reader};
 use thermocline_proto::v1;
 use tokio::time::Instant;
@@ -112,11 +112,6 @@ impl DataPlane {
         }
         Ok((response, held))
     }
-}
-
-/// `None` for a plain record that never expires.
-pub(super) fn attributes_of(record: Option<&Record>) -> Option<Attributes> {
-    record.map(|record| record.value.attributes()).filter(|attributes| !attributes.is_none())
 }
 
 pub(super) fn answer(key: Bytes, record: Option<Record>) -> v1::GetResponse {
