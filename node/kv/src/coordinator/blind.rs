@@ -19,6 +19,8 @@ use crate::Result;
 const MAX_TURN: Duration = Duration::from_millis(200);
 /// The writes of a group that is not prepared by then go on separately.
 const PREPARE_TIMEOUT: Duration = Duration::from_millis(LOCK_TIMEOUTS_MS[0]);
+/// They first wait up to this long for the group's rollback, which an unavailable shard stalls too.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Write {
     changes: Vec<Change>,
@@ -76,10 +78,26 @@ impl Coordinator {
             Err(failure @ Failure::Unknown(_)) => Some(Err(error_of(failure))),
             Err(_) => None,
         };
+        let is_aborted = result.is_none();
         // Under load the turn lasts through Finish, so that the clients that are answered now can join the next group.
-        let turn = (replies.len() > 1 && result.is_some()).then_some(turn);
+        let turn = (replies.len() > 1 && !is_aborted).then_some(turn);
         let reply = move || replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
-        self.close(open, reply, move || drop(turn)).await;
+        if is_aborted {
+            self.roll_back(open, reply).await;
+        } else {
+            self.close(open, reply, move || drop(turn)).await;
+        }
+    }
+
+    /// Calls `retry` once a failed group has released its locks. A write that met them would prepare shard by shard, and make the next
+    /// groups do so too. On a slow cluster those then time out in turn.
+    async fn roll_back(&self, open: Open, retry: impl FnOnce()) {
+        let (locks, unlocked) = oneshot::channel::<()>();
+        let retry_when_unlocked = async move {
+            let _ = timeout(ROLLBACK_TIMEOUT, unlocked).await;
+            retry();
+        };
+        futures::future::join(self.close(open, || (), move || drop(locks)), retry_when_unlocked).await;
     }
 
     async fn write_once(&self, open: &mut Open, update: Update) -> Attempted<()> {
