@@ -69,8 +69,17 @@ impl Collections {
                 ensure!(found == *expected, "{command} returns {found:?}, not {expected:?}");
             }
         }
-        Ok(())
+        (0..NODES.len()).try_for_each(|turn| check_write_across_shards(site, turn))
     }
+}
+
+/// A write across shards must read all its keys. Only the last one exists here, so `MSETNX` writes nothing.
+fn check_write_across_shards(site: &Site, turn: usize) -> Result<()> {
+    let [first, .., last] = PREFIXES;
+    let command = format!("MSETNX {first}/redis/missing 0 {last}/redis/string 0");
+    let found = until("MSETNX across shards answers", || Connection::open(site, turn)?.call(&command))?;
+    ensure!(found == ["0"], "{command} returns {found:?}, although its last key exists");
+    Ok(())
 }
 
 /// Numbers of equal length, so that they sort as text and as scores alike.
