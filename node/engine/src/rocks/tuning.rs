@@ -111,7 +111,9 @@ fn never_stall(rocks: &mut Options) {
 
 /// Options of one tier's column family.
 pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Path, cache: &Cache) -> Result<Options> {
-    let mut rocks = Options::default();
+    // After a run of incompressible blocks, RocksDB compresses only samples until one of them shrinks.
+    let rocks = Options::default().get_options_from_string("compression_opts={auto_skip=true}");
+    let mut rocks = rocks.attempting("set the compression options of a tier")?;
     let path = DBPath::new(data, u64::MAX).attempting("set the directory of a tier")?;
     rocks.set_cf_paths(&[path]);
     let buffer = usize::try_from(profile.write_buffer_bytes).unwrap_or(usize::MAX);
