@@ -198,7 +198,7 @@ fn open_inner(
         .map(|(i, spec)| Watched::new(format!("tier {}", i.name), i.path.clone(), spec.settings.reserve_bytes))
         .collect();
     watched.push(Watched::new("log".to_owned(), root.wal(), tiers[0].1.settings.reserve_bytes));
-    let cache_split = CacheSplit::new(options, database.cache_bytes());
+    let cache_split = CacheSplit::new(options, database.caches.capacities());
     let heat = Temperature::open(
         root.heat(),
         &database,

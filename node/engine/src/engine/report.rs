@@ -59,8 +59,8 @@ impl Inner {
             row_cache_capacity_bytes: self.row_cache.capacity_bytes(),
             block_cache_hits: ticker(Ticker::BlockCacheHit),
             block_cache_misses: ticker(Ticker::BlockCacheMiss),
-            block_cache_used_bytes: self.database.cache().get_usage() as u64,
-            block_cache_capacity_bytes: self.database.cache_bytes(),
+            block_cache_used_bytes: self.database.caches.used_bytes(),
+            block_cache_capacity_bytes: self.database.caches.capacities().iter().sum(),
             filter_hits: ticker(Ticker::BloomFilterUseful),
             filter_misses: ticker(Ticker::BloomFilterFullPositive)
                 .saturating_sub(ticker(Ticker::BloomFilterFullTruePositive)),

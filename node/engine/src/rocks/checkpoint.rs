@@ -104,8 +104,13 @@ impl Database {
             DB::open_cf_descriptors(&options, database, families).attempting("create the checkpoint's database")?;
         for (index, (handle, exported)) in tiers.into_iter().enumerate() {
             let TierHandle { column_family, data, profile, codecs, size_bytes } = handle;
-            let column =
-                tuning::tier(&profile, &codecs, &Shape::of(&profile, index == 0, size_bytes), &data, self.cache())?;
+            let column = tuning::tier(
+                &profile,
+                &codecs,
+                &Shape::of(&profile, index == 0, size_bytes),
+                &data,
+                self.caches.of_tier(index),
+            )?;
             let mut import = ImportColumnFamilyOptions::default();
             import.set_move_files(true);
             if exported.files.get_files().is_empty() {

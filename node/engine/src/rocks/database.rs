@@ -1,5 +1,6 @@
 //! The open database and its column families.
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,15 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, ReadTier,
-    WriteBatch, WriteOptions,
+    ColumnFamily, ColumnFamilyDescriptor, DB, IngestExternalFileOptions, Options, ReadOptions, ReadTier, WriteBatch,
+    WriteOptions,
 };
 
 use super::batching::Compactions;
+use super::block_caches::BlockCaches;
 use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::file_options::FileOptions;
+use super::files::{FileFacts, Memo};
 use super::listener::{BackgroundEvents, Listener, is_out_of_space};
 use super::shape::Shape;
 use super::synced::{Lost, Synced};
@@ -80,9 +83,13 @@ pub(crate) struct Database {
     pub(super) manual: Vec<ManualCompactions>,
     /// For each tier, the number of the last superversion in which a record was found.
     pub(super) occupied_at: Vec<AtomicU64>,
+    /// The bytes of the fastest tier's level 0 and base level.
+    unsorted_bytes: Mutex<Memo<u64>>,
+    /// Each tier's files.
+    pub(super) listings: Vec<Mutex<Memo<Arc<[FileFacts]>>>>,
     max_wal_bytes: u64,
     options: Options,
-    cache: Cache,
+    pub(crate) caches: BlockCaches,
     pub(super) synced: Synced,
     pub(crate) events: Arc<BackgroundEvents>,
     /// Acknowledged from the page cache.
@@ -103,8 +110,7 @@ impl Database {
     /// caller is to refuse.
     pub(crate) fn open(opening: Opening<'_>) -> Result<Opened> {
         let Opening { options, jobs, database, wal, mark, tiers, leaving } = opening;
-        let cache_bytes: u64 = tiers.iter().map(|t| t.profile.cache_bytes).sum();
-        let cache = Cache::new_hyper_clock_cache(usize::try_from(cache_bytes).unwrap_or(usize::MAX), 0);
+        let caches = BlockCaches::new(tiers.iter().map(|tier| tier.profile.cache_bytes));
         let open_files = tiers.iter().map(|t| t.profile.open_files).sum();
         let open_files = tuning::affordable(open_files, TableFileLimits::of_process());
         let mut rocks = tuning::database(options, &wal, open_files, jobs);
@@ -120,9 +126,9 @@ impl Database {
         let (mut file_options, mut manual) = (Vec::new(), Vec::new());
         for (index, tier) in tiers.iter().chain(&leaving).enumerate() {
             let shape = Shape::of(&tier.profile, index == 0, tier.size_bytes);
-            let mut column = tuning::tier(&tier.profile, &tier.codecs, &shape, &tier.data, &cache)?;
+            let mut column = tuning::tier(&tier.profile, &tier.codecs, &shape, &tier.data, caches.of_tier(index))?;
             if index < tiers.len() {
-                let files = FileOptions::of(&tier.profile, &tier.codecs, &shape, &tier.data, &cache)?;
+                let files = FileOptions::of(&tier.profile, &tier.codecs, &shape, &tier.data, caches.of_tier(index))?;
                 file_options.push(ArcSwap::from_pointee(files));
                 let compactions = ManualCompactions::default();
                 // The slowest tier evicts nothing, and a filter would turn off its trivial moves.
@@ -168,11 +174,13 @@ impl Database {
             compactions: sizes.iter().map(|_| Mutex::default()).collect(),
             manual,
             occupied_at: sizes.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
+            unsorted_bytes: Mutex::default(),
+            listings: sizes.iter().map(|_| Mutex::default()).collect(),
             sizes,
             shapes,
             max_wal_bytes: options.max_wal_bytes,
             options: rocks,
-            cache,
+            caches,
             synced,
             events,
             wal: WriteOptions::default(),
@@ -239,7 +247,7 @@ impl Database {
     /// Has a tier, whose files are in `data`, make its next write buffers and files by another profile.
     pub(crate) fn retune(&self, index: usize, profile: &Profile, codecs: &Codecs, data: &Path) -> Result<()> {
         let shape = Shape::of(profile, index == 0, self.sizes[index]);
-        let files = FileOptions::of(profile, codecs, &shape, data, &self.cache)?;
+        let files = FileOptions::of(profile, codecs, &shape, data, self.caches.of_tier(index))?;
         let named = retuning::options(profile, codecs, &shape);
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
         self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
@@ -255,7 +263,10 @@ impl Database {
     /// The bytes that the fastest tier's device may soon hold beside the tier's files: the WAL, and the output of the largest
     /// compaction. `leaving` bytes are being evicted and will not be part of that output.
     pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {
-        let unsorted = self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level"));
+        let measure = || {
+            Ok::<_, Infallible>(self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level")))
+        };
+        let Ok(unsorted) = self.memoized(0, &self.unsorted_bytes, measure);
         // The WAL passes its bound while a flush runs, by the write buffers, which the tier's bytes include.
         // Writers also go on in the moment between a large purge and the deletion of its input.
         let wal_bytes = if leaving > 0 { 2 * self.max_wal_bytes } else { self.max_wal_bytes };
@@ -264,10 +275,6 @@ impl Database {
 
     pub(crate) const fn options(&self) -> &Options {
         &self.options
-    }
-
-    pub(crate) const fn cache(&self) -> &Cache {
-        &self.cache
     }
 
     /// Adds a change of a user's key to a batch: `value`, or its removal. `buffer` is scratch.
@@ -360,16 +367,6 @@ impl Database {
                 other => return self.judge(other, "ingest files into a tier"),
             }
         }
-    }
-
-    /// The bound of the block cache, in bytes.
-    pub(crate) fn cache_bytes(&self) -> u64 {
-        self.cache.get_capacity() as u64
-    }
-
-    pub(crate) fn set_cache_bytes(&self, bytes: u64) {
-        // A clone is a handle of the same cache.
-        self.cache.clone().set_capacity(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
     /// A numeric property of a tier; 0 where RocksDB does not know.

@@ -1,5 +1,8 @@
 //! What RocksDB knows of a tier's table files without reading them.
 
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use rocksdb::ColumnFamilyMetaDataOptions;
 
 use super::database::Database;
@@ -25,9 +28,31 @@ pub(crate) fn last_level(files: &[FileFacts]) -> impl Iterator<Item = &FileFacts
     files.iter().filter(move |file| file.level == last && last > 0)
 }
 
+/// A value, and the number of the superversion that it was computed for.
+pub(super) type Memo<T> = Option<(u64, T)>;
+
 impl Database {
+    /// Computes a value again only if a tier's files may have changed. Listing files copies their metadata under RocksDB's mutex.
+    pub(super) fn memoized<T: Clone, E>(
+        &self,
+        tier: usize,
+        memo: &Mutex<Memo<T>>,
+        compute: impl FnOnce() -> std::result::Result<T, E>,
+    ) -> std::result::Result<T, E> {
+        let mut memo = memo.lock();
+        let version = self.property(tier, "rocksdb.current-super-version-number");
+        match &*memo {
+            Some((known, value)) if *known == version => Ok(value.clone()),
+            _ => Ok(memo.insert((version, compute()?)).1.clone()),
+        }
+    }
+
     /// The files of a tier, in the order of their first keys.
-    pub(crate) fn files(&self, tier: usize) -> Result<Vec<FileFacts>> {
+    pub(crate) fn files(&self, tier: usize) -> Result<Arc<[FileFacts]>> {
+        self.memoized(tier, &self.listings[tier], || self.list_files(tier).map(Arc::from))
+    }
+
+    fn list_files(&self, tier: usize) -> Result<Vec<FileFacts>> {
         let user_key = |key: Option<Vec<u8>>| key.as_deref().and_then(keys::decode).unwrap_or_default().to_vec();
         let live = self.raw().live_files().attempting("list the table files")?;
         let mut files: Vec<FileFacts> = live

@@ -5,6 +5,7 @@
 //! not by heat, and switches dynamic levels off.
 
 mod batching;
+mod block_caches;
 mod checkpoint;
 mod compaction;
 mod damage;
