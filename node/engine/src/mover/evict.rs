@@ -14,7 +14,7 @@ use crate::engine::Inner;
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
-use crate::placement::{Eviction, MAX_COUNT, Occupancy, Pressure};
+use crate::placement::{Eviction, Inflow, MAX_COUNT, Occupancy, Pressure};
 use crate::range::KeyRange;
 use crate::rocks::{Compactions, FileFacts, last_level};
 
@@ -65,6 +65,7 @@ pub(crate) struct Evictor {
     stuck: Option<(Duration, Stuck)>,
     /// Since when other operations have held every segment.
     locked_out_at: Option<Duration>,
+    inflow: Inflow,
 }
 
 /// What has to change for a stuck tier to be worth another turn: the count of writes, the target, the low mark.
@@ -134,10 +135,10 @@ impl Evictor {
     fn step(&mut self, store: &Inner) -> Result<Step> {
         let started = store.environment.clock.monotonic();
         let occupancy = self.observe(store);
-        let writers_wait = store.backpressure.is_flooded(started);
-        self.pace_compactions(store, &occupancy, writers_wait)?;
-        let is_flooded =
-            writers_wait && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
+        self.watch_inflow(store, &occupancy, started);
+        let in_flood = store.backpressure.is_flooded(started);
+        self.pace_compactions(store, &occupancy, in_flood)?;
+        let is_flooded = in_flood && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
         // Promotions into a tier without room compete with the sampled records too.
         if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
             self.sample(store, &occupancy)?;
@@ -179,6 +180,16 @@ impl Evictor {
         occupancy
     }
 
+    /// Heavy writes into a full tier count as a flood even if no writer waits. Evicting only the gap between the watermarks
+    /// would rewrite both tiers for every few records.
+    fn watch_inflow(&mut self, store: &Inner, occupancy: &Occupancy, now: Duration) {
+        self.inflow.observe(now, store.backpressure.written.sum());
+        let is_full = self.is_over || store.backpressure.is_flooded(now);
+        if self.tier == 0 && is_full && self.inflow.is_heavy(occupancy.flood_mark()) {
+            store.backpressure.note_flood(now);
+        }
+    }
+
     fn state(&self, store: &Inner, occupancy: &Occupancy) -> Stuck {
         let low_mark = occupancy.low_mark() / (occupancy.capacity / RESAMPLE_SHARE).max(1);
         (store.stats.changes(), store.eviction_target(self.tier).map(|(to, _)| to), low_mark)
@@ -191,13 +202,13 @@ impl Evictor {
         })
     }
 
-    /// While writers wait, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
+    /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
     /// collects several evictions for one compaction, as far as it has the room.
-    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, writers_wait: bool) -> Result<()> {
+    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
         let last = store.tiers.len() - 1;
         let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
         if self.tier == 0 {
-            let compactions = match writers_wait && self.stuck.is_none() {
+            let compactions = match in_flood && self.stuck.is_none() {
                 true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual,
                 true if !self.found_little => Compactions::Batched(eviction * 2),
                 _ => Compactions::Usual,
@@ -209,7 +220,7 @@ impl Evictor {
             return Ok(());
         }
         let collected = || (eviction * BATCHED_EVICTIONS).min(store.occupancy(last).room() / 3);
-        let compactions = if writers_wait { Compactions::Batched(collected()) } else { Compactions::Usual };
+        let compactions = if in_flood { Compactions::Batched(collected()) } else { Compactions::Usual };
         store.database.set_compactions(last, compactions)
     }
 

@@ -12,6 +12,7 @@ use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::mover::Bucket;
 use crate::placement::{Occupancy, WritePace};
+use crate::spread::SpreadCounter;
 
 /// The verdict is refreshed when this part of the fastest tier was written, and at least every so many bytes.
 const REFRESH_SHARE: u64 = 128;
@@ -58,6 +59,8 @@ pub(crate) struct Backpressure {
     /// Until when the writes count as a flood, on the monotonic clock.
     flood_until: Mutex<Duration>,
     refused: AtomicU64,
+    /// The bytes of keys and values that users have put.
+    pub(crate) written: SpreadCounter,
 }
 
 impl Backpressure {
@@ -74,6 +77,7 @@ impl Backpressure {
             leaving: AtomicU64::new(0),
             flood_until: Mutex::default(),
             refused: AtomicU64::new(0),
+            written: SpreadCounter::default(),
         }
     }
 
@@ -109,7 +113,7 @@ impl Backpressure {
         self.leaving.load(Ordering::Relaxed)
     }
 
-    /// Writes arrive about as fast as the fastest tier can evict, or faster.
+    /// Writes arrive fast enough for eviction in large batches.
     pub(crate) fn note_flood(&self, now: Duration) {
         let eviction = *self.eviction.lock();
         *self.flood_until.lock() = now + FLOOD_OUTLASTS + eviction;
@@ -152,6 +156,13 @@ impl Inner {
         state.refresh_bytes.store((occupancy.capacity / REFRESH_SHARE).min(REFRESH_BYTES), Ordering::Relaxed);
     }
 
+    fn note_put(&self, bytes: u64) {
+        if self.backpressure.enforced {
+            self.backpressure.written.add(bytes);
+        }
+        self.note_inflow(bytes);
+    }
+
     /// Counts bytes that enter the fastest tier.
     pub(crate) fn note_inflow(&self, bytes: u64) {
         let state = &self.backpressure;
@@ -187,7 +198,7 @@ impl Inner {
         if bytes == 0 {
             return Ok(());
         }
-        self.note_inflow(bytes);
+        self.note_put(bytes);
         let delay = self.write_delay(bytes)?;
         if delay.is_zero() {
             return Ok(());
@@ -204,7 +215,7 @@ impl Inner {
         if bytes == 0 {
             return Ok(());
         }
-        self.note_inflow(bytes);
+        self.note_put(bytes);
         self.wait_while_stalled(LONGEST_APPLY_STALL, || self.database.check()).map(drop)
     }
 
