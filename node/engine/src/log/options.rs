@@ -11,6 +11,8 @@ use crate::descriptors::{TableFileLimits, limit_table_files};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
+/// The size of a full table file.
+pub(super) const FILE_BYTES: u64 = 16 * MIB as u64;
 
 /// Settings of a log store. The defaults suit a node with some hundreds of groups and 256 MiB to spare.
 #[derive(Clone)]
@@ -131,7 +133,7 @@ pub(super) fn database_options(options: &LogOptions) -> Options {
     database.set_max_background_jobs(2);
 
     // Table files: small, so that most of a purged range is whole files, which are dropped unread.
-    database.set_target_file_size_base(16 * MIB as u64);
+    database.set_target_file_size_base(FILE_BYTES);
     database.set_compression_type(DBCompressionType::Lz4);
     // Level 0 is short-lived: what survives a flush is compressed when it moves down.
     database.set_compression_per_level(&[

@@ -23,6 +23,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
 use super::completion::Completion;
 use super::format::entry_key;
 use super::group::Span;
+use super::options::FILE_BYTES;
 use super::request::{KeyRange, Operation, Request};
 use super::store::Shared;
 
@@ -138,6 +139,12 @@ fn reclaim(shared: &Shared, database: &DB, ranges: Vec<KeyRange>) -> Result<(), 
     // Background compactions go on beside it, and the last level, where old entries are, takes part.
     options.set_exclusive_manual_compaction(false);
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    // The groups share files, so a compaction for each would rewrite a small store many times.
+    let stored = database.property_int_value("rocksdb.live-sst-files-size")?.unwrap_or(u64::MAX);
+    if stored <= FILE_BYTES * ranges.len() as u64 {
+        database.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+        return Ok(());
+    }
     for range in &ranges {
         database.compact_range_opt(Some(&range.from), Some(&range.end), &options);
     }
