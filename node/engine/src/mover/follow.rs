@@ -78,6 +78,15 @@ impl Inner {
         Ok(Page { hot, next: None })
     }
 
+    /// The hinted keys that a tier lacks. It has nearly all of them, so they are looked up together and past the block cache.
+    fn missing_from(&self, tier: usize, hinted: &[(&[u8], u8)]) -> Result<Vec<Admitted>> {
+        let mut hinted: Vec<_> = hinted.iter().map(|(key, _)| (keys::encode(key), *key)).collect();
+        hinted.sort_unstable();
+        let data_keys: Vec<&[u8]> = hinted.iter().map(|(data_key, _)| &data_key[..]).collect();
+        let missing = hinted.iter().zip(self.headers_in_tier(tier, &data_keys)?).filter(|(_, header)| header.is_none());
+        Ok(missing.map(|((_, key), _)| Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }).collect())
+    }
+
     /// Promotes the keys that a leader named.
     pub(crate) fn follow_placement(&self, hints: &[u8]) -> Result<()> {
         let Hints { tier, keys } = Hints::decode(hints)?;
@@ -86,11 +95,8 @@ impl Inner {
             return Ok(());
         }
         for batch in keys.chunks(BATCH) {
-            let admit = |(key, count): &(&[u8], u8)| {
-                self.placement.follow(tier, key, *count);
-                Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }
-            };
-            let moved = self.promote_admitted(batch.iter().map(admit).collect())?;
+            batch.iter().for_each(|(key, count)| self.placement.follow(tier, key, *count));
+            let moved = self.promote_admitted(self.missing_from(tier, batch)?)?;
             self.placement.followed(tier, moved.bytes);
         }
         Ok(())
