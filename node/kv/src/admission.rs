@@ -13,17 +13,19 @@ use std::time::Duration;
 
 use thermocline_engine::MAX_TIERS;
 use thiserror::Error;
-use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
 use crate::limits::MAX_MESSAGE_BYTES;
 use crate::value_sizes::ValueSizes;
+use crate::workers::Workers;
 
 /// How long a read waits for memory for its answer before it is refused, and how often it checks.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 const ANSWER_POLL: Duration = Duration::from_millis(1);
+
+const NO_RESULT: &str = "its thread panicked, or the node is stopping";
 
 /// The bounds of a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +95,7 @@ struct Inner {
 struct Queue {
     permits: Arc<Semaphore>,
     waiting: AtomicUsize,
+    workers: Arc<Workers>,
 }
 
 /// What a pool is doing.
@@ -134,6 +137,7 @@ impl AdmissionPool {
                 queues: std::array::from_fn(|_| Queue {
                     permits: Arc::new(Semaphore::new(limits.running)),
                     waiting: AtomicUsize::new(0),
+                    workers: Arc::default(),
                 }),
                 bytes: bound("in-flight requests", limits.bytes),
                 answers: answers("in-flight responses", limits.bytes),
@@ -174,7 +178,7 @@ impl AdmissionPool {
             call()
         };
         let task = self.spawn(tier, self.inner.limits.waiting, deadline, call).await?;
-        until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(lost)
+        until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT))
     }
 
     /// Runs a step of a stream that [`open_stream`](Self::open_stream) has admitted. The limit on open streams bounds the queue,
@@ -185,7 +189,7 @@ impl AdmissionPool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        self.spawn(0, usize::MAX, deadline, call).await?.await.map_err(lost)
+        self.spawn(0, usize::MAX, deadline, call).await?.await.map_err(|_| lost(NO_RESULT))
     }
 
     /// Counts the memory that an open stream holds even while it is idle.
@@ -203,7 +207,7 @@ impl AdmissionPool {
         limit: usize,
         deadline: Option<Instant>,
         call: F,
-    ) -> Result<JoinHandle<T>, AdmissionError>
+    ) -> Result<oneshot::Receiver<T>, AdmissionError>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
@@ -221,7 +225,7 @@ impl AdmissionPool {
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Err(AdmissionError::ExpiredWaiting);
         }
-        Ok(tokio::task::spawn_blocking(move || {
+        Ok(queue.workers.spawn(move || {
             let outcome = call();
             drop(permit);
             outcome

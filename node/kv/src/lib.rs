@@ -39,6 +39,7 @@ mod store;
 pub mod throttle;
 pub mod value_sizes;
 pub mod visibility;
+mod workers;
 
 pub use context::{Api, Context};
 pub use coordinator::Isolation;
