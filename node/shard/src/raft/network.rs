@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::leisure::Leisure;
 use super::notices::{Awaited, with_fewer_notices};
 use super::reversion::FollowerProgress;
-use super::standby::{SmallWrites, Standby};
+use super::standby::{Backoff, SmallWrites, Standby};
 use super::state_machine::SnapshotData;
 use super::types::{Member, SnapshotMeta, TypeConfig, Vote, payload_bytes};
 use crate::fitness::Fitness;
@@ -200,6 +200,7 @@ pub struct Peer<S, T> {
     progress: Arc<Mutex<FollowerProgress>>,
     /// Set if the peer is a witness.
     standby: Option<Standby>,
+    backoff: Backoff,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -253,6 +254,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
             copying,
             leisure,
             standby,
+            backoff: Backoff::default(),
             awaited: self.awaited.clone().filter(|_| member.role == Role::Data).unwrap_or_default(),
             progress: Arc::clone(self.progress.get_or_insert_default()),
             store: std::marker::PhantomData,
@@ -309,7 +311,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         if let Some(pause) = self.leisure.pause_after(self.to, entries, bytes) {
             tokio::time::sleep(pause).await;
         } else if let (Some(standby), Some(sent), true) = (&self.standby, small, answer.is_ok()) {
-            standby.committed.pause_after(sent, &standby.steady).await;
+            standby.committed.pause_after(sent, &mut self.backoff, &standby.steady).await;
         }
         answer.map_err(|error| unreachable(error).into())
     }

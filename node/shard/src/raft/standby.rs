@@ -1,8 +1,8 @@
 //! A witness that is not needed for commits gets its entries in batches.
 //!
 //! While the data replicas form the quorum by themselves, a message, a log sync and an apply on the witness for every entry are a
-//! third of a write's cost and gain nothing. The leader learns that from the race itself: if entries were committed before the witness
-//! acknowledged them, it holds back the next request. If the witness is faster, or a data replica is down, no request is held back.
+//! third of a write's cost and gain nothing. If entries are committed before the witness acknowledges them or shortly after, the
+//! leader holds back the next request. If a data replica is distant or down, next to no request is held back.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,11 +19,13 @@ use super::pace::until_next;
 use super::types::{Entry, payload_bytes};
 
 /// Entries gather for up to this long.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(200);
 /// The pause ends once an entry has waited for a whole step without any commit. If a data replica stalls, a commit therefore waits for at most two steps.
 const STEP: Duration = Duration::from_millis(12);
-/// A batch can end with an entry that the data replicas have only just received. They get this long to commit it.
-const GRACE: Duration = Duration::from_millis(1);
+/// A witness has less to do, and tends to acknowledge first. The data replicas get this long to commit without it.
+const GRACE: Duration = Duration::from_millis(4);
+/// The most requests between two grace periods.
+const MAX_PENALTY: u32 = 255;
 /// The pause ends once this many entries are committed beyond the last acknowledgement that the leader has seen. Moves, merges and
 /// restarts wait for a replica that lags by more than 128.
 const MAX_LAG: u64 = 96;
@@ -37,6 +39,30 @@ pub(super) struct Standby {
     pub(super) committed: CommitIndex,
     pub(super) hedge: Hedge,
     pub(super) steady: SteadyClock,
+}
+
+/// Makes grace periods rare while commits need the witness, because each one delays a commit.
+#[derive(Debug, Default)]
+pub(super) struct Backoff {
+    /// The requests that get no grace period after the next futile one.
+    penalty: u32,
+    remaining: u32,
+}
+
+impl Backoff {
+    const fn allows_grace(&mut self) -> bool {
+        let is_due = self.remaining == 0;
+        self.remaining = self.remaining.saturating_sub(1);
+        is_due
+    }
+
+    fn record(&mut self, has_committed: bool) {
+        *self = if has_committed {
+            Self::default()
+        } else {
+            Self { remaining: self.penalty, penalty: (2 * self.penalty + 1).min(MAX_PENALTY) }
+        };
+    }
 }
 
 /// The highest index that a replica knows to be committed. Clones share it.
@@ -71,9 +97,10 @@ impl CommitIndex {
     }
 
     /// Holds back the request that follows one that a witness has just acknowledged, if that was committed without the witness.
-    pub(super) async fn pause_after(&self, sent: SmallWrites, steady: &SteadyClock) {
-        if (sent.first_index..sent.last_index).contains(&self.get()) {
+    pub(super) async fn pause_after(&self, sent: SmallWrites, backoff: &mut Backoff, steady: &SteadyClock) {
+        if self.get() < sent.last_index && backoff.allows_grace() {
             tokio::time::sleep(GRACE).await;
+            backoff.record(self.get() >= sent.last_index);
         }
         let (limit, reached) = (sent.first_index + MAX_LAG, self.0.reached.notified());
         self.0.wake_at.store(limit, Ordering::SeqCst);
@@ -146,7 +173,9 @@ mod tests {
         };
         let pause = async {
             let steady: SteadyClock = Arc::new(move || begun.elapsed());
-            index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
+            index
+                .pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &mut Backoff::default(), &steady)
+                .await;
             begun.elapsed()
         };
         tokio::join!(pause, commits).0
@@ -157,7 +186,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_witness_waits_only_if_its_entries_were_committed_without_it() {
-        assert_eq!([pause(2, []).await, pause(5, 6..30).await, pause(6, 7..30).await], [Duration::ZERO, PAUSE, PAUSE]);
+        assert_eq!([pause(2, []).await, pause(5, 6..30).await, pause(6, 7..30).await], [GRACE, PAUSE, PAUSE]);
         assert_eq!(pause(4, []).await, GRACE, "the data replicas did not commit the last entry");
     }
 
@@ -178,7 +207,9 @@ mod tests {
                 index.note_appended(6);
             };
             let pause = async {
-                index.pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &steady).await;
+                index
+                    .pause_after(SmallWrites::of(&entries(3..=5, WRITES)).unwrap(), &mut Backoff::default(), &steady)
+                    .await;
                 begun.elapsed()
             };
             tokio::join!(pause, append).0
@@ -199,6 +230,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_pause_ends_before_the_witness_counts_as_lagging() {
         assert_eq!([pause(5, 80..99).await, pause(5, [99]).await, pause(99, []).await], [PAUSE, SOON, Duration::ZERO]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_witness_that_is_only_just_faster_pauses_and_one_that_is_needed_rarely_waits() {
+        let (begun, index, mut backoff) = (tokio::time::Instant::now(), CommitIndex::default(), Backoff::default());
+        let steady: SteadyClock = Arc::new(move || begun.elapsed());
+        let sent = |index| SmallWrites { first_index: index, last_index: index };
+        let commit = async {
+            tokio::time::sleep(GRACE / 2).await;
+            index.advance(1);
+        };
+        tokio::join!(index.pause_after(sent(1), &mut backoff, &steady), commit);
+        assert_eq!(begun.elapsed(), PAUSE);
+        for uncommitted in 2..1000 {
+            index.pause_after(sent(uncommitted), &mut backoff, &steady).await;
+        }
+        assert_eq!(begun.elapsed(), PAUSE + 11 * GRACE);
     }
 
     #[test]
