@@ -150,6 +150,7 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     log_room: AtomicU64,
     upkeep: Upkeep,
     evaluator: Arc<OnceLock<Evaluator>>,
+    rounds: proposer::Rounds,
 }
 
 /// The replicas that know their range, sorted by its first key. Of two replicas of a shard, it has the one with data.
@@ -202,6 +203,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             log_room,
             upkeep,
             evaluator: Arc::default(),
+            rounds: proposer::Rounds::start(),
         });
         let residences = host.residences()?;
         // What a shard that split off begins with outlives what its log will say.
@@ -420,8 +422,13 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let mut residents = self.residents.write();
         match started {
             Ok(started) => {
-                let resident =
-                    Resident::new(residence.shard, started, Arc::clone(&self.place.clock), Arc::clone(&self.evaluator));
+                let resident = Resident::new(
+                    residence.shard,
+                    started,
+                    Arc::clone(&self.place.clock),
+                    Arc::clone(&self.evaluator),
+                    self.rounds.clone(),
+                );
                 residents.failed.remove(&replica);
                 residents.by_id.insert(replica, Arc::new(resident));
             }

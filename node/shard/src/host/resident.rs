@@ -11,7 +11,7 @@ use thermocline_proto::v1::LoadRecordsRequest;
 use tokio::sync::{mpsc, watch};
 
 use super::WallClock;
-use super::proposer::{Proposer, SubmitError, Waiter, WriteError};
+use super::proposer::{Proposer, Rounds, SubmitError, Waiter, WriteError};
 use crate::command::{Load, Write};
 use crate::evaluation::Evaluator;
 use crate::ledger::Ledger;
@@ -39,11 +39,18 @@ pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
 }
 
 impl<S: ShardStore, R: Replica> Resident<S, R> {
-    pub(super) fn new(shard: ShardId, replica: R, wall: WallClock, evaluator: Arc<OnceLock<Evaluator>>) -> Self {
+    pub(super) fn new(
+        shard: ShardId,
+        replica: R,
+        wall: WallClock,
+        evaluator: Arc<OnceLock<Evaluator>>,
+        rounds: Rounds,
+    ) -> Self {
         let replica = Arc::new(replica);
         let rate = watch::Sender::new(None);
         let stores = replica.role() == Role::Data;
-        let proposer = stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall, evaluator));
+        let proposer =
+            stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall, evaluator, rounds));
         Self { shard, ledger: replica.ledger(), replica, proposer, rate, outrun: Mutex::default(), store: PhantomData }
     }
 

@@ -1,20 +1,23 @@
 //! The task through which all writes of a shard pass. Concurrent writes share a log entry, because consensus costs by the entry.
 //!
 //! A `request` waits for its `latches`. The `scheduler` has it evaluated if it reads, and puts it in the `outbox`, from which it goes
-//! into an `entry`. It keeps its latches until the outcome of that entry is known, even if its caller has gone.
+//! into an `entry` in one of the node's `rounds`. It keeps its latches until the outcome of that entry is known, even if its caller
+//! has gone.
 
 mod entry;
 mod latches;
 mod outbox;
 mod request;
+mod rounds;
 mod scheduler;
 
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::future::{Fuse, FusedFuture};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use thermocline_engine::KeyRange;
 use thermocline_proto::LONGEST_WRITE;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,6 +26,7 @@ use tokio::time::Instant;
 use self::entry::Entries;
 use self::outbox::{Last, UnderWay};
 use self::request::{Caller, RangeLatch, Request};
+pub(super) use self::rounds::Rounds;
 use self::scheduler::Scheduler;
 use super::WallClock;
 use crate::command::Write;
@@ -117,20 +121,21 @@ pub struct Proposer {
 impl Proposer {
     /// Proposes to a replica, as long as it is not dropped; no more than so many bytes a second while `rate` says a number.
     pub fn start<R: Replica>(replica: Arc<R>, rate: watch::Receiver<Option<u64>>) -> Self {
-        Self::with_clock(replica, rate, Arc::new(|| 0), Arc::default())
+        Self::with_clock(replica, rate, Arc::new(|| 0), Arc::default(), Rounds::start())
     }
 
-    /// As [`start`](Self::start), with the wall clock by which records expire, and the place of the node's evaluator.
+    /// As [`start`](Self::start), with the wall clock by which records expire, and the node's evaluator and rounds.
     pub(super) fn with_clock<R: Replica>(
         replica: Arc<R>,
         rate: watch::Receiver<Option<u64>>,
         wall: WallClock,
         evaluator: Arc<OnceLock<Evaluator>>,
+        rounds: Rounds,
     ) -> Self {
         // The other half is between the queue and the entries.
         let (asks, queue) = mpsc::channel(QUEUE / 2);
         let id = replica.id();
-        tokio::spawn(propose(Entries::new(replica, wall), evaluator, queue, rate));
+        tokio::spawn(propose(Entries::new(replica, wall), evaluator, rounds, queue, rate));
         Self { replica: id, asks }
     }
 
@@ -177,6 +182,7 @@ impl Proposer {
 async fn propose<R: Replica>(
     entries: Entries<R>,
     evaluator: Arc<OnceLock<Evaluator>>,
+    rounds: Rounds,
     mut queue: mpsc::Receiver<Box<Request>>,
     mut rates: watch::Receiver<Option<u64>>,
 ) {
@@ -186,6 +192,7 @@ async fn propose<R: Replica>(
     // Goes on whatever else happens: writes that keep coming do not put the look off.
     let mut looks = tokio::time::interval(ABANDONED);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut next_round, mut round) = (Fuse::terminated(), None);
     loop {
         scheduler.grant();
         // Evaluations that need no device end at once, and share the next entry.
@@ -197,18 +204,28 @@ async fn propose<R: Replica>(
         let rate = *rates.borrow_and_update();
         let may_go = |last: &Last| last.next_at(rate).is_some_and(|at| at <= Instant::now());
         while under_way.leaves_room_for(scheduler.outbox.requests()) && may_go(&last) {
+            if round.is_none() && scheduler.outbox.is_small() {
+                if next_round.is_terminated() {
+                    next_round = rounds.join().fuse();
+                }
+                break;
+            }
             let (entry, abandoned) = scheduler.outbox.next_entry();
             if !entry.requests.is_empty() {
                 last = Last { at: Instant::now(), bytes: entry.bytes };
                 under_way.begin(entry.requests.len());
-                proposed.push(entries.propose(entry, scheduler.evaluates()));
+                let ticket = round.clone();
+                proposed.push(entries.propose(entry, scheduler.evaluates()).inspect(move |_| drop(ticket)));
             }
             scheduler.withdraw(abandoned);
             scheduler.grant();
         }
+        round = None;
         let room = scheduler.outbox.room();
         // Of one that could go now but for the rate: else this would come at once, again and again.
-        let paid_at = last.next_at(rate).filter(|_| under_way.leaves_room_for(scheduler.outbox.requests()));
+        let paid_at = last
+            .next_at(rate)
+            .filter(|_| next_round.is_terminated() && under_way.leaves_room_for(scheduler.outbox.requests()));
         let (has_waiters, next_yield) = (scheduler.has_waiters(), scheduler.next_yield());
         tokio::select! {
             taken = queue.recv_many(&mut received, room), if room > 0 => {
@@ -222,6 +239,7 @@ async fn propose<R: Replica>(
                 scheduler.on_proposed(entry);
             }
             Some(event) = scheduler.running.next(), if !scheduler.running.is_empty() => scheduler.on_event(event),
+            started = &mut next_round => round = Some(started),
             Ok(()) = rates.changed(), if rate.is_some() => {}
             () = tokio::time::sleep_until(paid_at.unwrap_or(last.at)), if paid_at.is_some() => {}
             () = tokio::time::sleep_until(next_yield.unwrap_or(last.at)), if next_yield.is_some() => scheduler.sweep(),

@@ -19,6 +19,9 @@ const _: () = assert!(GROUP_OPERATIONS <= PER_ENTRY && PER_ENTRY <= MAX_WRITES_P
 const ENTRY_BYTES: usize = 1 << 20;
 /// Entries under way, at most: enough to keep the log's device and the followers busy.
 const UNDER_WAY: usize = 4;
+/// An entry of this size waits for no other shard.
+const MANY_REQUESTS: usize = 64;
+const MANY_BYTES: usize = 128 << 10;
 
 /// Requests that hold their latches and go into one entry, in this order.
 #[derive(Default)]
@@ -68,6 +71,12 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) const fn requests(&self) -> usize {
         self.requests
+    }
+
+    /// Whether its entry would cost less than a log sync and a message do.
+    pub(super) fn is_small(&self) -> bool {
+        self.requests < MANY_REQUESTS
+            && self.proposals.iter().map(|proposal| proposal.bytes).sum::<usize>() < MANY_BYTES
     }
 
     pub(super) const fn room(&self) -> usize {
