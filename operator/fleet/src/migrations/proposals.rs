@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use thermocline_crds::v1alpha1::{
-    Desired, MADE_BY_LABEL, Migration, MigrationKind, MigrationPhase, MigrationSpec, PLANNER, Planned, key_fields,
+    Desired, MADE_BY_LABEL, Migration, MigrationKind, MigrationPhase, MigrationSpec, Move, PLANNER, Planned, key_fields,
 };
 use thermocline_planner::{Change, NodeId, Priority, Proposal, ShardId};
 
@@ -48,6 +48,10 @@ pub fn proposed(proposals: &[Proposal], items: &[Item], known: &Known, cluster: 
         let (own, others): (Vec<&Item>, Vec<&Item>) = same_shard.partition(|item| item.planner_made);
         // The leader takes one at a time; what only waits gives way, if the planner says so.
         if own.iter().chain(&others).any(|item| item.has_begun()) {
+            continue;
+        }
+        // The split would supersede such a move again in the next plan.
+        if proposal.needs_approval && own.iter().any(|item| matches!(item.valid.what, Move::SplitShard { .. })) {
             continue;
         }
         let number = items.iter().filter_map(|item| numbered(&item.name, &base)).max().unwrap_or(0) + 1;
