@@ -22,7 +22,7 @@ pub enum Compression {
 /// The engine profile of one tier. Every field can be overridden; see `docs/profiles.md`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Profile {
-    /// Its share of the one block cache, in bytes.
+    /// Its share of the block caches, in bytes.
     pub cache_bytes: u64,
     /// One write buffer, in bytes.
     pub write_buffer_bytes: u64,
