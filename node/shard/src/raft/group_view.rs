@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::{Instant, RaftMetrics};
 
+use super::reversion::FollowerProgress;
 use super::types::{Member, TypeConfig};
 use crate::{ReplicaId, Role};
 
@@ -65,6 +66,15 @@ impl GroupView {
             answered_ago: answered(metrics),
             acknowledged_ago: metrics.last_quorum_acked.map(|at| at.elapsed()),
             failed: metrics.running_state.is_err(),
+        }
+    }
+
+    /// Counts the entries that a paused witness already has. openraft gets its acknowledgement only when the pause ends.
+    pub(super) fn count_acknowledgements(&mut self, progress: &FollowerProgress) {
+        for (replica, _) in self.members.iter().filter(|(_, member)| member.role == Role::Witness) {
+            if let Some(Some(matched)) = self.matched.get_mut(replica) {
+                *matched = progress.acknowledged(self.term, *replica).unwrap_or_default().max(*matched);
+            }
         }
     }
 
@@ -156,6 +166,20 @@ impl GroupView {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lag_of_a_paused_witness_excludes_what_it_acknowledged_in_this_term() {
+        let (witness, mut progress) = (ReplicaId(2), FollowerProgress::default());
+        progress.record(super::super::types::Vote::new_committed(3, ReplicaId(1)), witness, 95);
+        let lag = |term, matched| {
+            let members = [(witness, Member { node: crate::NodeId(2), role: Role::Witness })].into();
+            let matched = [(witness, Some(matched))].into();
+            let mut group = GroupView { term, members, matched, last: 100, ..GroupView::default() };
+            group.count_acknowledgements(&progress);
+            group.lag(witness)
+        };
+        assert_eq!([lag(3, 50), lag(3, 98), lag(4, 50)], [5, 2, 50].map(Some));
+    }
 
     #[test]
     fn a_leader_that_shows_no_sign_of_life_is_none() {

@@ -182,7 +182,7 @@ pub struct Network<S, T> {
     leisure: Arc<Leisure>,
     standby: Option<Standby>,
     awaited: Option<Awaited>,
-    /// Made for the first peer, and shared by all.
+    /// Shared by all peers.
     progress: Option<Arc<Mutex<FollowerProgress>>>,
     store: std::marker::PhantomData<fn() -> S>,
 }
@@ -229,6 +229,11 @@ impl<S, T> Network<S, T> {
     /// Sends the commit index at once while follower reads wait for it.
     pub(super) fn hurried_by(self, awaited: Awaited) -> Self {
         Self { awaited: Some(awaited), ..self }
+    }
+
+    /// Records the followers' acknowledgements in `progress`.
+    pub(super) fn recording(self, progress: Arc<Mutex<FollowerProgress>>) -> Self {
+        Self { progress: Some(progress), ..self }
     }
 
     /// Sends fewer messages to a witness that commits and reads do not wait for.

@@ -45,6 +45,7 @@ use super::network::{Copying, Network, Transport};
 use super::notices::Awaited;
 use super::pace::{Pace, config};
 use super::replaced::Replaced;
+use super::reversion::FollowerProgress;
 use super::standby::Standby;
 use super::state_machine::{NewsSender, ReplicaStateMachine, ShardView, SnapshotData};
 use super::types::{EncodedCommand, Member, Metrics, SnapshotMeta, TypeConfig, Vote, payload_bytes};
@@ -132,6 +133,7 @@ pub struct RaftReplica<S: ShardStore> {
     outcome_source: OutcomeSource,
     /// Who is being sent a snapshot by it.
     copying: Arc<Copying>,
+    progress: Arc<Mutex<FollowerProgress>>,
     leisure: Arc<Leisure>,
     succession: Arc<Succession>,
     waiting_appends: Semaphore,
@@ -174,6 +176,8 @@ impl<S: ShardStore> RaftReplica<S> {
             hedge: Hedge::new(confirmed.clone()),
             steady: Arc::clone(&steady),
         });
+        let progress = Arc::default();
+        let network = network.recording(Arc::clone(&progress));
         let raft = Raft::new(replica, Arc::new(config), network, log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
         lease.attach(raft.metrics());
@@ -233,6 +237,7 @@ impl<S: ShardStore> RaftReplica<S> {
             damage,
             outcome_source,
             copying,
+            progress,
             leisure,
             succession,
             waiting_appends: Semaphore::new(WAITING_APPENDS),
@@ -398,6 +403,7 @@ impl<S: ShardStore> RaftReplica<S> {
     pub fn group(&self) -> GroupView {
         use openraft::async_runtime::WatchReceiver;
         let mut group = GroupView::of(&self.metrics.borrow_watched());
+        group.count_acknowledgements(&self.progress.lock());
         if group.leads() && self.is_withdrawn() {
             group.leader = None;
         }

@@ -27,6 +27,12 @@ impl FollowerProgress {
         }
     }
 
+    /// The last index that `follower` has acknowledged in `term`.
+    pub(super) fn acknowledged(&self, term: u64, follower: ReplicaId) -> Option<u64> {
+        self.vote.filter(|vote| vote.leader_id.term == term)?;
+        self.acknowledged.get(&follower).copied()
+    }
+
     /// Whether `follower` must have the entry at `index`.
     pub(super) fn has_acknowledged(&self, vote: Vote, follower: ReplicaId, index: u64) -> bool {
         self.vote == Some(vote) && self.acknowledged.get(&follower).is_some_and(|known| index <= *known)
