@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
 use crate::limits::MAX_MESSAGE_BYTES;
+use crate::queue_depth::QueueDepth;
 use crate::value_sizes::ValueSizes;
 use crate::workers::Workers;
 
@@ -94,6 +95,7 @@ struct Inner {
 #[derive(Debug)]
 struct Queue {
     permits: Arc<Semaphore>,
+    depth: Arc<QueueDepth>,
     waiting: AtomicUsize,
     workers: Arc<Workers>,
 }
@@ -134,7 +136,13 @@ impl AdmissionPool {
         Self {
             inner: Arc::new(Inner {
                 limits,
-                queues: std::array::from_fn(|_| Queue {
+                queues: std::array::from_fn(|tier| Queue {
+                    // The first queue also has calls that are slow without any device.
+                    depth: Arc::new(if tier == 0 {
+                        QueueDepth::default()
+                    } else {
+                        QueueDepth::adaptive(limits.running)
+                    }),
                     permits: Arc::new(Semaphore::new(limits.running)),
                     waiting: AtomicUsize::new(0),
                     workers: Arc::default(),
@@ -225,9 +233,11 @@ impl AdmissionPool {
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Err(AdmissionError::ExpiredWaiting);
         }
+        let depth = Arc::clone(&queue.depth);
         Ok(queue.workers.spawn(move || {
+            let start = Instant::now();
             let outcome = call();
-            drop(permit);
+            depth.finish(permit, start.elapsed());
             outcome
         }))
     }
@@ -302,7 +312,9 @@ impl AdmissionPool {
             running: inner
                 .queues
                 .iter()
-                .map(|queue| inner.limits.running.saturating_sub(queue.permits.available_permits()))
+                .map(|queue| {
+                    inner.limits.running.saturating_sub(queue.permits.available_permits() + queue.depth.withheld())
+                })
                 .sum(),
             waiting: inner.queues.iter().map(|queue| queue.waiting.load(Ordering::Relaxed)).sum(),
             refused: inner.refused.load(Ordering::Relaxed),
@@ -314,6 +326,9 @@ impl AdmissionPool {
     /// A call whose client has gone runs on, so the end of the connections does not mean the end of the calls.
     pub async fn drained(&self, within: Duration) -> bool {
         let all = u32::try_from(self.inner.limits.running).unwrap_or(u32::MAX);
+        for queue in &self.inner.queues {
+            queue.depth.disable();
+        }
         let idle = self.inner.queues.iter().map(|queue| queue.permits.acquire_many(all));
         tokio::time::timeout(within, futures::future::join_all(idle)).await.is_ok()
     }

@@ -98,3 +98,14 @@ async fn a_call_that_panics_frees_its_place() {
     assert!(matches!(outcome, Err(AdmissionError::Lost { .. })));
     assert_eq!(pool.run(100, None, || 1).await, Ok(1));
 }
+
+#[tokio::test]
+async fn a_slow_read_lowers_the_depth_of_a_slower_tier_and_the_pool_still_drains() {
+    let pool = AdmissionPool::new(Limits { running: 64, ..SMALL });
+    for (tier, depth) in [(0, 64), (1, 63)] {
+        pool.run_on(tier, 0, None, || std::thread::sleep(Duration::from_millis(110))).await.unwrap();
+        assert_eq!(pool.inner.queues[tier].permits.available_permits(), depth);
+    }
+    assert_eq!(pool.state().running, 0);
+    assert!(pool.drained(Duration::from_secs(5)).await);
+}

@@ -31,6 +31,7 @@ pub mod environment;
 mod error;
 mod evaluator;
 pub mod limits;
+mod queue_depth;
 mod reader;
 mod replicas;
 mod router;
