@@ -11,6 +11,8 @@ use crate::{Control, manifest, until};
 const META: u64 = 0;
 /// Entries that a replica may lack under load and still count as caught up.
 const CAUGHT_UP: u64 = 16;
+/// The same for a witness, which gets its entries in batches of up to this many.
+const WITNESS_BATCH: u64 = 96;
 /// Migrations of this process. A finished Migration does not run again under the same name.
 static MIGRATIONS: AtomicU32 = AtomicU32::new(0);
 
@@ -51,8 +53,10 @@ impl Shard {
         self.members.iter().filter(move |member| member.role == role).map(|member| member.node.as_str())
     }
 
-    fn is_settled(&self, most_lag: u64) -> bool {
-        let caught_up = |member: &Member| member.node == self.leader || member.lag.is_some_and(|lag| lag <= most_lag);
+    fn is_settled(&self, data_lag: u64, witness_lag: u64) -> bool {
+        let most_lag = |member: &Member| if member.role == "witness" { witness_lag } else { data_lag };
+        let caught_up =
+            |member: &Member| member.node == self.leader || member.lag.is_some_and(|lag| lag <= most_lag(member));
         (self.members.len(), self.nodes("data").count(), self.nodes("witness").count()) == (3, 2, 1)
             && self.nodes("data").any(|node| node == self.leader)
             && self.members.iter().all(caught_up)
@@ -64,15 +68,22 @@ impl Shard {
 impl Control {
     /// Waits until every shard has a leader, a follower and a witness that have caught up. Returns the users' shards in key order.
     pub fn settled_shards(&self) -> Result<Vec<Shard>> {
-        self.shards_within(CAUGHT_UP)
+        self.settle(CAUGHT_UP, WITNESS_BATCH)
     }
 
     /// As [`Self::settled_shards`], where no replica lacks more than `most_lag` entries.
     pub fn shards_within(&self, most_lag: u64) -> Result<Vec<Shard>> {
+        self.settle(most_lag, most_lag)
+    }
+
+    fn settle(&self, data_lag: u64, witness_lag: u64) -> Result<Vec<Shard>> {
         until("all shards are settled", || {
             let output = self.run(&["shards"])?;
             let mut shards = Vec::<Shard>::deserialize(&output["shards"]).with_context(|| output.to_string())?;
-            ensure!(shards.len() > 1 && shards.iter().all(|shard| shard.is_settled(most_lag)), "{shards:#?}");
+            ensure!(
+                shards.len() > 1 && shards.iter().all(|shard| shard.is_settled(data_lag, witness_lag)),
+                "{shards:#?}"
+            );
             shards.retain(|shard| shard.id != META);
             Ok(shards)
         })
