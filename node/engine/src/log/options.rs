@@ -124,7 +124,8 @@ pub(super) fn database_options(options: &LogOptions) -> Options {
     // Every purge leaves a range tombstone that every read must look through.
     database.set_memtable_max_range_deletions(512);
     // A stall here stops votes and heartbeats. Reads come from the tail, so many files in level 0 hurt little: accept them.
-    database.set_level_zero_file_num_compaction_trigger(4);
+    // Reclaiming normally compacts them first, and an earlier compaction would rewrite entries that are about to be purged.
+    database.set_level_zero_file_num_compaction_trigger(12);
     database.set_level_zero_slowdown_writes_trigger(64);
     database.set_level_zero_stop_writes_trigger(128);
     database.set_soft_pending_compaction_bytes_limit(0);

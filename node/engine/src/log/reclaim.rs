@@ -35,7 +35,7 @@ const UNKNOWN_ENTRY_BYTES: u64 = 4096;
 pub(super) struct Garbage {
     // (group, incarnation) -> the key up to which its entries are dead.
     dead: HashMap<(u64, u64), Vec<u8>>,
-    // (group, incarnation) -> entries and bytes appended since the store was opened, to estimate the size of a purge.
+    // (group, incarnation) -> entries and bytes that were appended since the store was opened and are not purged, to estimate the size of a purge.
     sizes: HashMap<(u64, u64), (u64, u64)>,
     appended: usize,
     purged_bytes: u64,
@@ -68,8 +68,10 @@ impl Garbage {
     /// The entries of `span` and all below it are dead. A large purge is handed over even if nothing more is appended.
     pub(super) fn purged(&mut self, group: u64, incarnation: u64, span: Span) {
         self.dead.insert((group, incarnation), entry_key(group, incarnation, span.end).to_vec());
-        let known = self.sizes.get(&(group, incarnation)).and_then(|(entries, bytes)| bytes.checked_div(*entries));
-        let bytes = known.unwrap_or(UNKNOWN_ENTRY_BYTES).saturating_mul(span.end.saturating_sub(span.from));
+        let count = span.end.saturating_sub(span.from);
+        let (live_entries, live_bytes) = self.sizes.entry((group, incarnation)).or_default();
+        let bytes = live_bytes.checked_div(*live_entries).unwrap_or(UNKNOWN_ENTRY_BYTES).saturating_mul(count);
+        (*live_entries, *live_bytes) = (live_entries.saturating_sub(count), live_bytes.saturating_sub(bytes));
         self.purged_bytes = self.purged_bytes.saturating_add(bytes);
         self.due |= self.purged_bytes >= self.threshold as u64;
     }
@@ -199,6 +201,18 @@ mod tests {
         garbage.purged(1, 1, Span { from: 3, end: 15 });
         garbage.hand_over();
         assert_eq!(work.try_recv().unwrap()[0].end, entry_key(1, 1, 15));
+    }
+
+    #[test]
+    fn small_entries_are_not_sized_by_large_ones_that_are_already_purged() {
+        let (reclaimer, work) = crossbeam_channel::bounded(1);
+        let mut garbage = Garbage::new(10_000, reclaimer);
+        for (from, bytes, is_due) in [(0, 5000, true), (20, 10, false)] {
+            garbage.grew(1, 1, &vec![Bytes::from(vec![0; bytes]); 20]);
+            garbage.purged(1, 1, Span { from, end: from + 20 });
+            garbage.hand_over();
+            assert_eq!(work.try_recv().is_ok(), is_due);
+        }
     }
 
     /// One table file below level 0 with the entries 1 to 10 and nothing else.

@@ -86,7 +86,7 @@ impl Writer {
 
     /// Writes and syncs one batch; nothing where nobody has anything to write, since what came before is synced already.
     fn write(&mut self, shared: &Shared, requests: &[Request]) -> Result<(), StorageFailure> {
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(requests.iter().map(batch_bytes).sum());
         let mut load = Load::default();
         let mut next_incarnation = self.next_incarnation;
         for request in requests {
@@ -146,6 +146,15 @@ impl Writer {
             | Operation::NoteState { .. }
             | Operation::Sweep(_) => {}
         }
+    }
+}
+
+/// About what a request adds to a batch.
+fn batch_bytes(request: &Request) -> usize {
+    const RECORD_OVERHEAD: usize = 64;
+    match &request.operation {
+        Operation::Append { payloads, .. } => payloads.iter().map(|payload| payload.len() + RECORD_OVERHEAD).sum(),
+        _ => RECORD_OVERHEAD,
     }
 }
 
