@@ -15,8 +15,8 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// How long a job may delay the others. It may be waiting for a slow tier, or for space.
-const MAX_WAIT: Duration = Duration::from_millis(2);
+/// How long a job may delay the others. It may be waiting for space, or installing a snapshot.
+const MAX_WAIT: Duration = Duration::from_millis(5);
 
 /// Passes a job's result to its caller.
 type Reply = Box<dyn FnOnce() + Send>;

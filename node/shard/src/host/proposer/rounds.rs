@@ -1,22 +1,20 @@
 //! Group commit across shards: a node proposes its small entries in rounds.
 //!
 //! Entries that start together share a log sync, a message to each peer and an apply batch, which cost more than the entries. Shards
-//! that each propose at their own time share little. An idle node starts a round at once.
+//! that each propose at their own time share little. An idle node starts a round at once. A node that is short of CPU leaves a gap
+//! between rounds, so that each carries more writes.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 /// The next round starts after this time, even if an entry still waits for a distant or unreachable quorum.
 const LONGEST_ROUND: Duration = Duration::from_millis(10);
-/// With this many shards waiting, each entry has few writes. The round then waits until the timer's next tick, about a millisecond,
-/// for the clients that were just answered ...
-const MANY_SHARDS: usize = 5;
-const COMMIT_DELAY: Duration = Duration::from_micros(1);
-/// ... unless the last round was shorter than this, so that the delay would cost more than it saves.
-const SHORT_ROUND: Duration = Duration::from_millis(2);
+/// The timer's resolution. It rounds every deadline up.
+const TICK: Duration = Duration::from_millis(1);
 
 /// An entry's membership in a round. The round ends when all its tickets are dropped.
 pub(super) type Ticket = mpsc::Sender<Infallible>;
@@ -30,8 +28,12 @@ pub(in crate::host) struct Rounds {
 
 impl Rounds {
     pub(in crate::host) fn start() -> Self {
+        Self::with_busy_time(worker_busy_time)
+    }
+
+    fn with_busy_time(busy_time: impl Fn() -> Duration + Send + 'static) -> Self {
         let (waiting, queue) = mpsc::unbounded_channel();
-        tokio::spawn(run(queue));
+        tokio::spawn(run(queue, busy_time));
         Self { waiting }
     }
 
@@ -43,13 +45,34 @@ impl Rounds {
     }
 }
 
-async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>) {
-    let mut last_round = Duration::ZERO;
+/// The time that the average runtime worker has spent running tasks. It is zero on a single-threaded runtime, which keeps simulations
+/// deterministic.
+fn worker_busy_time() -> Duration {
+    let runtime = Handle::current();
+    if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
+        return Duration::ZERO;
+    }
+    let metrics = runtime.metrics();
+    let total: Duration = (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum();
+    total.div_f64(metrics.num_workers() as f64)
+}
+
+/// The next gap, from the workers' busy time in the last cycle of gap and round. It tends to their busy time less their idle time, so
+/// a gap that leaves them idle shrinks. It at most doubles a cycle.
+fn next_gap(gap: Duration, round: Duration, cycle: Duration, busy: Duration) -> Duration {
+    ((gap + 2 * busy).saturating_sub(cycle) / 2).min(round)
+}
+
+async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_time: impl Fn() -> Duration) {
+    let (mut gap, mut last_end, mut last_busy) = (Duration::ZERO, Instant::now(), busy_time());
     while let Some(first) = queue.recv().await {
         // Other tasks that are ready to run join first.
         tokio::task::yield_now().await;
-        if 1 + queue.len() >= MANY_SHARDS && last_round >= SHORT_ROUND {
-            tokio::time::sleep(COMMIT_DELAY).await;
+        // A lone shard may have a single writer, who would wait for nobody.
+        if !queue.is_empty()
+            && let Some(rest) = gap.checked_sub(last_end.elapsed() + TICK)
+        {
+            tokio::time::sleep(rest).await;
         }
         let ((ticket, mut ended), start) = (mpsc::channel(1), Instant::now());
         for waiter in std::iter::successors(Some(first), |_| queue.try_recv().ok()) {
@@ -57,7 +80,9 @@ async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>) {
         }
         drop(ticket);
         let _ = tokio::time::timeout(LONGEST_ROUND, ended.recv()).await;
-        last_round = start.elapsed();
+        let (end, busy) = (Instant::now(), busy_time());
+        gap = next_gap(gap, LONGEST_ROUND.min(end - start), end - last_end, busy.saturating_sub(last_busy));
+        (last_end, last_busy) = (end, busy);
     }
 }
 
@@ -84,19 +109,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_many_shards_after_a_long_round_are_delayed() {
-        let rounds = Rounds::start();
-        for (last_round, shards, is_delayed) in [
-            (SHORT_ROUND, MANY_SHARDS, true),
-            (SHORT_ROUND, MANY_SHARDS - 1, false),
-            (SHORT_ROUND / 2, MANY_SHARDS, false),
-        ] {
-            let ticket = rounds.join().await.unwrap();
-            sleep(last_round).await;
-            drop(ticket);
-            let start = Instant::now();
-            futures::future::try_join_all((0..shards).map(|_| rounds.join())).await.unwrap();
-            assert_eq!(start.elapsed() > Duration::ZERO, is_delayed, "{shards} shards after {last_round:?}");
+    async fn only_several_shards_on_a_busy_node_wait_for_a_gap() {
+        let round = LONGEST_ROUND / 2;
+        for (utilization, shards, gap) in [(1.0, 2, round - TICK), (1.0, 1, Duration::ZERO), (0.5, 2, Duration::ZERO)] {
+            let boot = Instant::now();
+            let rounds = Rounds::with_busy_time(move || boot.elapsed().mul_f64(utilization));
+            let mut waited = Duration::MAX;
+            for _ in 0..5 {
+                let start = Instant::now();
+                let _tickets = futures::future::try_join_all((0..shards).map(|_| rounds.join())).await.unwrap();
+                waited = start.elapsed();
+                sleep(round).await;
+            }
+            assert_eq!(waited, gap, "{shards} shards at {utilization}");
         }
     }
 }
