@@ -297,6 +297,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         let (vote, previous) = (request.vote, request.prev_log_id.map(|id| id.index));
         let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
         let must_match = previous.is_some_and(|index| self.progress.lock().has_acknowledged(vote, self.to, index));
+        let sent_at = tokio::time::Instant::now();
         let call = std::pin::pin!(self.transport.append_entries(self.to, self.member, request, within));
         let answer = match &mut self.standby {
             Some(standby) => standby.hedge.send(entries, call).await,
@@ -316,6 +317,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
         if let Some(pause) = self.leisure.pause_after(self.to, entries, bytes) {
             tokio::time::sleep(pause).await;
         } else if let (Some(standby), Some(sent), true) = (&self.standby, small, answer.is_ok()) {
+            self.backoff.note_response(sent_at.elapsed());
             standby.committed.pause_after(sent, &mut self.backoff, &standby.steady).await;
         }
         answer.map_err(|error| unreachable(error).into())

@@ -4,21 +4,29 @@
 //! next entries wait for its answer. Nobody waits for a follower to apply writes but its readers, and the heartbeat that confirms their
 //! leader says what is committed too.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::select;
 use futures::{Stream, StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::types::{LogId, Payload, TypeConfig};
+use super::types::{LogId, Payload, TypeConfig, payload_bytes};
 use crate::command::Command;
 
 /// A notice waits so long for entries to go with.
 const LINGER: Duration = Duration::from_millis(20);
-/// Under load, a follower learns of commits and applies them at this interval.
-const APPLY_INTERVAL: Duration = Duration::from_millis(60);
+/// Under load, a follower learns of commits and applies them at this interval ...
+const APPLY_INTERVAL: Duration = Duration::from_millis(250);
+/// ... or once it has been sent a full batch. A larger one would save nothing more, and drop out of the log's cache.
+const BATCH_ENTRIES: usize = 32;
+const BATCH_BYTES: usize = 256 << 10;
+/// A notice follows the last announced commit by at least this long. Until then, entries are likely to come and replace it.
+const NOTICE_INTERVAL: Duration = Duration::from_millis(400);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
@@ -29,16 +37,18 @@ pub(super) fn with_fewer_notices(
     awaited: Awaited,
 ) -> impl Stream<Item = Request> {
     stream::unfold(
-        (requests.fuse(), None, Announced { last: None, awaited }),
+        (requests.fuse(), None, Announced { awaited, ..Announced::default() }),
         |(mut requests, mut last_change, mut announced)| async move {
             let mut request = requests.next().await?;
-            let until = Instant::now() + LINGER;
-            while request.entries.is_empty()
-                && last_change.is_none()
-                && !announced.delays_a_read()
-                && let Ok(Some(next)) = timeout_at(until, requests.next()).await
-            {
-                request = next;
+            if request.entries.is_empty() && last_change.is_none() {
+                let replace = async {
+                    while request.entries.is_empty()
+                        && let Some(next) = requests.next().await
+                    {
+                        request = next;
+                    }
+                };
+                select(pin!(announced.notice_due()), pin!(replace)).await;
             }
             announced.limit(&mut request, last_change.is_some() || announced.delays_a_read(), Instant::now());
             let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
@@ -52,37 +62,58 @@ pub(super) fn with_fewer_notices(
 
 /// The highest read index that a leader has given to a follower. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct Awaited(Arc<AtomicU64>);
+pub(super) struct Awaited {
+    index: Arc<AtomicU64>,
+    advanced: Arc<Notify>,
+}
 
 impl Awaited {
     pub(super) fn advance(&self, index: u64) {
-        self.0.fetch_max(index, Ordering::Relaxed);
+        if self.index.fetch_max(index, Ordering::SeqCst) < index {
+            self.advanced.notify_waiters();
+        }
     }
 }
 
 /// What a follower knows of the commit index.
+#[derive(Default)]
 struct Announced {
-    /// The index that it was last sent, and when.
-    last: Option<(Instant, Option<LogId>)>,
+    /// The index that it was last sent.
+    commit: Option<LogId>,
+    /// When that index was first sent.
+    advanced_at: Option<Instant>,
+    /// What has been sent since.
+    entries: usize,
+    bytes: usize,
     awaited: Awaited,
 }
 
 impl Announced {
     /// Whether a read on the follower may be waiting for a later index.
     fn delays_a_read(&self) -> bool {
-        self.last.and_then(|(_, commit)| commit).map_or(0, |id| id.index) < self.awaited.0.load(Ordering::Relaxed)
+        self.commit.map_or(0, |id| id.index) < self.awaited.index.load(Ordering::SeqCst)
+    }
+
+    /// Resolves when a notice should no longer wait for entries.
+    async fn notice_due(&self) {
+        let (read, lingered) = (self.awaited.advanced.notified(), Instant::now() + LINGER);
+        if !self.delays_a_read() {
+            let _ = timeout_at(self.advanced_at.map_or(lingered, |at| lingered.max(at + NOTICE_INTERVAL)), read).await;
+        }
     }
 
     /// Advances the commit index in requests with entries only every [`APPLY_INTERVAL`], so that the follower applies them in batches.
     fn limit(&mut self, request: &mut Request, is_urgent: bool, now: Instant) {
         // The commit of these entries causes another request, so the follower never stays behind.
         let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
-        match self.last {
-            Some((at, commit)) if is_followed && !is_urgent && now < at + APPLY_INTERVAL => {
-                request.leader_commit = commit
-            }
-            _ => self.last = Some((now, request.leader_commit)),
+        let is_full = self.entries >= BATCH_ENTRIES || self.bytes >= BATCH_BYTES;
+        if is_followed && !is_urgent && !is_full && self.advanced_at.is_some_and(|at| now < at + APPLY_INTERVAL) {
+            request.leader_commit = self.commit;
+        } else if request.leader_commit != self.commit {
+            (self.commit, self.advanced_at, self.entries, self.bytes) = (request.leader_commit, Some(now), 0, 0);
         }
+        self.entries += request.entries.len();
+        self.bytes += payload_bytes(&request.entries);
     }
 }
 
@@ -136,9 +167,11 @@ mod tests {
             (1, request(1, None)),
             (5, request(1, Some((2, WRITES)))),
             (6, request(2, None)),
-            (100, request(2, Some((3, WRITES)))),
+            (1000, request(2, Some((3, WRITES)))),
+            (1001, request(3, None)),
+            (2000, request(3, Some((4, WRITES)))),
         ];
-        assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 0), (26, 0, 2), (100, 1, 2)]);
+        assert_eq!(sent(requests).await, [(0, 1, 0), (5, 1, 0), (400, 0, 2), (1000, 1, 2), (1021, 0, 3), (2000, 1, 3)]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -157,9 +190,29 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn under_load_the_commit_index_advances_in_steps_unless_no_request_may_follow() {
         let mut requests: Vec<_> =
-            (0..5).map(|index| (24 * index, request(index, Some((index + 1, WRITES))))).collect();
-        requests.push((97, request(6, Some((6, WRITES)))));
-        assert_eq!(sent(requests).await, [(0, 1, 0), (24, 1, 0), (48, 1, 0), (72, 1, 3), (96, 1, 3), (97, 1, 6)]);
+            (0..5).map(|index| (100 * index, request(index, Some((index + 1, WRITES))))).collect();
+        requests.push((401, request(6, Some((6, WRITES)))));
+        assert_eq!(sent(requests).await, [(0, 1, 0), (100, 1, 0), (200, 1, 0), (300, 1, 3), (400, 1, 3), (401, 1, 6)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_batch_is_announced_before_its_interval_ends() {
+        let requests = (0..70).map(|index| (index, request(index, Some((index + 1, WRITES))))).collect();
+        let mut commits: Vec<_> = sent(requests).await.into_iter().map(|(.., commit)| commit).collect();
+        commits.dedup();
+        assert_eq!(commits, [0, 32, 64]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_read_releases_a_waiting_notice() {
+        let awaited = Awaited::default();
+        let requests =
+            vec![(0, request(0, Some((1, WRITES)))), (1, request(1, None)), (900, request(1, Some((2, WRITES))))];
+        let read = async {
+            tokio::time::sleep(Duration::from_millis(7)).await;
+            awaited.advance(1);
+        };
+        assert_eq!(tokio::join!(sent_while(awaited.clone(), requests), read).0[1], (7, 0, 1));
     }
 
     #[tokio::test(start_paused = true)]

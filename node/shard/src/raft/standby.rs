@@ -19,11 +19,14 @@ use super::pace::until_next;
 use super::types::{Entry, payload_bytes};
 
 /// Entries gather for up to this long.
-const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE: Duration = Duration::from_millis(400);
 /// The pause ends once an entry has waited for a whole step without any commit. If a data replica stalls, a commit therefore waits for at most two steps.
 const STEP: Duration = Duration::from_millis(12);
 /// A witness has less to do, and tends to acknowledge first. The data replicas get this long to commit without it.
 const GRACE: Duration = Duration::from_millis(4);
+/// Both times grow with the witness's own response time, up to this factor. On a busy host every replica is slow, and calling on the
+/// witness would only add to the load.
+const MAX_STRETCH: u32 = 6;
 /// The most requests between two grace periods.
 const MAX_PENALTY: u32 = 255;
 /// The pause ends once this many entries are committed beyond the last acknowledgement that the leader has seen. Moves, merges and
@@ -47,9 +50,20 @@ pub(super) struct Backoff {
     /// The requests that get no grace period after the next futile one.
     penalty: u32,
     remaining: u32,
+    /// A moving average of the witness's response time.
+    response_time: Duration,
 }
 
 impl Backoff {
+    pub(super) fn note_response(&mut self, took: Duration) {
+        self.response_time = (3 * self.response_time + took.min(GRACE * MAX_STRETCH)) / 4;
+    }
+
+    /// The factor that makes the grace period three times the response time.
+    fn stretch(&self) -> u32 {
+        (1..MAX_STRETCH).find(|factor| GRACE * *factor >= 3 * self.response_time).unwrap_or(MAX_STRETCH)
+    }
+
     const fn allows_grace(&mut self) -> bool {
         let is_due = self.remaining == 0;
         self.remaining = self.remaining.saturating_sub(1);
@@ -57,11 +71,8 @@ impl Backoff {
     }
 
     fn record(&mut self, has_committed: bool) {
-        *self = if has_committed {
-            Self::default()
-        } else {
-            Self { remaining: self.penalty, penalty: (2 * self.penalty + 1).min(MAX_PENALTY) }
-        };
+        (self.remaining, self.penalty) =
+            if has_committed { (0, 0) } else { (self.penalty, (2 * self.penalty + 1).min(MAX_PENALTY)) };
     }
 }
 
@@ -98,25 +109,26 @@ impl CommitIndex {
 
     /// Holds back the request that follows one that a witness has just acknowledged, if that was committed without the witness.
     pub(super) async fn pause_after(&self, sent: SmallWrites, backoff: &mut Backoff, steady: &SteadyClock) {
+        let stretch = backoff.stretch();
         if self.get() < sent.last_index && backoff.allows_grace() {
-            tokio::time::sleep(GRACE).await;
+            tokio::time::sleep(GRACE * stretch).await;
             backoff.record(self.get() >= sent.last_index);
         }
         let (limit, reached) = (sent.first_index + MAX_LAG, self.0.reached.notified());
         self.0.wake_at.store(limit, Ordering::SeqCst);
         if (sent.last_index..limit).contains(&self.get()) {
             // The pauses of all shards end together, so that their requests share a message and a sync.
-            let (reached, stalled) = (pin!(reached), pin!(self.stalled(steady)));
+            let (reached, stalled) = (pin!(reached), pin!(self.stalled(STEP * stretch, steady)));
             let _ = tokio::time::timeout(until_next(PAUSE, steady()), select(reached, stalled)).await;
         }
     }
 
     /// Returns after a step in which entries waited and none was committed. Idle shards share their wake-ups.
-    async fn stalled(&self, steady: &SteadyClock) {
+    async fn stalled(&self, step: Duration, steady: &SteadyClock) {
         loop {
             let committed = self.get();
             let is_idle = committed >= self.0.appended.load(Ordering::SeqCst);
-            tokio::time::sleep(if is_idle { until_next(STEP, steady()) } else { STEP }).await;
+            tokio::time::sleep(if is_idle { until_next(step, steady()) } else { step }).await;
             if !is_idle && self.get() == committed {
                 return;
             }
@@ -186,7 +198,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_witness_waits_only_if_its_entries_were_committed_without_it() {
-        assert_eq!([pause(2, []).await, pause(5, 6..30).await, pause(6, 7..30).await], [GRACE, PAUSE, PAUSE]);
+        assert_eq!([pause(2, []).await, pause(5, 6..50).await, pause(6, 7..50).await], [GRACE, PAUSE, PAUSE]);
         assert_eq!(pause(4, []).await, GRACE, "the data replicas did not commit the last entry");
     }
 
@@ -222,14 +234,14 @@ mod tests {
         let begun = tokio::time::Instant::now();
         let end = async |start| {
             tokio::time::sleep(start).await;
-            pause_on(begun, 5, 6..30).await
+            pause_on(begun, 5, 6..50).await
         };
         assert_eq!(tokio::join!(end(SOON), end(2 * SOON)), (PAUSE, PAUSE));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_ends_before_the_witness_counts_as_lagging() {
-        assert_eq!([pause(5, 80..99).await, pause(5, [99]).await, pause(99, []).await], [PAUSE, SOON, Duration::ZERO]);
+        assert_eq!([pause(5, 60..99).await, pause(5, [99]).await, pause(99, []).await], [PAUSE, SOON, Duration::ZERO]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -247,6 +259,19 @@ mod tests {
             index.pause_after(sent(uncommitted), &mut backoff, &steady).await;
         }
         assert_eq!(begun.elapsed(), PAUSE + 11 * GRACE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_witness_waits_longer_for_a_stalled_commit_up_to_a_limit() {
+        for (response_time, stretch) in [(GRACE / 4, 1), (GRACE, 3), (100 * GRACE, MAX_STRETCH)] {
+            let (begun, index, mut backoff) = (tokio::time::Instant::now(), CommitIndex::default(), Backoff::default());
+            let steady: SteadyClock = Arc::new(move || begun.elapsed());
+            (0..20).for_each(|_| backoff.note_response(response_time));
+            index.note_appended(2);
+            index.advance(1);
+            index.pause_after(SmallWrites { first_index: 1, last_index: 1 }, &mut backoff, &steady).await;
+            assert_eq!(begun.elapsed(), stretch * STEP);
+        }
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Which signs of life a leader gives: a group that nobody writes to needs few that are answered. Pure.
+//! Which signs of life a leader gives: an idle group needs few that are answered, and so does a busy one. Pure.
 //!
 //! A heartbeat of openraft wakes the core of each replica, the leader's once for each answer, and that is nearly all that an idle
 //! replica costs. Its answers are what a leader goes by: that a quorum hears it, and who is there. Between two of them it is
 //! enough that the others know that their leader lives.
+
+use std::time::Duration;
 
 use crate::raft::group_view::GroupView;
 use crate::raft::pace::Pace;
@@ -33,8 +35,12 @@ impl Rest {
     /// The next sign.
     pub(super) fn next(&mut self, group: &GroupView, pace: Pace) -> Sign {
         let now = (group.term, group.last);
-        if self.seen.replace(now) != Some(now) {
+        let before = self.seen.replace(now);
+        if before != Some(now) {
             self.signs = 0;
+            if before.is_some_and(|(term, _)| term == group.term) && is_replicating(group, pace) {
+                return Sign::Unanswered;
+            }
         }
         let sign = self.signs;
         self.signs = sign.wrapping_add(1);
@@ -50,6 +56,14 @@ impl Rest {
     }
 }
 
+/// Whether the acknowledgements of recent entries say all that those of a heartbeat would.
+fn is_replicating(group: &GroupView, pace: Pace) -> bool {
+    let mut others = group.members.keys().filter(|replica| **replica != group.replica);
+    let is_recent = |ago: &Duration| *ago < pace.heartbeat * ANSWERED_EVERY;
+    group.acknowledged_ago.is_some_and(|ago| ago < pace.heartbeat)
+        && others.all(|replica| group.answered_ago.get(replica).is_some_and(is_recent))
+}
+
 /// Whether everybody has all there is.
 fn is_whole(group: &GroupView) -> bool {
     let mut others = group.members.keys().filter(|replica| **replica != group.replica);
@@ -58,8 +72,6 @@ fn is_whole(group: &GroupView) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::raft::types::Member;
     use crate::{NodeId, ReplicaId, Role};
@@ -105,6 +117,25 @@ mod tests {
             let mut rest = Rest::default();
             signs(&mut rest, &group(), 5);
             assert_eq!(signs(&mut rest, &changed, 4), [Sign::Heartbeat; 4], "{changed:?}");
+        }
+    }
+
+    #[test]
+    fn acknowledged_entries_replace_heartbeats_until_writes_stop_or_a_member_falls_silent() {
+        let busy = |last, silent| {
+            let answered_ago = [(ReplicaId(2), Duration::ZERO), (ReplicaId(3), silent)].into();
+            GroupView { last, answered_ago, ..group() }
+        };
+        let (mut rest, pace, now) = (Rest::default(), Pace::default(), Duration::ZERO);
+        for (group, sign) in [
+            (busy(10, now), Sign::Heartbeat),
+            (busy(11, now), Sign::Unanswered),
+            (busy(11, now), Sign::Heartbeat),
+            (busy(12, pace.election), Sign::Heartbeat),
+            (GroupView { acknowledged_ago: Some(pace.heartbeat), ..busy(13, now) }, Sign::Heartbeat),
+            (GroupView { term: 5, ..busy(14, now) }, Sign::Heartbeat),
+        ] {
+            assert_eq!(rest.next(&group, pace), sign, "{group:?}");
         }
     }
 
