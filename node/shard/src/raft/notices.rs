@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::future::select;
 use futures::{Stream, StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -27,6 +28,11 @@ const BATCH_ENTRIES: usize = 32;
 const BATCH_BYTES: usize = 256 << 10;
 /// A notice follows the last announced commit by at least this long. Until then, entries are likely to come and replace it.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(400);
+/// For this long after a follower read, notices only linger. A read also waits for commits beyond its read index: the release of a
+/// lock, or a watch's next change.
+const READ_WINDOW: Duration = Duration::from_secs(10);
+/// Replaces [`APPLY_INTERVAL`] in that time.
+const READ_APPLY_INTERVAL: Duration = Duration::from_millis(60);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
@@ -65,13 +71,19 @@ pub(super) fn with_fewer_notices(
 pub(super) struct Awaited {
     index: Arc<AtomicU64>,
     advanced: Arc<Notify>,
+    last_read: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Awaited {
     pub(super) fn advance(&self, index: u64) {
+        *self.last_read.lock() = Some(Instant::now());
         if self.index.fetch_max(index, Ordering::SeqCst) < index {
             self.advanced.notify_waiters();
         }
+    }
+
+    fn has_readers(&self) -> bool {
+        self.last_read.lock().is_some_and(|at| at.elapsed() < READ_WINDOW)
     }
 }
 
@@ -98,7 +110,8 @@ impl Announced {
     async fn notice_due(&self) {
         let (read, lingered) = (self.awaited.advanced.notified(), Instant::now() + LINGER);
         if !self.delays_a_read() {
-            let _ = timeout_at(self.advanced_at.map_or(lingered, |at| lingered.max(at + NOTICE_INTERVAL)), read).await;
+            let spaced_from = self.advanced_at.filter(|_| !self.awaited.has_readers());
+            let _ = timeout_at(spaced_from.map_or(lingered, |at| lingered.max(at + NOTICE_INTERVAL)), read).await;
         }
     }
 
@@ -107,7 +120,8 @@ impl Announced {
         // The commit of these entries causes another request, so the follower never stays behind.
         let is_followed = request.entries.first().is_some_and(|first| Some(first.log_id) > request.leader_commit);
         let is_full = self.entries >= BATCH_ENTRIES || self.bytes >= BATCH_BYTES;
-        if is_followed && !is_urgent && !is_full && self.advanced_at.is_some_and(|at| now < at + APPLY_INTERVAL) {
+        let interval = if self.awaited.has_readers() { READ_APPLY_INTERVAL } else { APPLY_INTERVAL };
+        if is_followed && !is_urgent && !is_full && self.advanced_at.is_some_and(|at| now < at + interval) {
             request.leader_commit = self.commit;
         } else if request.leader_commit != self.commit {
             (self.commit, self.advanced_at, self.entries, self.bytes) = (request.leader_commit, Some(now), 0, 0);
@@ -213,6 +227,24 @@ mod tests {
             awaited.advance(1);
         };
         assert_eq!(tokio::join!(sent_while(awaited.clone(), requests), read).0[1], (7, 0, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn later_commits_are_announced_sooner_for_a_while_after_a_follower_read() {
+        for (idle, expected) in
+            [(Duration::ZERO, [(100, 1, 2), (121, 0, 3)]), (READ_WINDOW, [(100, 1, 1), (400, 0, 3)])]
+        {
+            let awaited = Awaited::default();
+            awaited.advance(1);
+            tokio::time::sleep(idle).await;
+            let requests = vec![
+                (0, request(1, Some((2, WRITES)))),
+                (100, request(2, Some((3, WRITES)))),
+                (101, request(3, None)),
+                (900, request(3, Some((4, WRITES)))),
+            ];
+            assert_eq!(sent_while(awaited, requests).await[1..3], expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]
