@@ -57,6 +57,8 @@ pub(super) fn with_fewer_notices(
                 select(pin!(announced.notice_due()), pin!(replace)).await;
             }
             announced.limit(&mut request, last_change.is_some() || announced.delays_a_read(), Instant::now());
+            announced.may_lack_change =
+                !request.entries.is_empty() && (announced.may_lack_change || last_change.is_some());
             let changes = request.entries.iter().filter(|entry| !is_writes(&entry.payload));
             let committed = request.leader_commit.map(|id| id.index);
             last_change = changes.map(|entry| entry.log_id.index).max().or(last_change);
@@ -97,6 +99,9 @@ struct Announced {
     /// What has been sent since.
     entries: usize,
     bytes: usize,
+    /// No notice has followed the last change of the shard. In requests with entries, a lease holder lowers the commit index to its
+    /// applied index.
+    may_lack_change: bool,
     awaited: Awaited,
 }
 
@@ -110,7 +115,7 @@ impl Announced {
     async fn notice_due(&self) {
         let (read, lingered) = (self.awaited.advanced.notified(), Instant::now() + LINGER);
         if !self.delays_a_read() {
-            let spaced_from = self.advanced_at.filter(|_| !self.awaited.has_readers());
+            let spaced_from = self.advanced_at.filter(|_| !self.may_lack_change && !self.awaited.has_readers());
             let _ = timeout_at(spaced_from.map_or(lingered, |at| lingered.max(at + NOTICE_INTERVAL)), read).await;
         }
     }
@@ -245,6 +250,19 @@ mod tests {
             ];
             assert_eq!(sent_while(awaited, requests).await[1..3], expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_notice_after_a_change_only_lingers() {
+        let requests = vec![
+            (0, request(0, Some((1, &Command::Verify(Vec::new()))))),
+            (1, request(1, Some((2, WRITES)))),
+            (2, request(2, None)),
+            (30, request(2, Some((3, WRITES)))),
+            (31, request(3, None)),
+            (900, request(3, Some((4, WRITES)))),
+        ];
+        assert_eq!(sent(requests).await[2..5], [(22, 0, 2), (30, 1, 2), (422, 0, 3)]);
     }
 
     #[tokio::test(start_paused = true)]
