@@ -27,11 +27,15 @@ fn unled(seed: u64, other: Other) -> u64 {
     let led = leaders(&world.nodes).remove(&FIRST_SHARD).unwrap();
     let mut members = led.group.members.values();
     let heir = members.find(|member| member.role == Role::Data && member.node != led.node).unwrap().node;
-    let leader = led.node;
+    let (leader, last) = (led.node, led.group.last);
     drop(led);
     if other == Other::LacksSome {
         world.network.cut(leader, heir);
-        calm(&mut world, 30);
+        world
+            .until("the witness commits a later entry", 1000, |world| {
+                (leaders(&world.nodes).get(&FIRST_SHARD)?.group.applied > last).then_some(())
+            })
+            .unwrap();
     }
     world.nodes.get_mut(&leader).unwrap().kill(true, true);
     let killed = world.now;
