@@ -7,6 +7,7 @@ mod rest;
 mod slow_disk;
 mod succession;
 mod support;
+mod witness;
 
 use std::time::Duration;
 

@@ -44,6 +44,8 @@ pub struct Switchboard {
     signs: Arc<AtomicU64>,
     /// Messages with entries.
     appends: Arc<AtomicU64>,
+    /// By receiver, the highest index of a `prev_log_id`.
+    previous: Arc<Mutex<BTreeMap<ReplicaId, u64>>>,
     /// What the clock by which states are old is ahead, in seconds.
     ahead: Arc<AtomicU64>,
     /// So many seconds such an answer is on its way.
@@ -117,6 +119,8 @@ impl Transport for Line {
     ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
         self.board.appends.fetch_add(u64::from(!request.entries.is_empty()), Ordering::Relaxed);
         let replica = self.to(to)?;
+        let index = request.prev_log_id.map_or(0, |id| id.index);
+        self.board.previous.lock().unwrap().entry(to).and_modify(|most| *most = index.max(*most)).or_insert(index);
         self.board.heartbeats.fetch_add(u64::from(request.entries.is_empty()), Ordering::SeqCst);
         let delay = *self.board.delay_of_entries.lock().unwrap();
         let arrived = async {
@@ -355,6 +359,11 @@ impl Group {
     /// How many messages with entries were sent.
     pub fn appends(&self) -> u64 {
         self.board.appends.load(Ordering::SeqCst)
+    }
+
+    /// The highest index that a replica was sent as `prev_log_id`. In a heartbeat, that is openraft's match index.
+    pub fn highest_previous(&self, replica: ReplicaId) -> u64 {
+        self.board.previous.lock().unwrap()[&replica]
     }
 
     pub fn replica(&self, replica: ReplicaId) -> Arc<RaftReplica<Engine>> {
