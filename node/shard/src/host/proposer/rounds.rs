@@ -15,6 +15,11 @@ use tokio::time::Instant;
 const LONGEST_ROUND: Duration = Duration::from_millis(10);
 /// The timer's resolution. It rounds every deadline up.
 const TICK: Duration = Duration::from_millis(1);
+/// After a round of this length, the next one waits at least for the next tick, which lets the clients that were just answered join.
+const LONG_ROUND: Duration = Duration::from_millis(2);
+const UNTIL_NEXT_TICK: Duration = Duration::from_micros(1);
+/// A longer gap opens when the workers are busy for this many times as long as they are idle.
+const IDLE_WEIGHT: u32 = 3;
 
 /// An entry's membership in a round. The round ends when all its tickets are dropped.
 pub(super) type Ticket = mpsc::Sender<Infallible>;
@@ -57,22 +62,26 @@ fn worker_busy_time() -> Duration {
     total.div_f64(metrics.num_workers() as f64)
 }
 
-/// The next gap, from the workers' busy time in the last cycle of gap and round. It tends to their busy time less their idle time, so
-/// a gap that leaves them idle shrinks. It at most doubles a cycle.
+/// The next gap, from the workers' busy time in the last cycle of gap and round. It tends to their busy time less [`IDLE_WEIGHT`] times
+/// their idle time, so a gap that leaves them idle shrinks. It at most doubles a cycle.
 fn next_gap(gap: Duration, round: Duration, cycle: Duration, busy: Duration) -> Duration {
-    ((gap + 2 * busy).saturating_sub(cycle) / 2).min(round)
+    let idle = cycle.saturating_sub(busy);
+    ((IDLE_WEIGHT * gap + busy).saturating_sub(IDLE_WEIGHT * idle) / (IDLE_WEIGHT + 1)).min(round)
 }
 
 async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_time: impl Fn() -> Duration) {
-    let (mut gap, mut last_end, mut last_busy) = (Duration::ZERO, Instant::now(), busy_time());
+    let (mut gap, mut last_round) = (Duration::ZERO, Duration::ZERO);
+    let (mut last_end, mut last_busy) = (Instant::now(), busy_time());
     while let Some(first) = queue.recv().await {
         // Other tasks that are ready to run join first.
         tokio::task::yield_now().await;
+        let rest = gap.checked_sub(last_end.elapsed() + TICK);
+        let least = (last_round >= LONG_ROUND && last_end.elapsed() < last_round).then_some(UNTIL_NEXT_TICK);
         // A lone shard may have a single writer, who would wait for nobody.
         if !queue.is_empty()
-            && let Some(rest) = gap.checked_sub(last_end.elapsed() + TICK)
+            && let Some(wait) = rest.max(least)
         {
-            tokio::time::sleep(rest).await;
+            tokio::time::sleep(wait).await;
         }
         let ((ticket, mut ended), start) = (mpsc::channel(1), Instant::now());
         for waiter in std::iter::successors(Some(first), |_| queue.try_recv().ok()) {
@@ -81,7 +90,8 @@ async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_t
         drop(ticket);
         let _ = tokio::time::timeout(LONGEST_ROUND, ended.recv()).await;
         let (end, busy) = (Instant::now(), busy_time());
-        gap = next_gap(gap, LONGEST_ROUND.min(end - start), end - last_end, busy.saturating_sub(last_busy));
+        last_round = LONGEST_ROUND.min(end - start);
+        gap = next_gap(gap, last_round, end - last_end, busy.saturating_sub(last_busy));
         (last_end, last_busy) = (end, busy);
     }
 }
@@ -109,13 +119,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_several_shards_on_a_busy_node_wait_for_a_gap() {
-        let round = LONGEST_ROUND / 2;
-        for (utilization, shards, gap) in [(1.0, 2, round - TICK), (1.0, 1, Duration::ZERO), (0.5, 2, Duration::ZERO)] {
+    async fn several_shards_wait_after_a_long_round_and_longer_on_a_busy_node() {
+        let long = LONGEST_ROUND / 2;
+        for (utilization, round, shards, gap) in [
+            (1.0, long, 2, long.saturating_sub(TICK)),
+            (1.0, long, 1, Duration::ZERO),
+            (0.7, long, 2, TICK),
+            (0.7, TICK, 2, Duration::ZERO),
+        ] {
             let boot = Instant::now();
             let rounds = Rounds::with_busy_time(move || boot.elapsed().mul_f64(utilization));
             let mut waited = Duration::MAX;
-            for _ in 0..5 {
+            for _ in 0..10 {
                 let start = Instant::now();
                 let _tickets = futures::future::try_join_all((0..shards).map(|_| rounds.join())).await.unwrap();
                 waited = start.elapsed();
