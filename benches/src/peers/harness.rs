@@ -108,10 +108,10 @@ impl Harness<'_> {
         for round in 0..self.bench.rounds {
             for side in order(round, N) {
                 let (system, load) = sides[side];
-                // A short burst of new keys would fit the fast tier's free space.
-                let length = self.settings.length() * if matches!(load.keys, Keys::New) { 2 } else { 1 };
+                let writes = matches!(load.command, Command::Set | Command::Mixed);
+                let length = if writes { self.settings.write_length() } else { self.settings.length() };
                 samples[side].push(self.generator.run(system, load, length).await?);
-                if matches!(load.command, Command::Set | Command::Mixed) {
+                if writes {
                     // Compactions would take CPU time from the next side.
                     system.settle(SECOND / 4, length).await?;
                 }

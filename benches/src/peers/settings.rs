@@ -23,7 +23,7 @@ pub struct Settings {
     /// The number of records. The sizes of tiers and shards follow it.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(20_000..))]
     pub records: u64,
-    /// Seconds of each measurement. Writes of new keys run twice as long, and a warm-up at most 20 times as long.
+    /// Seconds of each measurement. Loads with SETs run 10/3 times as long, and a warm-up at most 20 times as long.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Runs only these parts [default: all except bulk and tls].
@@ -67,6 +67,11 @@ impl Settings {
 
     pub const fn length(&self) -> Duration {
         Duration::from_secs(self.seconds)
+    }
+
+    /// A shorter burst of writes fits into write buffers and free space, or else one compaction decides its rate.
+    pub fn write_length(&self) -> Duration {
+        self.length() * 10 / 3
     }
 
     /// A shard splits at twice its size, which gives at least eight. The lower bounds leave a small run room for its writes.
