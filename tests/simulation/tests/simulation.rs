@@ -44,19 +44,22 @@ impl Run {
             .unwrap_or_else(|| panic!("no {name}: {}", self.said))
     }
 
+    /// The first figure that is too low for the run to mean something.
+    fn shortfall(&self, seconds: u64) -> Option<&'static str> {
+        let minimums = [("answered", 8 * seconds), ("elections", 3), ("messages", 1000), ("done", 2)];
+        minimums.into_iter().find(|(figure, least)| self.figure(figure) < *least).map(|(figure, _)| figure)
+    }
+
     fn hash(&self) -> &str {
         self.figures.get("hash").unwrap_or_else(|| panic!("no hash: {}", self.said))
     }
 }
 
-/// Runs a seed, which must hold, and have done enough to mean something.
+/// Runs a seed, which must hold.
 fn holds(seed: u64, seconds: u64) -> Run {
     let run = Run::of(seed, seconds, None, &[]);
     println!("{}", run.said);
     assert_eq!(run.status, 0, "seed {seed}: {}", run.said);
-    for (figure, least) in [("answered", 8 * seconds), ("elections", 3), ("messages", 1000), ("done", 2)] {
-        assert!(run.figure(figure) >= least, "seed {seed} has too few of {figure}: {}", run.said);
-    }
     run
 }
 
@@ -101,6 +104,9 @@ fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
     let minimums: Vec<_> =
         changes.into_iter().chain(faults).map(|figure| (figure, 2)).chain([("lease-reads", 100)]).collect();
     let runs = run_until_covered(&minimums, |seed| holds(seed, SECONDS));
+    for run in &runs {
+        assert_eq!(run.shortfall(SECONDS), None, "{}", run.said);
+    }
     // How much of a run its faults leave is up to the seed; together they must have left more.
     assert!(total(&runs, "answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");
 }
@@ -124,10 +130,13 @@ fn invariants_hold_for_seeds_that_nobody_has_tried() {
     let first = asked.unwrap_or(since.as_millis() as u64 % 1_000_000_000);
     let seconds = number("SIMULATION_SECONDS").unwrap_or(SECONDS);
     let seeds = number("SIMULATION_SEEDS").unwrap_or_else(|| u64::from(asked.is_some()));
-    for seed in first..first + seeds {
+    // Overlapping faults can leave a run without a quorum most of the time. It must hold, but another seed is counted in its place.
+    let runs = (first..first + seeds + seeds / 10).map(|seed| {
         println!("SIMULATION_SEED={seed} replays this one");
-        holds(seed, seconds);
-    }
+        holds(seed, seconds)
+    });
+    let counted = runs.filter(|run| run.shortfall(seconds).is_none()).take(seeds as usize).count();
+    assert_eq!(counted as u64, seeds, "too many runs did too little");
 }
 
 #[test]
