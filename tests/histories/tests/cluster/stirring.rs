@@ -223,7 +223,7 @@ fn neighbours(shards: &[v1::ShardStatus]) -> Vec<(v1::ShardStatus, v1::ShardStat
         shard.members.iter().map(|member| (member.node, member.witness)).collect()
     };
     let beside = |left: &v1::ShardStatus| {
-        let right = shards.iter().find(|right| left.shard != 0 && right.start == left.end && !left.end.is_empty())?;
+        let right = shards.iter().find(|right| right.shard != 0 && right.start == left.end && !left.end.is_empty())?;
         (places(left) == places(right)).then(|| (left.clone(), right.clone()))
     };
     shards.iter().filter_map(beside).collect()
