@@ -77,7 +77,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_t
         tokio::task::yield_now().await;
         let rest = gap.checked_sub(last_end.elapsed() + TICK);
         let least = (last_round >= LONG_ROUND && last_end.elapsed() < last_round).then_some(UNTIL_NEXT_TICK);
-        // A lone shard may have a single writer, who would wait for nobody.
+        // With one shard waiting there may be only one client, and a delay would add latency without batching.
         if !queue.is_empty()
             && let Some(wait) = rest.max(least)
         {

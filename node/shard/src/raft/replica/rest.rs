@@ -1,4 +1,4 @@
-//! Which signs of life a leader gives: an idle group needs few that are answered, and so does a busy one. Pure.
+//! Which heartbeats need an acknowledgement: few in an idle group, and few while followers acknowledge entries. Pure.
 //!
 //! A heartbeat of openraft wakes the core of each replica, the leader's once for each answer, and that is nearly all that an idle
 //! replica costs. Its answers are what a leader goes by: that a quorum hears it, and who is there. Between two of them it is
