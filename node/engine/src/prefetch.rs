@@ -123,7 +123,8 @@ impl Inner {
         };
         let bytes = found.value.len();
         // Counted only where it can be used.
-        if self.row_cache.insert_unchanged(&self.stripes, before, key, &found.into_record()) {
+        let tier = found.tier;
+        if self.row_cache.insert_unchanged(&self.stripes, before, key, &found.into_record(), tier) {
             let now = self.environment.clock.monotonic();
             self.prefetch.prefetcher.lock().prefetched(key, bytes, now);
         }

@@ -114,7 +114,7 @@ fn a_row_read_before_a_write_is_not_cached_after_it() {
         let before = inner.row_cache.before_read(&inner.stripes, b"k");
         let old = inner.read_tiers(b"k").unwrap().unwrap();
         write(&engine);
-        inner.row_cache.insert(&inner.stripes, before, b"k", &old);
+        inner.row_cache.insert(&inner.stripes, before, b"k", &old, 0);
         assert_eq!(value(&engine, b"k").unwrap(), "new");
     }
 }

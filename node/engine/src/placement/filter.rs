@@ -95,9 +95,12 @@ impl Filter {
         (before + 1).min(MAX_COUNT) >= self.threshold.load(Ordering::Relaxed)
     }
 
-    /// Counts a read that the row cache served. Returns true once, when the count saturates.
-    pub(super) fn cached(&self, hash: u64) -> bool {
-        self.sketch.increment(hash) == MAX_COUNT - 1 && self.promotes_cached.load(Ordering::Relaxed)
+    /// Counts a read that the row cache served. A record that `is_below` is admitted at the threshold. Any record is admitted when
+    /// its count saturates, because it may have been evicted since it was cached.
+    pub(super) fn cached(&self, hash: u64, is_below: bool) -> bool {
+        let count = self.sketch.increment(hash) + 1;
+        let is_due = count == MAX_COUNT || (is_below && count >= self.threshold.load(Ordering::Relaxed));
+        is_due && self.promotes_cached.load(Ordering::Relaxed)
     }
 
     pub(super) fn age_by(&self, bytes: u64) {

@@ -77,11 +77,9 @@ impl Placement {
         }
     }
 
-    /// The row cache served a read.
-    pub(crate) fn read_cached(&self, key: &[u8]) {
-        if self.filters.first().is_some_and(|filter| filter.cached(hash(key))) {
-            self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read: None });
-        }
+    /// The row cache served a read, of a record that `is_below` the fastest tier as far as it knows. Returns whether to promote it.
+    pub(crate) fn read_cached(&self, key: &[u8], is_below: bool) -> bool {
+        self.filters.first().is_some_and(|filter| filter.cached(hash(key), is_below))
     }
 
     /// A tier served a read. The record is queued for the fastest tier that admits it.

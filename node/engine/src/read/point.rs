@@ -14,7 +14,7 @@ use crate::error::{EngineError, Result, printable_key};
 use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
-use crate::placement::TierRead;
+use crate::placement::{Admitted, TierRead};
 use crate::quarantine::QuarantineView;
 use crate::write::batch::check_key;
 
@@ -103,9 +103,26 @@ impl Inner {
         let row = self.row_cache.get(key)?;
         self.row_cache.count_hit();
         self.heat.record_cached_read(key, row.value().len());
-        self.placement.read_cached(key);
+        if self.placement.read_cached(key, row.slower_source().is_some()) {
+            self.offer_cached(key);
+        }
         self.prefetch.read_cached(key, || self.environment.clock.monotonic());
         Some(Record::of_row(row))
+    }
+
+    /// Queues a cached record for promotion, with its value if that spares the promoter a read of a slow device.
+    #[cold]
+    fn offer_cached(&self, key: &[u8]) {
+        // A writer removes the row first, so a row that is found after this point is as current as a read of the tiers.
+        let before = self.row_cache.before_read(&self.stripes, key).sequence();
+        let read = self.row_cache.get(key).and_then(|row| {
+            let (tier, attributes) = (row.slower_source()?, row.attributes());
+            row.set_source(0);
+            // A copy needs the stored version, and a row keeps only the visible one.
+            let version = (attributes.visible_version == 0).then(|| row.version())?;
+            Some(TierRead { tier, version, attributes, value: Bytes::copy_from_slice(row.value()), before })
+        });
+        self.placement.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read });
     }
 
     /// Reports a value that a tier served to heat, placement and the row cache.
@@ -114,7 +131,7 @@ impl Inner {
         self.heat.record_tier_read(key, value.len(), tier);
         self.placement.read(key, TierRead { tier, version, attributes, value: &value, before: before.sequence() });
         let record = Record::of_stored(value, version, attributes);
-        self.row_cache.insert(&self.stripes, before, key, &record);
+        self.row_cache.insert(&self.stripes, before, key, &record, tier);
         record
     }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::mem::size_of;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use triomphe::ThinArc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -23,6 +23,8 @@ struct Header {
     value_start: u16,
     attribute_tag: u8,
     used: AtomicBool,
+    /// The tier that served it; 0 once it was offered for promotion.
+    source: AtomicU8,
 }
 
 /// A cached record; a clone shares it. Its slice is the key, the fields of the attributes, and the value.
@@ -55,6 +57,7 @@ impl Row {
             value_start: slice.len() as u16,
             attribute_tag: attributes.tag(),
             used: AtomicBool::new(false),
+            source: AtomicU8::new(0),
         };
         slice.extend_from_slice(value);
         Self(ThinArc::from_header_and_slice(header, &slice))
@@ -92,6 +95,15 @@ impl Row {
     /// Whether it was asked for since this was last called.
     pub(super) fn take_used(&self) -> bool {
         self.header().used.swap(false, Ordering::Relaxed)
+    }
+
+    /// The slower tier that served it, until it is offered for promotion.
+    pub(super) fn slower_source(&self) -> Option<usize> {
+        Some(usize::from(self.header().source.load(Ordering::Relaxed))).filter(|tier| *tier > 0)
+    }
+
+    pub(super) fn set_source(&self, tier: usize) {
+        self.header().source.store(tier as u8, Ordering::Relaxed);
     }
 
     /// What it costs a cache, in bytes.

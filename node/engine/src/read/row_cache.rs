@@ -141,29 +141,33 @@ impl RowCache {
 
     /// Inserts what a reader read after `before` was noted, if nothing was written since. A full cache takes it at its
     /// second miss.
-    pub(crate) fn insert(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], record: &Record) {
+    pub(crate) fn insert(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], record: &Record, tier: usize) {
         let full = || self.rows.is_full_for(RowKey { generation: before.generation, key }, record.value.len());
         if Guard::CacheInsertCheck.on() && (!before.sequence.quiet() || (full() && !self.doorkeeper.seen(key))) {
             return;
         }
-        self.insert_unchanged(stripes, before, key, record);
+        self.insert_unchanged(stripes, before, key, record, tier);
     }
 
     /// Inserts what was read after `before` was noted, if nothing was written since, whether or not it was missed before:
     /// what is fetched ahead has no miss of its own. Whether it did.
-    pub(crate) fn insert_unchanged(&self, stripes: &Stripes, before: BeforeRead, key: &[u8], record: &Record) -> bool {
+    pub(crate) fn insert_unchanged(
+        &self,
+        stripes: &Stripes,
+        before: BeforeRead,
+        key: &[u8],
+        record: &Record,
+        tier: usize,
+    ) -> bool {
         let BeforeRead { stripe, sequence, generation } = before;
         let insert = || {
             // Looked at first: a store to it by every reader would pass its cache line around.
             if !self.inserted.load(Ordering::Relaxed) {
                 self.inserted.store(true, Ordering::SeqCst);
             }
-            self.rows.insert(Row::new(
-                RowKey { generation, key },
-                record.version,
-                record.value.attributes(),
-                &record.value,
-            ));
+            let row = Row::new(RowKey { generation, key }, record.version, record.value.attributes(), &record.value);
+            row.set_source(tier);
+            self.rows.insert(row);
             true
         };
         if !Guard::CacheInsertCheck.on() {
@@ -234,9 +238,9 @@ mod tests {
         let stripe = Stripes::of(b"k");
         let before = cache.before_read(&stripes, b"k");
         drop(stripes.write_one(stripe));
-        cache.insert(&stripes, before, b"k", &record(1));
+        cache.insert(&stripes, before, b"k", &record(1), 0);
         assert!(cache.get(b"k").is_none());
-        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(2));
+        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(2), 0);
         let row = cache.get(b"k").unwrap();
         assert_eq!((row.version(), row.value()), (2, b"v".as_slice()));
     }
@@ -248,14 +252,14 @@ mod tests {
         let writer = stripes.write_one(stripe);
         let before = cache.before_read(&stripes, b"k");
         drop(writer);
-        cache.insert(&stripes, before, b"k", &record(1));
+        cache.insert(&stripes, before, b"k", &record(1), 0);
         assert!(cache.get(b"k").is_none());
     }
 
     #[test]
     fn a_range_that_came_back_serves_no_old_rows() {
         let (cache, stripes) = (RowCache::new(1 << 20), Stripes::new());
-        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(1));
+        cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(1), 0);
         cache.renew(&KeyRange::prefix(b"k"));
         assert!(cache.get(b"k").is_none());
         cache.renew(&KeyRange::all());
@@ -268,7 +272,7 @@ mod tests {
         let (cache, stripes) = (RowCache::new(1 << 20), Stripes::new());
         let before = cache.before_read(&stripes, b"k");
         cache.renew(&KeyRange::prefix(b"k"));
-        cache.insert(&stripes, before, b"k", &record(1));
+        cache.insert(&stripes, before, b"k", &record(1), 0);
         assert!(cache.get(b"k").is_none());
     }
 }

@@ -163,6 +163,24 @@ fn a_key_that_the_row_cache_serves_is_promoted_without_waiting_for_an_evaluation
 }
 
 #[test]
+fn a_cached_record_is_promoted_at_the_threshold_unless_it_is_overwritten_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &[FAST_MIB, 1024]);
+    fill(&engine, hashed, 0..3);
+    move_all(&engine, "cold");
+    engine.place().unwrap();
+    (0..12).for_each(|read| _ = engine.get(&hashed(read % 2)).unwrap());
+    (0..2).for_each(|_| _ = engine.get(&hashed(2)).unwrap());
+    assert_eq!(engine.stats().tiers[1].reads, 3, "the row cache serves the other reads");
+    engine.put(&hashed(1), b"new", Durability::Wal).unwrap();
+    move_all(&engine, "cold");
+    assert_eq!(engine.place().unwrap().records, 1);
+    assert_eq!(placed(&engine, &hashed(0))[0], ("hot".to_owned(), RecordKind::CleanCopy));
+    assert_eq!(engine.get(&hashed(1)).unwrap().unwrap().value, *b"new");
+    audit(&engine);
+}
+
+#[test]
 fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_or_deleted() {
     for sizes in [&[FAST_MIB, 1024][..], &[FAST_MIB, 64, 1024]] {
         let directory = tempfile::tempdir().unwrap();
