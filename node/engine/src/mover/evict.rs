@@ -47,6 +47,8 @@ pub(crate) struct Evictor {
     hand: Vec<u8>,
     /// From passing the high mark until reaching the low one.
     is_over: bool,
+    /// Whether the tier has been over its high mark, or has slowed writers, since the store opened.
+    has_filled: bool,
     /// Whether the last eviction found few records to move: the writes replace records, and compaction is what frees space.
     found_little: bool,
     /// Whether the last level was within the bytes that the tier keeps, before the last eviction.
@@ -180,12 +182,12 @@ impl Evictor {
         occupancy
     }
 
-    /// Heavy writes into a full tier count as a flood even if no writer waits. Evicting only the gap between the watermarks
-    /// would rewrite both tiers for every few records.
+    /// Once the tier has filled up, heavy writes count as a flood even if no writer waits. Evicting only the gap between the
+    /// watermarks would rewrite both tiers for every few records.
     fn watch_inflow(&mut self, store: &Inner, occupancy: &Occupancy, now: Duration) {
         self.inflow.observe(now, store.backpressure.written.sum());
-        let is_full = self.is_over || store.backpressure.is_flooded(now);
-        if self.tier == 0 && is_full && self.inflow.is_heavy(occupancy.flood_mark()) {
+        self.has_filled |= self.is_over || store.backpressure.is_flooded(now);
+        if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark()) {
             store.backpressure.note_flood(now);
         }
     }

@@ -91,3 +91,18 @@ fn a_compaction_after_a_purge_has_ended_drops_nothing() {
     inner.compact(0, &KeyRange::all()).unwrap();
     assert_eq!(first_tiers(&engine), ["hot"; 4]);
 }
+
+#[test]
+fn a_purge_in_a_flood_does_not_compact_the_records_that_arrived_during_the_copy() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path());
+    let database = &engine.inner().database;
+    database.set_compactions(0, Compactions::Manual).unwrap();
+    let (lease, streamed) = streamed(&engine);
+    database.raw().wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+    engine.put(b"late", b"new", Durability::Wal).unwrap();
+    assert_eq!(purge(&engine, &lease, streamed), 3);
+    let files = database.files(0).unwrap();
+    let compacted: Vec<_> = files.iter().filter(|file| file.level > 0).map(|file| &file.last[..]).collect();
+    assert_eq!(compacted, [b"kept"]);
+}

@@ -121,6 +121,10 @@ impl Inner {
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut iterator = self.passing(from, range);
         streamed.read_at = self.database.raw().latest_sequence_number();
+        if self.database.is_manual(from) {
+            // Later writes must not share a file with these records: the purge would carry them into the files of the hot set.
+            self.database.start_flush(from)?;
+        }
         let (mut pass, mut buffer, mut key_buffer) = (Pass::default(), Vec::new(), Vec::new());
         let (mut kept, mut passed) = (0, 0);
         while let Some((data_key, value)) = iterator.item() {

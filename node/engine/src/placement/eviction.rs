@@ -40,7 +40,9 @@ impl Pressure {
         let cutoff = residents.cutoff(surplus as f64 / sorted_bytes.max(1) as f64);
         let read = sorted_bytes as f64 * (1.0 - residents.share_below(UNREAD_BELOW));
         let unread = occupancy.used.saturating_sub(read as u64);
-        if is_flooded && unread >= occupancy.flood_mark().max(excess) {
+        // Beside a large hot set the tier is full before the flood mark. Taking only the excess would rewrite that set each time.
+        let batch = if is_over { occupancy.capacity / LEAST_SHARE } else { occupancy.flood_mark() };
+        if is_flooded && unread >= batch.max(excess) {
             return Some(Eviction { cutoff: cutoff.max(UNREAD_BELOW), bytes: unread, takes_all: true });
         }
         (excess > 0).then(|| Eviction { cutoff, bytes: excess.max(occupancy.capacity / LEAST_SHARE), takes_all: false })
@@ -81,5 +83,12 @@ mod tests {
         let flooded = |new| Pressure { is_flooded: true, ..pressure(&[(1, 100), (9, 300)], new) }.eviction();
         assert_eq!(flooded(100), None);
         assert_eq!(flooded(250), Some(Eviction { cutoff: 2, bytes: 350, takes_all: true }));
+    }
+
+    #[test]
+    fn a_flood_beside_a_large_hot_set_evicts_all_unread_records_at_the_high_mark() {
+        let flooded = |new| Pressure { is_flooded: true, ..pressure(&[(9, 650)], new) }.eviction();
+        assert_eq!(flooded(190), None);
+        assert_eq!(flooded(210), Some(Eviction { cutoff: 2, bytes: 210, takes_all: true }));
     }
 }

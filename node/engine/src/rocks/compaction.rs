@@ -12,7 +12,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, Options};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, FlushOptions, Options};
 
 use super::database::Database;
 use super::file_compaction::FileCompactions;
@@ -118,6 +118,13 @@ impl Database {
 
     pub(crate) fn flush(&self, tier: usize) -> Result<()> {
         self.judge(self.raw().flush_cf(self.tier(tier)), "flush a tier before compacting it")
+    }
+
+    /// Switches to a new memtable, and does not wait for the flush of the old one.
+    pub(crate) fn start_flush(&self, tier: usize) -> Result<()> {
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        self.judge(self.raw().flush_cf_opt(self.tier(tier), &options), "start a flush before an eviction")
     }
 
     fn flush_and_compact(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
