@@ -9,6 +9,10 @@ use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
 
+/// An iterator has one buffer of this size for each sorted run, and the fastest tier has a dozen runs under heavy writes.
+const FASTEST_READAHEAD_BYTES: usize = 128 << 10;
+const SLOWER_READAHEAD_BYTES: usize = 1 << 20;
+
 /// The records that a chunk passes at most.
 const MAX_RECORDS: usize = 32 << 10;
 /// The records that are looked up in one call. Their blocks are in memory together.
@@ -74,7 +78,7 @@ impl Inner {
         read.set_iterate_lower_bound(start);
         read.set_iterate_upper_bound(end);
         read.fill_cache(false);
-        read.set_readahead_size(1 << 20);
+        read.set_readahead_size(if tier == 0 { FASTEST_READAHEAD_BYTES } else { SLOWER_READAHEAD_BYTES });
         let mut iterator = self.database.raw().raw_iterator_cf_opt(self.database.tier(tier), read);
         iterator.seek_to_first();
         iterator
