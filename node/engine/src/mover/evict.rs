@@ -139,7 +139,7 @@ impl Evictor {
         let occupancy = self.observe(store);
         self.watch_inflow(store, &occupancy, started);
         let in_flood = store.backpressure.is_flooded(started);
-        self.pace_compactions(store, &occupancy, in_flood)?;
+        self.pace_compactions(store, &occupancy, in_flood, started)?;
         let is_flooded = in_flood && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
         // Promotions into a tier without room compete with the sampled records too.
         if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
@@ -206,13 +206,14 @@ impl Evictor {
 
     /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
     /// collects several evictions for one compaction, as far as it has the room.
-    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
+    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool, now: Duration) -> Result<()> {
         let last = store.tiers.len() - 1;
         let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
         if self.tier == 0 {
-            let compactions = match in_flood && self.stuck.is_none() {
+            let level0_files = store.database.property(0, "rocksdb.num-files-at-level0");
+            let compactions = match self.inflow.defers_compaction(now, in_flood, level0_files) && self.stuck.is_none() {
                 true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual,
-                true if !self.found_little => Compactions::Batched(eviction * 2),
+                true if in_flood && !self.found_little => Compactions::Batched(eviction * 2),
                 _ => Compactions::Usual,
             };
             self.was_manual &= compactions == Compactions::Manual;
