@@ -1,15 +1,26 @@
 //! The storage node's process: command line in, exit code out. See [`thermocline_node`] for what is in between.
 
-mod mapped_arrays;
-
+use std::ffi::CStr;
 use std::process::ExitCode;
 
 use clap::Parser;
 use thermocline_node::args::Args;
 use thermocline_node::process;
+use tikv_jemallocator::Jemalloc;
 
+/// Serves Rust code only. RocksDB keeps the C library's `malloc`, because replacing that deadlocks preloaded libraries such as libfaketime.
 #[global_allocator]
-static ALLOCATOR: mapped_arrays::MappedArrays = mapped_arrays::MappedArrays;
+static ALLOCATOR: Jemalloc = Jemalloc;
+
+/// By default jemalloc has four arenas for each CPU of the host, whatever the container's limits are, and keeps free pages for 10 s.
+/// The thread caches are small because every blocking thread has one.
+const ALLOCATOR_OPTIONS: &CStr =
+    c"narenas:2,dirty_decay_ms:300,cache_oblivious:false,tcache_max:4096,tcache_ncached_max:1-256:64|257-4096:16";
+
+// SAFETY: jemalloc declares this symbol weak, and reads it as a pointer to a C string.
+#[allow(unsafe_code)]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static MALLOC_CONF: &u8 = &ALLOCATOR_OPTIONS.to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
     process::main(&Args::parse())

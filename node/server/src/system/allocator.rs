@@ -1,4 +1,4 @@
-//! Keeps glibc's allocator from holding much more memory than the node uses. With another C library this does nothing.
+//! Keeps glibc's allocator from holding much more memory than RocksDB uses. With another C library this does nothing.
 //!
 //! By default glibc gives threads up to eight arenas per CPU of the host, whatever the container's limits are, and memory freed
 //! in one arena serves no other. It also returns only the top of an arena to the system.
@@ -8,7 +8,7 @@ const BYTES_PER_ARENA: u64 = 256 << 20;
 
 /// Fits the allocator to a memory limit. To be called before the process starts threads.
 pub fn configure(limit: u64) {
-    let arenas = (limit / BYTES_PER_ARENA).clamp(2, 64);
+    let arenas = (limit / BYTES_PER_ARENA).clamp(1, 64);
     // Larger blocks are mapped one by one and so go back to the system when freed. 32 MiB is the most that glibc accepts.
     let mapped_from = (limit / 256).clamp(256 << 10, 32 << 20);
     glibc::configure(arenas, mapped_from);

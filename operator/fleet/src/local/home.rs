@@ -33,9 +33,6 @@ use crate::revision::Memory;
 
 /// A node that has not drained by then is ended; more than the node's own grace period.
 const DRAIN: Duration = Duration::from_secs(25);
-/// Nodes take their memory in huge pages where the system lets them ask (docs/profiles.md), unless the person says how.
-const MALLOC: &str = "GLIBC_TUNABLES";
-const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
 /// Nodes get a worker thread for every second CPU, unless the user sets this variable. Each request keeps at least two of them
 /// busy, and workers without a CPU of their own only add context switches.
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
@@ -265,9 +262,6 @@ impl LocalHome {
             command.env_remove(name);
         }
         command.envs(run.variables());
-        if std::env::var_os(MALLOC).is_none() {
-            command.env(MALLOC, HUGE_PAGES);
-        }
         if let (None, Ok(cpus)) = (std::env::var_os(WORKERS), std::thread::available_parallelism()) {
             command.env(WORKERS, cpus.get().div_ceil(2).to_string());
         }
