@@ -222,6 +222,18 @@ mod tests {
         assert_eq!(commits, [0, 32, 64]);
     }
 
+    #[test]
+    fn large_entries_fill_a_batch_by_their_bytes() {
+        let (mut announced, now) = (Announced::default(), Instant::now());
+        let commits = [0, 1, 2, 3, 4].map(|index| {
+            let mut request = request(index, Some((index + 1, WRITES)));
+            request.entries[0].payload = Payload::Normal(EncodedCommand(vec![0_u8; BATCH_BYTES / 2].into()));
+            announced.limit(&mut request, false, now);
+            request.leader_commit
+        });
+        assert_eq!(commits, [0, 0, 2, 2, 4].map(|index| Some(id(index))));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_follower_read_releases_a_waiting_notice() {
         let awaited = Awaited::default();
