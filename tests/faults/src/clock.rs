@@ -54,6 +54,8 @@ impl FakeClock {
             .env("LD_PRELOAD", &self.library)
             .env("FAKETIME_TIMESTAMP_FILE", &self.file)
             .env("FAKETIME_NO_CACHE", "1")
+            // With this workaround on, timed waits on the monotonic clock return at once, and jemalloc's threads spin.
+            .env("FAKETIME_FORCE_MONOTONIC_FIX", "0")
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
 
