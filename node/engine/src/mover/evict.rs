@@ -211,7 +211,8 @@ impl Evictor {
         let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
         if self.tier == 0 {
             let level0_files = store.database.property(0, "rocksdb.num-files-at-level0");
-            let compactions = match self.inflow.defers_compaction(now, in_flood, level0_files) && self.stuck.is_none() {
+            let can_evict = self.stuck.is_none() && !store.policy.load().paused;
+            let compactions = match self.inflow.defers_compaction(now, in_flood, level0_files) && can_evict {
                 true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual,
                 true if in_flood && !self.found_little => Compactions::Batched(eviction * 2),
                 _ => Compactions::Usual,
@@ -422,5 +423,18 @@ mod tests {
         assert_eq!(segment(&files, b"c", 0), range("c", "e"));
         assert_eq!(segment(&files, b"d", 30), range("d", ""));
         assert_eq!(segment(&[], b"", 5), KeyRange::all());
+    }
+
+    #[test]
+    fn automatic_compactions_stay_on_in_a_flood_while_tiering_is_paused() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = crate::mover::race_test::open(folder.path(), 2);
+        let store = engine.inner();
+        let small = Occupancy { capacity: LARGEST_SEGMENT, ..store.occupancy(0) };
+        for paused in [false, true] {
+            engine.set_policy(&crate::classify::Policy { paused, ..Default::default() }).unwrap();
+            Evictor::new(0).pace_compactions(store, &small, true, Duration::ZERO).unwrap();
+            assert_eq!(store.database.is_manual(0), !paused);
+        }
     }
 }
