@@ -52,6 +52,8 @@ impl Inner {
 
     /// Copies records to their tiers. A record for a tier without room is dropped: its next read offers it again.
     pub(super) fn promote_admitted(&self, mut records: Vec<Admitted>) -> Result<Moved> {
+        // The latest offer of a key wins: a write may have invalidated an earlier one.
+        records.reverse();
         records.sort_by(|one, other| (one.to, &one.key).cmp(&(other.to, &other.key)));
         records.dedup_by(|one, other| (one.to, &one.key) == (other.to, &other.key));
         let mut moved = Moved::default();

@@ -181,6 +181,20 @@ fn a_cached_record_is_promoted_at_the_threshold_unless_it_is_overwritten_first()
 }
 
 #[test]
+fn an_outdated_value_in_the_queue_does_not_displace_the_current_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &[FAST_MIB, 1024]);
+    engine.place().unwrap();
+    for value in [b"old", b"new"] {
+        engine.put(b"key", value, Durability::Wal).unwrap();
+        move_all(&engine, "cold");
+        (0..6).for_each(|_| _ = engine.get(b"key").unwrap());
+    }
+    assert_eq!(engine.place().unwrap().records, 1);
+    audit(&engine);
+}
+
+#[test]
 fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_or_deleted() {
     for sizes in [&[FAST_MIB, 1024][..], &[FAST_MIB, 64, 1024]] {
         let directory = tempfile::tempdir().unwrap();
