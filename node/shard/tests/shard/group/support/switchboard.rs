@@ -30,8 +30,9 @@ pub(super) struct Switchboard {
     pub(super) delay_of_entries: Arc<Mutex<Duration>>,
     /// How often a leader was asked up to which entry a read has to see.
     pub(super) asked: Arc<AtomicU64>,
-    /// How often a leader gave a sign of life that is answered, and one that is not.
+    /// Heartbeats that are acknowledged.
     pub(super) heartbeats: Arc<AtomicU64>,
+    /// One-way heartbeats.
     pub(super) signs: Arc<AtomicU64>,
     /// Messages with entries.
     pub(super) appends: Arc<AtomicU64>,
