@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use thermocline_engine::log::StateKey;
@@ -18,6 +19,7 @@ use super::log_size::LogSizes;
 use super::logs::{Durable, Logs};
 use super::pace::Pace;
 use super::standby::CommitIndex;
+use super::tail::Tail;
 use super::types::{Entry, LogId, TypeConfig, Vote, payload_bytes};
 use crate::{ReplicaId, offload};
 
@@ -38,6 +40,9 @@ pub struct ReplicaLog {
     /// Why an append was refused or has failed. The log lacks its entries, so no later append may succeed.
     append_failure: Arc<OnceLock<String>>,
     pub(super) committed: CommitIndex,
+    pub(super) tail: Arc<Mutex<Tail>>,
+    /// Set while an append of the fast path is not durable. It then holds openraft's callback, if openraft has the entries.
+    unsynced: Arc<Mutex<Option<IOFlushed<TypeConfig>>>>,
 }
 
 impl ReplicaLog {
@@ -51,6 +56,8 @@ impl ReplicaLog {
             large_append: Arc::default(),
             append_failure: Arc::default(),
             committed: CommitIndex::default(),
+            tail: Arc::default(),
+            unsynced: Arc::default(),
         }
     }
 
@@ -69,12 +76,53 @@ impl ReplicaLog {
         self.large_append.lock().is_some_and(|(since, bytes)| since.elapsed() < pace.longest_append(bytes))
     }
 
-    /// Encodes entries and queues them for the log writer. Blocks while the writer's queue is full.
+    pub(super) fn last_index(&self) -> Option<u64> {
+        self.logs.last_index(self.replica)
+    }
+
+    /// Stores a request's entries without openraft, if they can take the fast path. The receiver tells whether they became durable.
+    pub(super) fn append_unseen(&self, request: &AppendEntriesRequest<TypeConfig>) -> Option<oneshot::Receiver<bool>> {
+        // Held until the entries are in the store, so that no vote is saved before them.
+        let mut tail = self.tail.lock();
+        let is_synced = self.unsynced.lock().is_none();
+        if !is_synced || self.append_failure.get().is_some() || !tail.extend(request, self.committed.get()) {
+            return None;
+        }
+        *self.unsynced.lock() = Some(IOFlushed::noop());
+        let ((sender, receiver), unsynced) = (oneshot::channel(), Arc::clone(&self.unsynced));
+        self.enqueue(request.entries.iter().cloned(), move |outcome| {
+            let (is_durable, callback) = (outcome.is_ok(), unsynced.lock().take());
+            if let Some(callback) = callback {
+                callback.io_completed(outcome);
+            }
+            let _ = sender.send(is_durable);
+        });
+        Some(receiver)
+    }
+
+    /// Stores those of openraft's entries that the fast path has not.
     ///
     /// A refusal must be returned, and not only passed to the callback: after `Ok`, openraft commits and reads the entries.
-    fn submit(&self, entries: Vec<Entry>, callback: IOFlushed<TypeConfig>) -> io::Result<()> {
-        let entries: Vec<(u64, Bytes)> =
-            entries.into_iter().map(|entry| (entry.log_id.index, encode_entry(&entry))).collect();
+    fn submit(&self, mut entries: Vec<Entry>, callback: IOFlushed<TypeConfig>) -> io::Result<()> {
+        let stored = self.tail.lock().on_append(&entries).map_err(io::Error::other)?;
+        self.check_appends()?;
+        if stored == 0 || stored < entries.len() {
+            self.enqueue(entries.drain(stored..), |outcome| callback.io_completed(outcome));
+        } else if let Some(waiting) = &mut *self.unsynced.lock() {
+            *waiting = callback;
+        } else {
+            callback.io_completed(self.check_appends());
+        }
+        self.check_appends()
+    }
+
+    fn check_appends(&self) -> io::Result<()> {
+        self.append_failure.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
+    }
+
+    /// Encodes entries and queues them for the log writer. Blocks while the writer's queue is full.
+    fn enqueue(&self, entries: impl Iterator<Item = Entry>, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+        let entries: Vec<(u64, Bytes)> = entries.map(|entry| (entry.log_id.index, encode_entry(&entry))).collect();
         {
             let mut sizes = self.sizes.lock();
             entries.iter().for_each(|(index, bytes)| sizes.append(*index, bytes.len()));
@@ -88,10 +136,9 @@ impl ReplicaLog {
             if let Err(error) = &outcome {
                 failure.get_or_init(|| thermocline_engine::chain(error));
             }
-            callback.io_completed(outcome);
+            done(outcome);
         });
         Arc::clone(&self.logs).append_with_others(self.replica, entries, done);
-        self.append_failure.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
     }
 
     /// The bytes of the log, kept up to date. Those of a log that was there before are estimated from some of its entries.
@@ -241,6 +288,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.tail.lock().on_change().map_err(io::Error::other)?;
         let vote = encode_vote(vote);
         self.durable(|done| self.logs.save_state(self.replica, StateKey::Vote, vote, done)).await
     }
@@ -279,12 +327,14 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.tail.lock().on_change().map_err(io::Error::other)?;
         let from = last.map_or(0, |last| last.index + 1);
         self.sizes.lock().truncate(from);
         self.durable(|done| self.logs.truncate_from(self.replica, from, done)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.tail.lock().on_purge(upto.index).map_err(io::Error::other)?;
         let mark = encode_log_id(&upto);
         self.sizes.lock().purge(upto.index);
         let replica = self.replica;

@@ -3,7 +3,8 @@
 //! `types` and `pace` (what openraft is told), `encoding` (bytes on disk and wire), `log` (its log and vote), `logs` (where they
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
 //! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network`,
-//! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back), `lease` (leader leases).
+//! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back), `lease` (leader leases),
+//! `tail` (a follower's fast path).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
@@ -30,6 +31,7 @@ mod replica;
 mod reversion;
 mod standby;
 mod state_machine;
+mod tail;
 mod types;
 
 pub use freshness::SteadyClock;

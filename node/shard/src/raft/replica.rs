@@ -6,6 +6,7 @@ mod confirmation;
 mod contract;
 mod errors;
 mod following;
+mod handover;
 mod letting_go;
 mod pulse;
 mod quorum_loss;
@@ -345,7 +346,7 @@ impl<S: ShardStore> RaftReplica<S> {
         self.lease.grant(&request.vote);
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || self.has_full_frozen_log()) {
-            return self.without_entries(request).await;
+            return Box::pin(self.without_entries(request)).await;
         }
         if !request.entries.is_empty() {
             self.wait_for_apply(payload_bytes(&request.entries)).await;
@@ -378,7 +379,7 @@ impl<S: ShardStore> RaftReplica<S> {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RefusalError> {
-        match self.raft.append_entries(AppendEntriesRequest { entries: Vec::new(), ..request }).await? {
+        match handover::append(&self.raft, &self.log, AppendEntriesRequest { entries: Vec::new(), ..request }).await? {
             AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {
                 Err(RefusalError::AwaitsSnapshot { replica: self.replica })
             }
@@ -403,6 +404,8 @@ impl<S: ShardStore> RaftReplica<S> {
         }
         self.lease.grant(&vote);
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
+        let call = handover::catch_up(&self.raft, &self.log).await;
+        let _call = call.map_err(|source| ProposeError::stopped(self.replica, source))?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = installed.map_err(|source| ProposeError::stopped(self.replica, source))?;
         if self.role == Role::Data && !self.awaits_snapshot() {
@@ -414,6 +417,8 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Ends the replica's part; its log and state stay. Nothing more is applied or installed once this returns.
     pub async fn stop(&self) {
         self.revoke_lease();
+        // A call that never ends closes the fast path for good.
+        self.log.tail.lock().begin_call();
         self.tasks.lock().abort_all();
         if let Some(reader) = &self.reader {
             reader.stop();

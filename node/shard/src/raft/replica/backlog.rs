@@ -35,8 +35,7 @@ impl<S: ShardStore> RaftReplica<S> {
 
     fn has_apply_backlog(&self) -> bool {
         let (applied, committed) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
+            let metrics = self.metrics.borrow_watched();
             (metrics.last_applied.map_or(0, |id| id.index), metrics.local_committed.map_or(0, |id| id.index))
         };
         let bytes = || self.log_bytes_behind(applied).saturating_sub(self.log_bytes_behind(committed));

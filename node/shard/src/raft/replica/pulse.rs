@@ -9,11 +9,11 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::Handle;
 use super::confirmation::Confirmations;
 use super::quorum_loss::QuorumLoss;
 use super::rest::{Rest, Sign};
 use super::succession::{Retreating, Succession};
+use super::{Handle, handover};
 use crate::ReplicaId;
 use crate::machine::ShardStore;
 use crate::raft::freshness::SteadyClock;
@@ -82,7 +82,8 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
                 self.silent.store(is_silent, Ordering::Relaxed);
                 // One that was started anew still names itself where it led last, and leads nobody.
                 let campaigns = may_stand(metrics.state.is_leader(), followed_ago, pace) && !retreat.defers;
-                self.raft.runtime_config().tick(campaigns);
+                self.catch_up(followed_ago);
+                self.raft.runtime_config().tick(campaigns && self.log.tail.lock().on_change().is_ok());
                 let asks = group.filter(|_| !is_silent).is_some_and(|group| {
                     let is_due = rest.next(&group, pace) == Sign::Heartbeat;
                     let is_sent = (is_appending || !is_due) && self.say(&metrics, &group);
@@ -101,6 +102,14 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
             if asks && self.raft.trigger().heartbeat().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Hands over the entries of the fast path once the leader pauses.
+    fn catch_up(&self, followed_ago: Option<Duration>) {
+        if self.log.tail.lock().needs_call() && followed_ago.is_none_or(|ago| ago >= self.pace.sync_wait()) {
+            let (raft, log) = (self.raft.clone(), self.log.clone());
+            tokio::spawn(async move { drop(handover::catch_up(&raft, &log).await) });
         }
     }
 

@@ -4,7 +4,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 
-use super::{RaftReplica, RefusalError};
+use super::{RaftReplica, RefusalError, handover};
 use crate::machine::ShardStore;
 use crate::raft::types::TypeConfig;
 
@@ -22,6 +22,7 @@ impl<S: ShardStore> RaftReplica<S> {
         if !pre && self.lease.forbids_vote(is_transfer) {
             return Ok(VoteResponse::new(self.metrics.borrow_watched().vote, None, false));
         }
+        let _call = handover::catch_up(&self.raft, &self.log).await?;
         let answer = if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await }?;
         if !pre && answer.vote_granted {
             self.lease.revoke(answer.vote.leader_id);
@@ -47,6 +48,7 @@ impl<S: ShardStore> RaftReplica<S> {
         if self.awaits_snapshot() || self.damage.is_halted() {
             return Err(RefusalError::AwaitsSnapshot { replica: self.replica });
         }
+        let _call = handover::catch_up(&self.raft, &self.log).await?;
         let answer = self.raft.handle_transfer_leader(request).await;
         answer.map_err(|fatal| RefusalError::Stopped(RaftError::Fatal(fatal)))
     }

@@ -1,5 +1,6 @@
 //! A group of replicas in one process: real engines, logs and consensus; messages go through a switchboard that can cut them.
 
+mod fast_path;
 mod lease;
 mod leisure;
 mod reading;
