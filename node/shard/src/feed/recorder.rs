@@ -98,7 +98,11 @@ impl Recorder {
         let Some((run, head)) = self.run.as_mut().filter(|(_, head)| head.position < through) else { return };
         self.journal.buffer.lock().append(*run, through, frame);
         head.position = through;
-        self.tail.recorded.send_replace(Some(head.clone()));
+        // A notification takes eight locks, even without a receiver. One that subscribes meanwhile reads the new head.
+        self.tail.recorded.send_if_modified(|recorded| {
+            recorded.iter_mut().for_each(|recorded| recorded.position = through);
+            self.tail.recorded.receiver_count() > 0
+        });
     }
 
     /// Records that an absorbed shard's keys have no changes between its last head and a position of the merged shard.

@@ -36,7 +36,7 @@ type OpenraftSnapshot<S> = openraft::type_config::alias::SnapshotOf<TypeConfig, 
 /// The state machine of one replica, for openraft.
 pub struct ReplicaStateMachine<S: ShardStore> {
     /// `None` after a failure: what is in memory may be ahead of the store.
-    machine: Option<Machine<S>>,
+    machine: Option<Box<Machine<S>>>,
     source: Source<S>,
     view: watch::Sender<Arc<ShardView>>,
     news: NewsSender,
@@ -123,7 +123,7 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
         let source = Source { store, replica, role, staging, synced: Arc::default() };
         machine.set_only_copy(has_one_copy(source.position()?.1.membership()));
         let damage = Arc::clone(machine.damage());
-        Ok(Self { machine: Some(machine), source, view, news, replaced: Arc::default(), damage })
+        Ok(Self { machine: Some(Box::new(machine)), source, view, news, replaced: Arc::default(), damage })
     }
 
     pub(super) fn damage(&self) -> Arc<Damage> {
@@ -164,7 +164,7 @@ impl<S: ShardStore> ReplicaStateMachine<S> {
 
     /// Tells what has changed, before anybody is answered who may ask for it.
     fn publish(&self, split: bool, absorbed: bool) {
-        let Some(now) = self.machine.as_ref().map(ShardView::of) else { return };
+        let Some(now) = self.machine.as_deref().map(ShardView::of) else { return };
         let changed = self.view.send_if_modified(|view| {
             let changed = **view != now;
             if changed {
