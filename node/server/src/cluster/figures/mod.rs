@@ -31,8 +31,10 @@ const COUNTED_EVERY: Duration = Duration::from_secs(1);
 const SIZED_EVERY: u64 = 4;
 /// Between two counts of hot and cold keys, in looks at the counters.
 const KEYS_EVERY: u64 = 12;
-/// The middle is looked for again once the size has changed by one part in so many.
+/// The middle is looked for again once the size has changed by one part in so many ...
 const MIDDLE_AGAIN: u64 = 8;
+/// ... unless this share of the bytes is still before it. The search reads records, and overwrites change the size all the time.
+const BALANCED: std::ops::RangeInclusive<f64> = 0.45..=0.55;
 /// The middle of what is smaller is not looked for: no rule splits it for its size.
 const LEAST_PARTED_BYTES: u64 = 512 << 10;
 
@@ -165,7 +167,16 @@ impl Figures {
         let mut middle = before.and_then(|sized| sized.middle);
         let mut split_keys = Vec::new();
         if resident.replica().group().leads() {
-            let stale = middle.as_ref().is_none_or(|(_, then)| then.abs_diff(bytes) > then / MIDDLE_AGAIN);
+            let share_before = |key: &[u8]| {
+                let left = engine.range_size(&range.until_key(key))?.bytes();
+                Ok::<_, EngineError>(left as f64 / bytes.max(left).max(1) as f64)
+            };
+            let stale = match &middle {
+                Some((key, then)) => {
+                    then.abs_diff(bytes) > then / MIDDLE_AGAIN && !BALANCED.contains(&share_before(key)?)
+                }
+                None => true,
+            };
             if bytes >= LEAST_PARTED_BYTES && stale {
                 middle = match engine.middle_key(&range) {
                     // A shard with a lost range still has a size.
@@ -180,8 +191,7 @@ impl Figures {
                 if key <= range.start() {
                     continue;
                 }
-                let left = engine.range_size(&range.until_key(&key))?.bytes();
-                let bytes_left = left as f64 / bytes.max(left).max(1) as f64;
+                let bytes_left = share_before(&key)?;
                 split_keys.push(SplitKey { load_left: usage.share_before(&key, &range), bytes_left, key });
             }
         }
