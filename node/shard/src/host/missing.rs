@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use super::sweeping::NEVER_FILLED;
 use super::{AskError, Asks, Host};
 use crate::machine::ShardStore;
 use crate::raft::{GroupView, Member};
@@ -50,10 +51,13 @@ pub(super) async fn make<S: ShardStore, C: Consensus<S>, A: Asks>(host: Weak<Hos
     }
 }
 
-/// The members that have not answered this leader yet.
+/// The members that have not answered this leader yet, and the empty ones that their node may have swept since.
 fn unheard(group: &GroupView) -> Vec<(ReplicaId, Member)> {
     let others = group.members.iter().filter(|(replica, _)| **replica != group.replica);
-    let unheard = others.filter(|(replica, _)| !group.answered_ago.contains_key(replica));
+    let unheard = others.filter(|(replica, _)| {
+        let is_empty = group.matched.get(replica) == Some(&None);
+        group.answered_ago.get(replica).is_none_or(|ago| is_empty && *ago >= NEVER_FILLED)
+    });
     unheard.map(|(replica, member)| (*replica, *member)).collect()
 }
 
@@ -68,6 +72,20 @@ mod tests {
         let members = (1..4).map(|id| (ReplicaId(id), member(id))).collect();
         let answered_ago = [(ReplicaId(3), Duration::from_secs(90))].into();
         let group = GroupView { replica: ReplicaId(1), members, answered_ago, ..GroupView::default() };
+        assert_eq!(unheard(&group), [(ReplicaId(2), member(2))]);
+    }
+
+    #[test]
+    fn an_empty_member_is_asked_for_once_it_may_have_been_swept() {
+        let member = |node| Member { node: NodeId(node), role: Role::Data };
+        let followers = [(2, None, 90), (3, None, 5), (4, Some(7), 90)];
+        let group = GroupView {
+            replica: ReplicaId(1),
+            members: (1..5).map(|id| (ReplicaId(id), member(id))).collect(),
+            matched: followers.map(|(id, matched, _)| (ReplicaId(id), matched)).into(),
+            answered_ago: followers.map(|(id, _, seconds)| (ReplicaId(id), Duration::from_secs(seconds))).into(),
+            ..GroupView::default()
+        };
         assert_eq!(unheard(&group), [(ReplicaId(2), member(2))]);
     }
 }

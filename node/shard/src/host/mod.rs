@@ -50,7 +50,7 @@ pub use sweeping::{Index, Indexed};
 use crate::command::Command;
 use crate::evaluation::{Evaluator, RecordReader};
 use crate::fitness::Fitness;
-use crate::machine::{RESIDENT, Residence, ShardStore, encode_residence, key};
+use crate::machine::{FIRST_KEY, RESIDENT, Residence, ShardStore, encode_residence, key};
 use crate::raft::{GroupView, Logs, Member, NewsSender, Pace, ProposeError, ReplicaPlace, StartError, SteadyClock};
 use crate::{Consensus, NodeId, Replica, ReplicaId, Role, ShardDescriptor, ShardId, Upkeep};
 
@@ -325,7 +325,11 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         if let Some(replica) = range.map(|range| self.overlapping(range, residence)).transpose()?.flatten() {
             return Err(HostError::Overlap { replica });
         }
-        self.record(vec![(key(RESIDENT, replica), Some(encode_residence(residence)))])?;
+        let first_key = range.map(|range| Bytes::copy_from_slice(range.start()));
+        self.record(vec![
+            (key(RESIDENT, replica), Some(encode_residence(residence))),
+            (key(FIRST_KEY, replica), first_key),
+        ])?;
         self.start(replica, residence).await;
         match self.residents.read().failed.get(&replica) {
             Some((_, reason)) => Err(HostError::Failed { replica, reason: reason.clone() }),

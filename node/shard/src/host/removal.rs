@@ -1,5 +1,5 @@
 //! Removing a replica from a node: it stops, its data goes where no other replica here has the keys, and its number is never
-//! used again, unless it never promised anything. Restartable: a mark is set first, and whoever opens the node goes on.
+//! used again, unless it never stored anything. Restartable: a mark is set first, and whoever opens the node goes on.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 
 use super::{Host, HostError, chain};
 use crate::machine::{
-    APPLIED, DESCRIPTOR, ExportedData, INSTALLING, JOBS, MEMBERSHIP, REMOVED, RESIDENT, Residence, SESSION, ShardStore,
-    decode_descriptor, decode_residence, encode_residence, key, replica_of,
+    APPLIED, DESCRIPTOR, ExportedData, FIRST_KEY, INSTALLING, JOBS, MEMBERSHIP, REMOVED, RESIDENT, Residence, SESSION,
+    ShardStore, decode_descriptor, decode_residence, encode_residence, key, replica_of,
 };
 use crate::{Consensus, Replica, ReplicaId, Role};
 
@@ -50,10 +50,35 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         Ok(())
     }
 
-    async fn take_away(&self, replica: ReplicaId, residence: Residence) -> Result<(), HostError> {
-        if !residence.absorbed {
-            self.wipe(replica, residence.role).await?;
+    /// Drops a replica that has neither entries nor state. Its vote stays in the log store, so creating it again is like a restart.
+    pub(super) async fn discard_if_empty(&self, replica: ReplicaId) -> Result<(), HostError> {
+        let _alone = self.changing.lock().await;
+        let (true, Some(resident)) = (self.is_empty(replica)?, self.resident(replica)) else { return Ok(()) };
+        // From here on it counts as failed, so it is reopened if something arrived meanwhile.
+        resident.replica().stop().await;
+        if self.is_empty(replica)? {
+            self.delete_files(replica);
+            self.forget_records(replica)?;
+            self.residents.write().by_id.remove(&replica);
+            tracing::info!(
+                replica = replica.0,
+                shard = resident.shard().0,
+                "removed an empty replica without a leader"
+            );
         }
+        Ok(())
+    }
+
+    fn is_empty(&self, replica: ReplicaId) -> Result<bool, HostError> {
+        let (logs, lacks) =
+            (&self.place.logs, |kind| self.place.store.records(&key(kind, replica)).map(|found| found.is_empty()));
+        Ok(logs.last_index(replica).is_none()
+            && logs.purged(replica).is_none()
+            && lacks(APPLIED)?
+            && lacks(INSTALLING)?)
+    }
+
+    fn delete_files(&self, replica: ReplicaId) {
         for folder in [self.place.staging.clone(), self.arriving()] {
             let folder = folder.join(replica.0.to_string());
             if let Err(error) = std::fs::remove_dir_all(&folder)
@@ -62,6 +87,13 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
                 tracing::warn!(folder = %folder.display(), %error, "cannot delete the files of a removed replica");
             }
         }
+    }
+
+    async fn take_away(&self, replica: ReplicaId, residence: Residence) -> Result<(), HostError> {
+        if !residence.absorbed {
+            self.wipe(replica, residence.role).await?;
+        }
+        self.delete_files(replica);
         // One that nobody ever spoke to has no vote or entry that the same number could go back on.
         let is_blank = self.place.logs.read_state(replica, StateKey::Vote).is_none()
             && self.place.store.records(&key(APPLIED, replica))?.is_empty();
@@ -121,7 +153,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     }
 
     fn forget_records(&self, replica: ReplicaId) -> Result<(), HostError> {
-        let kinds = [APPLIED, MEMBERSHIP, DESCRIPTOR, SESSION, INSTALLING, JOBS, RESIDENT];
+        let kinds = [APPLIED, MEMBERSHIP, DESCRIPTOR, SESSION, INSTALLING, JOBS, RESIDENT, FIRST_KEY];
         let mut changes = Vec::new();
         for kind in kinds {
             let found = self.place.store.records(&key(kind, replica))?;

@@ -126,6 +126,39 @@ async fn a_replica_that_nobody_ever_spoke_to_goes_in_time_and_can_be_made_again(
     host.stop().await;
 }
 
+/// An index whose only shard has one member.
+struct Lists(ReplicaId);
+
+impl Index for Lists {
+    async fn indexed(&self, _: &[u8]) -> Option<Indexed> {
+        Some(Indexed { shard: ShardId(1), epoch: Epoch(1), members: [self.0].into(), members_changed_at: 3 })
+    }
+}
+
+#[tokio::test]
+async fn an_empty_replica_that_the_index_omits_goes_and_keeps_its_vote() {
+    let folder = tempfile::tempdir().unwrap();
+    let host = Host::open(place(folder.path(), &Arc::default()), Nowhere).await.unwrap();
+    let (replica, shard) = (ReplicaId(7), ShardId(1));
+    let accepts = async |term| {
+        host.create(replica, shard, Role::Data, Some(&KeyRange::all())).await.unwrap();
+        let vote = Vote::new_committed(term, ReplicaId(1));
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        host.resident(replica).unwrap().replica().on_append_entries(heartbeat).await.unwrap().is_success()
+    };
+    assert!(accepts(5).await);
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(90)).await;
+    tokio::time::resume();
+    host.sweep(&Nobody).await.unwrap();
+    host.sweep(&Lists(replica)).await.unwrap();
+    assert!(host.resident(replica).is_some(), "it may be a voter");
+    host.sweep(&Lists(ReplicaId(1))).await.unwrap();
+    assert!(host.resident(replica).is_none() && host.residences().unwrap().is_empty());
+    assert_eq!([accepts(4).await, accepts(5).await], [false, true]);
+    host.stop().await;
+}
+
 #[tokio::test]
 async fn a_removal_that_was_interrupted_leaves_the_keys_of_replicas_that_the_node_has_not_started_yet() {
     let folder = tempfile::tempdir().unwrap();

@@ -7,15 +7,17 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::{Host, HostError, chain};
-use crate::machine::{Residence, ShardStore};
+use crate::machine::{FIRST_KEY, Residence, ShardStore, key};
 use crate::raft::{GroupView, ShardView};
 use crate::{Consensus, Epoch, Replica, ReplicaId, ShardDescriptor, ShardId};
 
 /// A replica without a leader for so long may have been let go.
 const ALONE: Duration = Duration::from_secs(10);
-/// One that nobody has spoken to for so long since it was made or started is left of a job that was given up while this node was
-/// away. Where it is wanted after all it is made again (`missing`).
-const NEVER_FILLED: Duration = Duration::from_secs(600);
+/// An empty replica that the index does not list goes after this long without a leader. If it is a member after all, its leader
+/// creates it again (`missing`).
+pub(super) const NEVER_FILLED: Duration = Duration::from_secs(75);
+/// One that has never heard a leader goes after this long, whatever the index says.
+const NEVER_HEARD: Duration = Duration::from_secs(600);
 
 /// Who belongs to a shard, as a leader of it has said.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,8 +57,10 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             }
             let view = resident.view();
             let Some(descriptor) = &view.descriptor else {
-                if group.term == 0 && heard_ago >= NEVER_FILLED {
-                    self.sweep_away(group.replica).await;
+                let is_orphan = (group.term == 0 && heard_ago >= NEVER_HEARD)
+                    || (heard_ago >= NEVER_FILLED && self.is_unlisted(group.replica, index).await?);
+                if is_orphan && let Err(error) = self.discard_if_empty(group.replica).await {
+                    tracing::warn!(replica = group.replica.0, error = chain(&error), "cannot remove an empty replica");
                 }
                 continue;
             };
@@ -67,6 +71,12 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the index answers for the key that a replica was created for, and omits it. An empty voter may complete a quorum.
+    async fn is_unlisted(&self, replica: ReplicaId, index: &impl Index) -> Result<bool, HostError> {
+        let Some((_, first_key)) = self.place.store.records(&key(FIRST_KEY, replica))?.pop() else { return Ok(false) };
+        Ok(index.indexed(&first_key).await.is_some_and(|indexed| !indexed.members.contains(&replica)))
     }
 
     async fn sweep_away(&self, replica: ReplicaId) {

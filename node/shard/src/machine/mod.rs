@@ -32,8 +32,8 @@ pub use records::RecordError;
 #[cfg(test)]
 pub(crate) use records::encode_descriptor;
 pub(crate) use records::{
-    APPLIED, DESCRIPTOR, INSTALLING, JOBS, MEMBERSHIP, REMOVED, RESIDENT, Residence, SESSION, decode_descriptor,
-    decode_residence, encode_residence, key, replica_of,
+    APPLIED, DESCRIPTOR, FIRST_KEY, INSTALLING, JOBS, MEMBERSHIP, REMOVED, RESIDENT, Residence, SESSION,
+    decode_descriptor, decode_residence, encode_residence, key, replica_of,
 };
 pub use snapshot::{Installed, Snapshot, SnapshotError};
 pub use splitting::Beginning;

@@ -28,6 +28,8 @@ pub(crate) const JOBS: u8 = 6;
 pub(crate) const RESIDENT: u8 = 7;
 /// That the replica was on this node and was removed.
 pub(crate) const REMOVED: u8 = 8;
+/// The first key of the shard, of a replica that was created empty. Released builds neither write nor read it.
+pub(crate) const FIRST_KEY: u8 = 9;
 
 /// A record that is not what was written.
 #[derive(Debug, thiserror::Error)]
