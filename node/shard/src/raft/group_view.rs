@@ -30,7 +30,7 @@ pub struct GroupView {
     pub voters: Vec<BTreeSet<ReplicaId>>,
     /// The index of the entry that said so.
     pub members_changed_at: u64,
-    /// The last entry of the log.
+    /// The last entry of the log. On a follower it omits the entries of the fast path.
     pub last: u64,
     /// The last one applied.
     pub applied: u64,

@@ -4,7 +4,7 @@
 //! of one large entry would expire the lease of every leader that writes to the node, and stall its linearizable reads.
 //!
 //! A successful response to a request without entries states two facts. The follower has the leader's log up to `prev_log_id`:
-//! that is known if openraft has acknowledged as much to the same leader, which never truncates its own entries. And the follower
+//! that is known if it has acknowledged as much to the same leader, which never truncates its own entries. And the follower
 //! has taken no part in a later term: that is known if the vote in the log store is still the leader's, because openraft saves a
 //! vote before it acts on it. openraft's metrics lag behind its responses and cannot replace the log store here.
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::raft::pace::Pace;
 use crate::raft::types::Vote;
 
-/// The part of a leader's log that openraft has acknowledged as durable.
+/// The part of a leader's log that the follower has acknowledged as durable.
 #[derive(Debug, Clone, Copy)]
 struct Prefix {
     leader: Vote,
@@ -26,13 +26,13 @@ struct Prefix {
 pub(super) struct Acknowledged(Option<Prefix>);
 
 impl Acknowledged {
-    /// Records that openraft acknowledged the log of `leader` up to index `last`.
+    /// Records that the follower acknowledged the log of `leader` up to index `last`.
     pub(super) fn record(&mut self, leader: Vote, last: Option<u64>, now: Instant) {
         let before = self.0.filter(|prefix| prefix.leader == leader).and_then(|prefix| prefix.last);
         self.0 = Some(Prefix { leader, last: last.max(before), at: now });
     }
 
-    /// Whether openraft has acknowledged a request so recently that its election timer needs no heartbeat.
+    /// Whether a request was acknowledged so recently that openraft's election timer needs no heartbeat.
     pub(super) fn is_recent(&self, now: Instant, pace: Pace) -> bool {
         self.0.is_some_and(|prefix| now.duration_since(prefix.at) < pace.sync_wait())
     }

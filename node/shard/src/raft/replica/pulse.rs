@@ -59,9 +59,11 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut rest, mut loss) = (Rest::default(), QuorumLoss::default());
         let mut retreating = Retreating::new();
+        // When the leader was last heard before a late handover.
+        let mut replayed = None;
         loop {
             ticks.tick().await;
-            let (asks, successor) = {
+            let (asks, successor, is_overdue) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 if metrics.running_state.is_err() {
@@ -75,22 +77,32 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
                     None => loss = QuorumLoss::default(),
                 }
                 let is_unheard = group.as_ref().is_some_and(|group| no_quorum_answers(group, pace));
-                let followed_ago = self.followed.lock().map(|at| at.elapsed());
+                let followed = *self.followed.lock();
+                let followed_ago = followed.map(|at| at.elapsed());
                 let retreat = retreating.tick(&self.succession, &metrics, followed_ago, pace);
                 let is_silent = loss.is_silent(pace) || retreat.is_silent;
                 self.unheard.store((is_unheard && loss.is_lost(pace)) || retreat.is_silent, Ordering::Relaxed);
                 self.silent.store(is_silent, Ordering::Relaxed);
                 // One that was started anew still names itself where it led last, and leads nobody.
                 let campaigns = may_stand(metrics.state.is_leader(), followed_ago, pace) && !retreat.defers;
-                self.catch_up(followed_ago);
-                self.raft.runtime_config().tick(campaigns && self.log.tail.lock().on_change().is_ok());
+                if self.catch_up(followed_ago) {
+                    replayed = followed;
+                }
+                let campaigns = campaigns && self.log.tail.lock().on_change().is_ok();
+                self.raft.runtime_config().tick(campaigns);
+                // openraft takes a handover for a sign of the leader, and would campaign that much later.
+                let is_late = |at: &mut Instant| Some(*at) == followed && at.elapsed() >= pace.lease() + pace.election;
+                let is_overdue = campaigns && replayed.take_if(is_late).is_some();
                 let asks = group.filter(|_| !is_silent).is_some_and(|group| {
                     let is_due = rest.next(&group, pace) == Sign::Heartbeat;
                     let is_sent = (is_appending || !is_due) && self.say(&metrics, &group);
                     is_due || !is_sent
                 });
-                (asks, retreat.transfer_to)
+                (asks, retreat.transfer_to, is_overdue)
             };
+            if is_overdue {
+                drop(tokio::time::timeout(pace.heartbeat, self.raft.trigger().elect(true)).await);
+            }
             if let Some(successor) = successor {
                 self.step_aside(successor).await;
             }
@@ -105,12 +117,14 @@ impl<S: ShardStore, T: Transport> Pulse<S, T> {
         }
     }
 
-    /// Hands over the entries of the fast path once the leader pauses.
-    fn catch_up(&self, followed_ago: Option<Duration>) {
-        if self.log.tail.lock().needs_call() && followed_ago.is_none_or(|ago| ago >= self.pace.sync_wait()) {
+    /// Hands over the entries of the fast path once the leader pauses. Returns whether it does so now.
+    fn catch_up(&self, followed_ago: Option<Duration>) -> bool {
+        let is_due = self.log.tail.lock().needs_call() && followed_ago.is_none_or(|ago| ago >= self.pace.sync_wait());
+        if is_due {
             let (raft, log) = (self.raft.clone(), self.log.clone());
             tokio::spawn(async move { drop(handover::catch_up(&raft, &log).await) });
         }
+        is_due
     }
 
     /// A core that waits for its disk may not take the request. A later heartbeat interval repeats it.
