@@ -18,6 +18,8 @@ const FILLS: Duration = Duration::from_secs(600);
 
 /// However little space logs have: a release syncs the store, so it frees at least so much, ...
 const LEAST_STEP: u64 = 256 << 10;
+/// A purge costs an entry and two syncs on every replica. A log may fill most of its share to make a step this large.
+const WORTHWHILE_STEP: u64 = 1 << 20;
 /// ... a follower may be some entries behind, ...
 const LEAST_KEPT: u64 = 8 << 20;
 /// ... and writes go on during a copy.
@@ -75,7 +77,7 @@ impl LogBounds {
             room.bytes.saturating_sub(room.taken).max(share).max(LEAST_KEPT)
         };
         Self {
-            step_bytes: self.step_bytes.min((share / 4).max(LEAST_STEP)),
+            step_bytes: self.step_bytes.min((share / 4).max((share / 8 * 7).clamp(LEAST_STEP, WORTHWHILE_STEP))),
             lag_bytes: self.lag_bytes.min(kept_bytes / 2),
             kept_bytes: self.kept_bytes.min(kept_bytes),
             ..*self

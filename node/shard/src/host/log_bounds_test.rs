@@ -245,3 +245,10 @@ fn a_follower_that_is_down_is_outrun_from_half_of_the_kept_log() {
     assert!(is_outrun(&BOUNDS, log(990), &dead(TWO, 980)), "it lacks little, but that is purged");
     assert!(!is_outrun(&BOUNDS, log(900), &alive(TWO, 900)), "the leader waits for a live voter");
 }
+
+#[test]
+fn many_logs_use_most_of_their_share_before_a_purge() {
+    let step =
+        |logs| LogBounds::default().within(SharedRoom { bytes: 64 << 20, logs, taken: 0 }, false).step_bytes >> 10;
+    assert_eq!([8, 32, 128, 1024].map(step), [2048, 1024, 448, 256]);
+}
