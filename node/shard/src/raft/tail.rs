@@ -99,7 +99,7 @@ impl Tail {
 
     /// openraft purges up to `index`. Only a snapshot takes it beyond the entries that it has seen.
     pub(super) fn on_purge(&mut self, index: u64) -> Result<(), Diverged> {
-        let seen = self.unseen.as_ref().map_or(self.end.map(|(_, last)| last), |unseen| unseen.prev_log_id);
+        let seen = self.unseen.as_ref().map_or_else(|| self.end.map(|(_, last)| last), |unseen| unseen.prev_log_id);
         if seen.is_some_and(|seen| index <= seen.index) { Ok(()) } else { self.on_change() }
     }
 
