@@ -1,5 +1,5 @@
 //! Removing a replica from a node: it stops, its data goes where no other replica here has the keys, and its number is never
-//! used again, unless it never stored anything. Restartable: a mark is set first, and whoever opens the node goes on.
+//! used again, unless it never stored anything. A marker is written first, so a restart resumes the removal.
 
 use std::collections::BTreeMap;
 
