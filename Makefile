@@ -50,10 +50,10 @@ test-leases: bootstrap ## Linearizability with leader leases under faults and cl
 		scripts/nextest run --locked --workspace --profile long -E \
 		'package(thermocline-simulation-tests) | test(/^(raft::lease|group::lease|leases)::|^a_cluster_stays_linearizable/)'
 
-test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build
+test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build (COMMITS=aa60114)
 	@scripts/build
 	@$(CARGO) build --locked --workspace --bin histories
-	@for commit in $$(scripts/released --list); do released=$$(scripts/released $$commit); \
+	@for commit in $(or $(COMMITS),$$(scripts/released --list)); do released=$$(scripts/released $$commit); \
 		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
 		--profile long --test rolling --run-ignored only --no-capture; done
 	@released=$$(scripts/released aa60114) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
