@@ -352,12 +352,6 @@ impl Seen {
                     members.retain(|index, _| index < from);
                 }
                 let Some((shard, _)) = known else { return Ok(()) };
-                // A snapshot that conflicts with the log truncates it from the replica's own commit index. That is safe: a
-                // quorum without this replica committed the conflicting entry, and so holds all entries before it.
-                let is_superseded = |id: &EntryId| self.commits.at(shard, id.index).is_some_and(|other| other != *id);
-                if gone.values().any(is_superseded) {
-                    return Ok(());
-                }
                 let committed = gone.into_values().find(|id| self.commits.at(shard, id.index) == Some(*id));
                 committed.map_or(Ok(()), |id| {
                     let said = format!("{replica} of {shard} gave up {id}, which was committed");

@@ -105,26 +105,6 @@ fn a_committed_entry_that_is_given_up_is_found() {
 }
 
 #[test]
-fn a_committed_entry_may_be_truncated_only_once_another_quorum_has_committed_a_later_one() {
-    for (is_committed, violation) in [(true, None), (false, Some("what is committed stays"))] {
-        let observer = group();
-        for replica in [1, 2, 3] {
-            append(&observer, replica, entry(1, 2), true);
-        }
-        apply(&observer, 2, id(1, 2));
-        append(&observer, 1, entry(1, 3), true);
-        for replica in [2, 3] {
-            append(&observer, replica, entry(2, 3), true);
-        }
-        if is_committed {
-            apply(&observer, 2, id(2, 3));
-        }
-        observer.log_changed(ReplicaId(1), &Change::Truncate(2));
-        assert_eq!(found(&observer), violation);
-    }
-}
-
-#[test]
 fn a_leader_that_lacks_a_committed_entry_is_found() {
     let observer = group();
     for replica in [1, 3] {

@@ -121,6 +121,11 @@ fn transfers_across_shards_keep_the_total_and_leave_no_lock() {
     });
 }
 
+#[test]
+fn a_snapshot_that_conflicts_with_a_deposed_leaders_log_truncates_nothing_committed() {
+    holds(617_936_564, 25);
+}
+
 /// `SIMULATION_SEED` replays one, `SIMULATION_SEEDS` tries so many new ones. None without either.
 #[test]
 fn invariants_hold_for_seeds_that_nobody_has_tried() {

@@ -404,7 +404,7 @@ impl<S: ShardStore> RaftReplica<S> {
         }
         self.lease.grant(&vote);
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
-        let call = handover::catch_up(&self.raft, &self.log).await;
+        let call = handover::prepare_install(&self.raft, &self.log, vote, snapshot.meta.last_log_id).await;
         let _call = call.map_err(|source| ProposeError::stopped(self.replica, source))?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = installed.map_err(|source| ProposeError::stopped(self.replica, source))?;

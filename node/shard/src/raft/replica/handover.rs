@@ -7,7 +7,7 @@ use super::Handle;
 use crate::machine::ShardStore;
 use crate::raft::log::ReplicaLog;
 use crate::raft::tail::{End, prepend};
-use crate::raft::types::TypeConfig;
+use crate::raft::types::{LogId, TypeConfig, Vote};
 
 type Request = AppendEntriesRequest<TypeConfig>;
 type Response = Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>>;
@@ -40,6 +40,23 @@ pub(super) async fn catch_up<'a, S: ShardStore>(
     let (call, unseen) = Call::begin(log);
     if let Some(unseen) = unseen {
         raft.append_entries(unseen).await?;
+    }
+    Ok(call)
+}
+
+/// As [`catch_up`], and truncates the log at a snapshot's `last` entry if it conflicts there.
+///
+/// openraft would truncate from this replica's own commit index. A crash before the install could then undo committed membership
+/// changes, and let the replica vote in a configuration that no longer overlaps the current one.
+pub(super) async fn prepare_install<'a, S: ShardStore>(
+    raft: &Handle<S>,
+    log: &'a ReplicaLog,
+    vote: Vote,
+    last: Option<LogId>,
+) -> Result<Call<'a>, RaftError<TypeConfig>> {
+    let call = catch_up(raft, log).await?;
+    if last.is_some_and(|last| log.last_index() >= Some(last.index)) {
+        raft.append_entries(Request { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None }).await?;
     }
     Ok(call)
 }
