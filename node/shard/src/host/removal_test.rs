@@ -127,11 +127,11 @@ async fn a_replica_that_nobody_ever_spoke_to_goes_in_time_and_can_be_made_again(
 }
 
 /// An index whose only shard has one member.
-struct Lists(ReplicaId);
+struct Lists(ShardId, ReplicaId);
 
 impl Index for Lists {
     async fn indexed(&self, _: &[u8]) -> Option<Indexed> {
-        Some(Indexed { shard: ShardId(1), epoch: Epoch(1), members: [self.0].into(), members_changed_at: 3 })
+        Some(Indexed { shard: self.0, epoch: Epoch(1), members: [self.1].into(), members_changed_at: 3 })
     }
 }
 
@@ -151,9 +151,10 @@ async fn an_empty_replica_that_the_index_omits_goes_and_keeps_its_vote() {
     tokio::time::advance(Duration::from_secs(90)).await;
     tokio::time::resume();
     host.sweep(&Nobody).await.unwrap();
-    host.sweep(&Lists(replica)).await.unwrap();
+    host.sweep(&Lists(shard, replica)).await.unwrap();
+    host.sweep(&Lists(ShardId(2), ReplicaId(1))).await.unwrap();
     assert!(host.resident(replica).is_some(), "it may be a voter");
-    host.sweep(&Lists(ReplicaId(1))).await.unwrap();
+    host.sweep(&Lists(shard, ReplicaId(1))).await.unwrap();
     assert!(host.resident(replica).is_none() && host.residences().unwrap().is_empty());
     assert_eq!([accepts(4).await, accepts(5).await], [false, true]);
     host.stop().await;

@@ -58,7 +58,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             let view = resident.view();
             let Some(descriptor) = &view.descriptor else {
                 let is_orphan = (group.term == 0 && heard_ago >= NEVER_HEARD)
-                    || (heard_ago >= NEVER_FILLED && self.is_unlisted(group.replica, index).await?);
+                    || (heard_ago >= NEVER_FILLED
+                        && self.is_unlisted(group.replica, resident.shard(), heard_ago, index).await?);
                 if is_orphan && let Err(error) = self.discard_if_empty(group.replica).await {
                     tracing::warn!(replica = group.replica.0, error = chain(&error), "cannot remove an empty replica");
                 }
@@ -74,9 +75,17 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     }
 
     /// Whether the index answers for the key that a replica was created for, and omits it. An empty voter may complete a quorum.
-    async fn is_unlisted(&self, replica: ReplicaId, index: &impl Index) -> Result<bool, HostError> {
+    async fn is_unlisted(
+        &self,
+        replica: ReplicaId,
+        shard: ShardId,
+        alone: Duration,
+        index: &impl Index,
+    ) -> Result<bool, HostError> {
         let Some((_, first_key)) = self.place.store.records(&key(FIRST_KEY, replica))?.pop() else { return Ok(false) };
-        Ok(index.indexed(&first_key).await.is_some_and(|indexed| !indexed.members.contains(&replica)))
+        let Some(indexed) = index.indexed(&first_key).await else { return Ok(false) };
+        // Another shard may have absorbed this one, or be its parent from before a split that the index has yet to learn of.
+        Ok(!indexed.members.contains(&replica) && (indexed.shard == shard || alone >= NEVER_HEARD))
     }
 
     async fn sweep_away(&self, replica: ReplicaId) {
