@@ -166,6 +166,7 @@ impl Facade {
             health: health.message().into(),
             health_reason: self.health_reason(&health),
             unfit: self.health.fitness().causes().into_iter().map(unfitness).collect(),
+            disk_latency_micros: self.health.disk_latency_micros(),
             uptime_ms: uptime,
             range_start: self.range.start().to_vec().into(),
             range_end: self.range.end().to_vec().into(),

@@ -1,6 +1,10 @@
 //! One health of the node, made of the engine's and of what the process is doing, and told to everyone who asks: the
 //! gRPC health service, `/readyz`, the Status stream and metrics.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
 use thermocline_engine::Health;
 use thermocline_engine::log::StorageFailure;
 use thermocline_proto::{UNDER_RESERVE, v1};
@@ -117,12 +121,13 @@ impl From<Health> for NodeHealth {
 pub struct HealthBoard {
     state: watch::Sender<NodeHealth>,
     fitness: Fitness,
+    disk_latency_micros: Arc<AtomicU64>,
 }
 
 impl HealthBoard {
     /// A board that begins with this health.
     pub fn new(health: NodeHealth) -> Self {
-        Self { state: watch::Sender::new(health), fitness: Fitness::default() }
+        Self { state: watch::Sender::new(health), fitness: Fitness::default(), disk_latency_micros: Arc::default() }
     }
 
     /// Shares the fitness that the node's replicas act on.
@@ -133,6 +138,15 @@ impl HealthBoard {
     /// What is wrong with the node's disks, clock and replicas.
     pub(crate) const fn fitness(&self) -> &Fitness {
         &self.fitness
+    }
+
+    /// The latency of the disk probes, which the controller compares with that of other nodes.
+    pub(crate) fn disk_latency_micros(&self) -> u64 {
+        self.disk_latency_micros.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_disk_latency(&self, latency: Duration) {
+        self.disk_latency_micros.store(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// The health now.

@@ -4,6 +4,7 @@
 //! RocksDB and the runtime's threads, so the judging thread uses none of them and does no I/O on the devices.
 
 mod condition;
+mod latency;
 mod probe;
 
 use std::io;
@@ -19,6 +20,7 @@ use thermocline_proto::UNDER_RESERVE;
 use thermocline_shard::fitness::{Cause, Fitness};
 
 use self::condition::Condition;
+use self::latency::ProbeLatency;
 pub(crate) use self::probe::Outcome;
 use self::probe::Probe;
 use crate::facade::Facade;
@@ -46,6 +48,7 @@ struct Device {
     /// The reserve that the probe checks. The engine checks those of its own devices.
     reserve_bytes: u64,
     condition: Mutex<Condition>,
+    latency: Mutex<ProbeLatency>,
 }
 
 /// The node's devices: the engine's in its order, and then the Raft log's. Clones share them.
@@ -60,12 +63,19 @@ impl Disks {
             takes_writes,
             reserve_bytes,
             condition: Mutex::default(),
+            latency: Mutex::default(),
         };
         let engine =
             facade.engine.devices().into_iter().map(|one| device(one.name, one.directory, one.takes_writes, 0));
         let log = facade.cluster.as_ref().map(|cluster| cluster.log_device());
         let log = log.map(|(directory, reserve)| device("the Raft log".to_owned(), directory, true, reserve));
         Self(engine.chain(log).collect())
+    }
+
+    /// The probe latency of the slowest device that every write needs. Zero until the first probe ends.
+    fn write_latency(&self) -> Duration {
+        let devices = self.0.iter().filter(|device| device.takes_writes);
+        devices.filter_map(|device| device.latency.lock().median()).max().unwrap_or_default()
     }
 
     /// Whether a device hangs or fails now.
@@ -143,7 +153,9 @@ fn probe(device: &Device, stop: &Stop) {
     loop {
         let begin = || device.condition.lock().begin();
         begin();
+        let started = Instant::now();
         let outcome = probe.run(begin);
+        device.latency.lock().record(started.elapsed());
         let mut condition = device.condition.lock();
         condition.end(outcome);
         let naps = if condition.is_suspect() { NAPS_TO_CONFIRM } else { NAPS };
@@ -173,6 +185,7 @@ fn judge(facade: &Facade, disks: &Disks, mut queues: Vec<DeepQueue>, stop: &Stop
             device.condition.lock().pass(elapsed, is_saturated);
         }
         report(facade, disks);
+        facade.health.set_disk_latency(disks.write_latency());
         if !stop.sleep(health::INTERVAL) {
             return;
         }

@@ -138,6 +138,7 @@ impl Watcher {
 /// What of a state only says that time passes, and the noise of the system's own figures.
 struct Passing {
     uptime_ms: u64,
+    disk_latency_micros: u64,
     load: Option<v1::DeviceLoad>,
     round_trips: Vec<v1::RoundTrip>,
     last_classified_ms_ago: Option<u64>,
@@ -148,6 +149,7 @@ impl Passing {
     fn take(status: &mut v1::NodeStatus) -> Self {
         Self {
             uptime_ms: std::mem::take(&mut status.uptime_ms),
+            disk_latency_micros: std::mem::take(&mut status.disk_latency_micros),
             load: status.load.take(),
             round_trips: std::mem::take(&mut status.round_trips),
             last_classified_ms_ago: status.mover.as_mut().and_then(|mover| mover.last_classified_ms_ago.take()),
@@ -155,7 +157,8 @@ impl Passing {
     }
 
     fn put_back(self, status: &mut v1::NodeStatus) {
-        let Self { uptime_ms, load, round_trips, last_classified_ms_ago } = self;
+        let Self { uptime_ms, disk_latency_micros, load, round_trips, last_classified_ms_ago } = self;
+        status.disk_latency_micros = disk_latency_micros;
         (status.uptime_ms, status.load, status.round_trips) = (uptime_ms, load, round_trips);
         if let Some(mover) = &mut status.mover {
             mover.last_classified_ms_ago = last_classified_ms_ago;
@@ -181,6 +184,7 @@ mod tests {
         let told = v1::NodeStatus { mover: Some(v1::MoverStatus::default()), ..v1::NodeStatus::default() };
         let later = v1::NodeStatus {
             uptime_ms: 5,
+            disk_latency_micros: 700,
             load: Some(v1::DeviceLoad::default()),
             round_trips: vec![v1::RoundTrip { node: 2, micros: 90, heard_ms_ago: 700 }],
             mover: Some(v1::MoverStatus { last_classified_ms_ago: Some(3), ..v1::MoverStatus::default() }),
