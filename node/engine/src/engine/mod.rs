@@ -49,7 +49,7 @@ use crate::replica::ObserverSlot;
 use crate::rocks::Database;
 use crate::scrub::ScrubState;
 use crate::space::Space;
-use crate::stats::Stats;
+use crate::stats::{LiveKeys, Stats};
 use crate::temperature::Temperature;
 use crate::tier::TierState;
 use crate::tier::lock::FolderLock;
@@ -90,6 +90,7 @@ pub(crate) struct Inner {
     pub(crate) scrub: ScrubState,
     pub(crate) space: Space,
     pub(crate) stats: Stats,
+    pub(crate) live_keys: Mutex<LiveKeys>,
     pub(crate) heat: Temperature,
     pub(crate) placement: Placement,
     pub(crate) backpressure: Backpressure,

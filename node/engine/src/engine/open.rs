@@ -32,7 +32,7 @@ use crate::replica::ObserverSlot;
 use crate::rocks::{Database, Opened, Opening, TierHandle};
 use crate::scrub::{ScrubState, correct_named_file};
 use crate::space::{Space, Watched};
-use crate::stats::Stats;
+use crate::stats::{LiveKeys, Stats};
 use crate::temperature::Temperature;
 use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::lock::FolderLock;
@@ -216,6 +216,7 @@ fn open_inner(
             TierState::new(identity, layout, spec.settings)
         })
         .collect();
+    let records: Vec<u64> = (0..sizes.len()).map(|tier| database.property(tier, "rocksdb.estimate-num-keys")).collect();
     Ok(Inner {
         versions: Versions::open(&database)?,
         leases: Leases::open(&database)?,
@@ -235,6 +236,7 @@ fn open_inner(
         fences: Fences::default(),
         space: Space::new(Arc::clone(&environment.probe), watched),
         stats: Stats::default(),
+        live_keys: Mutex::new(LiveKeys::new(&records)),
         heat,
         placement: Placement::new(&sizes, options.memory_bytes, environment.clock.monotonic()),
         backpressure: Backpressure::new(options.background_moves),

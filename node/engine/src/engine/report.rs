@@ -82,6 +82,10 @@ impl Inner {
     fn tier_reports(&self, now: Duration) -> Vec<TierReport> {
         let load = |tier: usize| self.tiers[tier].stats.reads.sum();
         let all_reads: u64 = (0..self.tiers.len()).map(load).sum();
+        // The counters are read first, so that the records include every counted put.
+        let changes = self.stats.changed_records();
+        let records: Vec<u64> = (0..self.tiers.len()).map(|tier| self.database.records(tier)).collect();
+        let keys = self.live_keys.lock().estimate(&records, changes);
         let report = |tier: usize| {
             let state = &self.tiers[tier];
             let settings = state.settings();
@@ -99,7 +103,7 @@ impl Inner {
                 capacity_bytes: self.space.capacity(tier, settings.size_bytes, used_bytes),
                 used_bytes,
                 logical_bytes: logical_in_files + buffers,
-                keys: self.database.keys(tier),
+                keys: keys[tier],
                 reads,
                 read_share: if all_reads == 0 { 0.0 } else { reads as f64 / all_reads as f64 },
                 read_latency: state.stats.latency(now),

@@ -42,6 +42,7 @@ impl Inner {
                 (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));
             self.row_cache.renew(&range);
             loaded?;
+            self.stats.loaded.add(by_tier[1..].iter().map(|records| records.len() as u64).sum());
         }
         let put = |record: &&TieredRecord| RecordChange {
             key: record.key.clone(),

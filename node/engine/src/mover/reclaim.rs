@@ -19,6 +19,7 @@ use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::guard::Guard;
 use crate::range::KeyRange;
+use crate::stats::Census;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A pass begins when writes have paused for this long, or have gone on for this long.
@@ -115,6 +116,7 @@ pub(crate) struct Reclaimer<'a> {
     skipped: bool,
     /// Whether a compaction was left out because its device is full.
     lacked_space: bool,
+    census: Census,
 }
 
 impl<'a> Reclaimer<'a> {
@@ -125,6 +127,12 @@ impl<'a> Reclaimer<'a> {
             read_for: Duration::ZERO,
             skipped: false,
             lacked_space: false,
+            census: Census {
+                at_start: store.stats.changed_records(),
+                values: 0,
+                shadowed: 0,
+                tombstones: vec![0; store.tiers.len()],
+            },
         }
     }
 
@@ -137,7 +145,20 @@ impl<'a> Reclaimer<'a> {
             }
             self.compact_deletes(tier)?;
         }
+        if tiers > 1 {
+            self.finish_census();
+        }
         Ok(())
+    }
+
+    /// Corrects the estimate of live keys with the counts of a whole pass.
+    fn finish_census(&mut self) {
+        let (store, census) = (self.store, &mut self.census);
+        // The pass has not read the slowest tier, and has left the ranges in which few records are shadowed.
+        census.values += store.database.property(store.tiers.len() - 1, "rocksdb.estimate-num-keys");
+        census.shadowed += census.tombstones.iter().sum::<u64>().min((census.values as f64 * DEAD_SHARE) as u64);
+        let now = store.stats.changed_records();
+        store.live_keys.lock().correct(census, now);
     }
 
     /// A pass over ascending ranges that reads the slowest tier too. Returns whether it was complete.
@@ -162,11 +183,21 @@ impl<'a> Reclaimer<'a> {
             let superseding = self.superseding(tier, &group.records, &densities)?;
             self.read_for += clock.monotonic().saturating_sub(started);
 
+            let tombstones = group.records.iter().filter(|record| record.kind == RecordKind::Tombstone).count() as u64;
+            self.census.values += group.records.len() as u64 - tombstones;
+            self.census.tombstones[tier] += tombstones;
+
             let mut due: Vec<Option<&KeyRange>> = vec![None; self.due.len()];
             if let Some(span) = &superseding {
                 match self.delete_superseded(tier, span, &group.records) {
-                    Ok(tiers) => tiers.into_iter().for_each(|tier| due[tier] = Some(span)),
-                    Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => self.skipped = true,
+                    Ok(tiers) => {
+                        self.census.tombstones[tier] -= tombstones;
+                        tiers.into_iter().for_each(|tier| due[tier] = Some(span));
+                    }
+                    Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => {
+                        self.census.shadowed += group.records.len() as u64;
+                        self.skipped = true;
+                    }
                     Err(error) => return Err(error),
                 }
             }

@@ -100,6 +100,7 @@ impl Inner {
                 self.environment.pass(CrashPoint::InstallHalfDone)?;
             }
         }
+        self.stats.loaded.add(manifest.files.iter().map(|file| file.records).sum());
         if let Some(digest) = &staged.heat {
             self.heat.import(digest);
         }

@@ -24,10 +24,10 @@ impl Database {
         (self.property(tier, "rocksdb.live-sst-files-size") as f64 * ratio).round() as u64
     }
 
-    /// The estimated number of records in a tier. It is 0 exactly if the tier is empty, and may therefore be removed.
+    /// The estimated number of records in a tier, with tombstones. It is 0 exactly if the tier is empty, and may be removed.
     ///
     /// A tier that holds only a long run of deletes counts as one record until it is compacted.
-    pub(crate) fn keys(&self, tier: usize) -> u64 {
+    pub(crate) fn records(&self, tier: usize) -> u64 {
         if self.is_occupied(tier) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
     }
 

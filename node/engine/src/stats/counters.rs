@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::latency::{LatencyHistogram, LatencySummary};
+use super::live_keys::Changes;
 use crate::environment::Environment;
 use crate::mover::MoveReason;
 use crate::spread::SpreadCounter;
@@ -64,6 +65,8 @@ pub(crate) struct Stats {
     pub(crate) reads: SpreadCounter,
     pub(crate) writes: SpreadCounter,
     pub(crate) deletes: SpreadCounter,
+    /// Records that bulk loads, restores and installs added without a put.
+    pub(crate) loaded: SpreadCounter,
     pub(crate) scans: SpreadCounter,
     read_latency: LatencyHistogram,
     write_latency: LatencyHistogram,
@@ -123,6 +126,11 @@ impl Stats {
     /// Puts and deletes.
     pub(crate) fn changes(&self) -> u64 {
         self.writes.sum() + self.deletes.sum()
+    }
+
+    pub(crate) fn changed_records(&self) -> Changes {
+        let moved = self.moves.lock().values().map(|count| count.records).sum();
+        Changes { added: self.writes.sum() + self.loaded.sum(), deleted: self.deletes.sum(), moved }
     }
 
     pub(crate) fn scanned(&self) {

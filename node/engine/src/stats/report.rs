@@ -49,7 +49,7 @@ pub struct TierReport {
     pub used_bytes: u64,
     /// Keys and values before compression, estimated, in bytes.
     pub logical_bytes: u64,
-    /// Keys, estimated.
+    /// Estimated keys, without deleted ones. It is 0 only if the tier has no record, not even a tombstone.
     pub keys: u64,
     /// Reads it answered.
     pub reads: u64,

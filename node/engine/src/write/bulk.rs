@@ -158,6 +158,7 @@ impl BulkLoad {
                 self.no_moves = None;
             }
         }
+        inner.stats.loaded.add(self.records);
         Ok(self.records)
     }
 }

@@ -59,3 +59,33 @@ fn a_few_scattered_deletes_do_not_rewrite_a_slow_tier() {
     assert_eq!(placed(&engine, &hashed(0)).len(), 2);
     assert_eq!(value(&engine, &hashed(0)), None);
 }
+
+fn keys(engine: &Engine) -> u64 {
+    engine.stats().tiers.iter().map(|tier| tier.keys).sum()
+}
+
+#[test]
+fn deleted_keys_stop_counting_before_they_are_reclaimed() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..2000);
+    move_all(&engine, "cold");
+    fill(&engine, hashed, 2000..3000);
+    (0..1500).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    assert!((1400..1600).contains(&keys(&engine)), "{}", keys(&engine));
+    (1500..3000).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    assert!(keys(&engine) <= 3, "{}", keys(&engine));
+}
+
+#[test]
+fn a_pass_finds_the_tombstones_from_before_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open_still(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..1000);
+    (0..900).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    engine.close().unwrap();
+
+    let engine = sized::open_still(directory.path(), &SIZES);
+    engine.reclaim().unwrap();
+    assert!((90..=100).contains(&keys(&engine)), "{}", keys(&engine));
+}
