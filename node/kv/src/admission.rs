@@ -307,18 +307,20 @@ impl AdmissionPool {
 
     /// What the pool is doing.
     pub fn state(&self) -> AdmissionState {
-        let inner = &self.inner;
         AdmissionState {
-            running: inner
-                .queues
-                .iter()
-                .map(|queue| {
-                    inner.limits.running.saturating_sub(queue.permits.available_permits() + queue.depth.withheld())
-                })
-                .sum(),
-            waiting: inner.queues.iter().map(|queue| queue.waiting.load(Ordering::Relaxed)).sum(),
-            refused: inner.refused.load(Ordering::Relaxed),
+            running: self.queue_lengths().map(|(running, _)| running).sum(),
+            waiting: self.queue_lengths().map(|(_, waiting)| waiting).sum(),
+            refused: self.inner.refused.load(Ordering::Relaxed),
         }
+    }
+
+    /// The running and the waiting calls of each tier, fastest first.
+    #[doc(hidden)]
+    pub fn queue_lengths(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.inner.queues.iter().map(move |queue| {
+            let unused = queue.permits.available_permits() + queue.depth.withheld();
+            (self.inner.limits.running.saturating_sub(unused), queue.waiting.load(Ordering::Relaxed))
+        })
     }
 
     /// Waits until no call runs or waits, at most so long; whether that came.

@@ -11,9 +11,13 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 /// Starts as the reply of Redis at its `maxmemory`.
 const STORAGE_FULL: &str = "OOM command not allowed";
 
-/// The text of an error reply, which starts with its code.
+/// An error reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Error(Cow<'static, str>);
+pub(crate) struct Error {
+    /// Starts with the code.
+    text: Cow<'static, str>,
+    is_from_storage: bool,
+}
 
 impl Error {
     pub(crate) const SYNTAX: Self = Self::fixed("ERR syntax error");
@@ -25,7 +29,15 @@ impl Error {
     pub(crate) const NO_DATABASE: Self = Self::fixed("ERR DB index is out of range; only database 0 exists");
 
     pub(crate) const fn fixed(text: &'static str) -> Self {
-        Self(Cow::Borrowed(text))
+        Self { text: Cow::Borrowed(text), is_from_storage: false }
+    }
+
+    /// Whether the server failed a valid command. The code `ERR` stands for both such failures and clients' mistakes.
+    pub(crate) fn is_server_error(&self) -> bool {
+        self.is_from_storage
+            || *self == Self::REPLY_DROPPED
+            || self.text.starts_with("TRYAGAIN")
+            || self.text.starts_with("OOM")
     }
 
     pub(crate) fn arity(command: &str) -> Self {
@@ -39,24 +51,25 @@ impl Error {
 
 impl From<String> for Error {
     fn from(text: String) -> Self {
-        Self(text.into())
+        Self { text: text.into(), is_from_storage: false }
     }
 }
 
 impl From<Failure> for Error {
     /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
     fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}").into(),
-            Failure::Final(reason) | Failure::Refused(reason) => format!("ERR {reason}").into(),
-            Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}").into(),
-        }
+        let text = match failure {
+            Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}"),
+            Failure::Final(reason) | Failure::Refused(reason) => format!("ERR {reason}"),
+            Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}"),
+        };
+        Self { text: text.into(), is_from_storage: true }
     }
 }
 
 impl From<Error> for Reply {
     fn from(error: Error) -> Self {
-        Self::error(error.0)
+        Self::error(error.text)
     }
 }
 

@@ -57,12 +57,20 @@ impl Output {
         if !self.memory.try_resize(self.buffer.len()) && may_drop {
             self.buffer.truncate(start);
             self.buffer.shrink_to_fit();
-            self.push(&Error::REPLY_DROPPED.into());
+            self.push_error(Error::REPLY_DROPPED);
         }
     }
 
     pub(crate) fn push_result(&mut self, result: Result<Reply>) {
-        self.push(&result.unwrap_or_else(Reply::from));
+        match result {
+            Ok(reply) => self.push(&reply),
+            Err(error) => self.push_error(error),
+        }
+    }
+
+    pub(crate) fn push_error(&mut self, error: Error) {
+        self.statistics.server_errors.add(usize::from(error.is_server_error()));
+        self.push(&error.into());
     }
 
     /// Appends an encoded reply for which there is room.
@@ -80,7 +88,7 @@ impl Output {
         if self.try_reserve(reply.len()) || is_small || (!self.is_full() && self.reserve(reply.len()).await.is_ok()) {
             self.push_encoded(reply);
         } else {
-            self.push(&Error::REPLY_DROPPED.into());
+            self.push_error(Error::REPLY_DROPPED);
         }
     }
 

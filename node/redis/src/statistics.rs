@@ -37,9 +37,14 @@ pub struct Statistics {
     pub slow_clients: Counter,
     /// Attempts of cross-shard commands that a concurrent write invalidated.
     pub conflicts: Counter,
+    /// Error replies to valid commands that the server failed.
+    #[doc(hidden)]
+    pub server_errors: Counter,
+    #[doc(hidden)]
+    pub received_bytes: Counter,
+    #[doc(hidden)]
+    pub sent_bytes: Counter,
     pub(crate) connections: Counter,
-    pub(crate) received_bytes: Counter,
-    pub(crate) sent_bytes: Counter,
     pub(crate) hits: Counter,
     pub(crate) misses: Counter,
     /// In the order of the command table.

@@ -113,6 +113,7 @@ impl Facade {
             let features = Feature::SUPPORTED.iter().map(|feature| (feature.name(), facade.has_enabled(*feature)));
             let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
             let text = text + &snapshot::render_single_copies(&shards)?;
+            let text = text + &snapshot::render_queues(&facade.requests, &facts.stats.tiers)?;
             let text = text + &snapshot::render_confirmations(facade.cluster.as_deref().map(Cluster::leases))?;
             let client_writes = facade.client_writes(&facts.stats);
             let activity = snapshot::render_activity(&facade.metrics, client_writes, &storage.lsm)?;

@@ -124,9 +124,11 @@ definitions! {
     TIER_SIZE = Gauge "thermocline_tier_size_bytes" ["tier"] "Size of the tier's live SST files and memtables.";
     TIER_CAPACITY = Gauge "thermocline_tier_capacity_bytes" ["tier"] "Capacity of the tier: the smaller of its configured size and the space that its file system has for it.";
     TIER_LOGICAL = Gauge "thermocline_tier_logical_bytes" ["tier"] "Estimated size of the tier's keys and values before compression.";
-    TIER_KEYS = Gauge "thermocline_tier_keys" ["tier"] "Estimated number of keys in the tier.";
+    TIER_KEYS = Gauge "thermocline_tier_keys" ["tier"] "Estimated number of keys in the tier, without deleted ones. At least 1 while the tier has any record.";
     TIER_READS = Counter "thermocline_tier_reads_total" ["tier"] "Reads served by the tier.";
     TIER_READ_DURATION = Histogram "thermocline_tier_read_duration_seconds" ["tier"] "Latency of the reads served by the tier.";
+    TIER_QUEUE_RUNNING = Gauge "thermocline_tier_queue_running" ["tier"] "Reads that are running on the tier's device. The fastest tier also counts the requests that read no particular tier.";
+    TIER_QUEUE_WAITING = Gauge "thermocline_tier_queue_waiting" ["tier"] "Requests in the tier's admission queue. A persistently long queue means that its device is the bottleneck.";
     TIER_COMPRESSION = Gauge "thermocline_tier_compression_ratio" ["tier"] "Uncompressed size of the tier's SST files divided by their size on disk. 0 while the tier has no files.";
     TIER_DAMAGED = Gauge "thermocline_tier_damaged" ["tier"] "1 while the tier's compactions fail on unreadable files. Alert on it, because the tier then fills up.";
     TIER_SST_FILES = Gauge "thermocline_tier_sst_files" ["tier"] "Live SST files of the tier, in all levels.";
@@ -173,6 +175,9 @@ definitions! {
 
     REDIS_DURATION = Histogram "thermocline_redis_command_duration_seconds" ["kind"] "Latency of Redis commands, by kind (read, write or other). Commands that run together each count the whole time.";
     REDIS_ERRORS = Counter "thermocline_redis_errors_total" ["code"] "Error replies to Redis clients, by code. TRYAGAIN means an unavailable shard or contention, and OOM full client buffers.";
+    REDIS_SERVER_ERRORS = Counter "thermocline_redis_server_errors_total" [] "Error replies to valid Redis commands: TRYAGAIN, OOM, and ERR for a dropped reply or a call that the storage failed or refused.";
+    REDIS_RECEIVED_BYTES = Counter "thermocline_redis_received_bytes_total" [] "Bytes received from Redis clients.";
+    REDIS_SENT_BYTES = Counter "thermocline_redis_sent_bytes_total" [] "Bytes sent to Redis clients.";
     REDIS_CONFLICTS = Counter "thermocline_redis_conflicts_total" [] "Attempts of cross-shard Redis commands that a concurrent write invalidated.";
     REDIS_SLOW_CLIENTS = Counter "thermocline_redis_slow_clients_total" [] "Redis connections that were closed because the client stalled or fell behind its subscriptions.";
     REDIS_BUFFER = Gauge "thermocline_redis_buffer_bytes" [] "Memory of the large commands, replies, transactions and messages of Redis connections.";

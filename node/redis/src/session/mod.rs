@@ -108,7 +108,7 @@ impl Session {
 
     fn refuse(&mut self, error: Error) {
         self.transaction.fail();
-        self.output.push(&error.into());
+        self.output.push_error(error);
     }
 
     async fn dispatch(&mut self, call: Call) {

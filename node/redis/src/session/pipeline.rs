@@ -175,8 +175,7 @@ impl Session {
     }
 
     fn fail(&mut self, commands: usize, error: Error) -> usize {
-        let reply = error.into();
-        (0..commands).for_each(|_| self.output.push(&reply));
+        std::iter::repeat_n(error, commands).for_each(|error| self.output.push_error(error));
         commands
     }
 

@@ -131,6 +131,17 @@ async fn a_write_with_an_unknown_outcome_is_not_repeated() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn storage_failures_count_as_server_errors_and_client_mistakes_do_not() {
+    let (frontend, fake) = start();
+    Client::of(&frontend).call("SET a x; INCR a; LPUSH a x; GET; NOSUCH").await;
+    assert_eq!(frontend.statistics().errors().map(|(_, count)| count).sum::<u64>(), 4);
+    assert_eq!(frontend.statistics().server_errors.get(), 0);
+    fake.0.lock().failure = Some(Failure::Final("unknown".to_owned()));
+    Client::of(&frontend).call("INCR b; INCR b").await;
+    assert_eq!(frontend.statistics().server_errors.get(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_command_that_fails_without_effect_does_not_fail_its_neighbours() {
     let cause = || "cause".to_owned();
     for (key, failure, reply) in [

@@ -10,7 +10,8 @@ use thermocline_redis::{Frontend, Statistics};
 
 use super::snapshot::Families;
 use super::{
-    BUCKETS, REDIS_BUFFER, REDIS_BUFFER_LIMIT, REDIS_CONFLICTS, REDIS_DURATION, REDIS_ERRORS, REDIS_SLOW_CLIENTS,
+    BUCKETS, REDIS_BUFFER, REDIS_BUFFER_LIMIT, REDIS_CONFLICTS, REDIS_DURATION, REDIS_ERRORS, REDIS_RECEIVED_BYTES,
+    REDIS_SENT_BYTES, REDIS_SERVER_ERRORS, REDIS_SLOW_CLIENTS,
 };
 
 #[derive(Debug)]
@@ -50,6 +51,9 @@ impl RedisMetrics {
         let (used, limit) = frontend.as_deref().map(Frontend::memory).unwrap_or_default();
         let mut all = Families { families: self.duration.collect() };
         statistics.errors().for_each(|(code, count)| all.set(&REDIS_ERRORS, &[code], count as f64));
+        all.set(&REDIS_SERVER_ERRORS, &[], statistics.server_errors.get() as f64);
+        all.set(&REDIS_RECEIVED_BYTES, &[], statistics.received_bytes.get() as f64);
+        all.set(&REDIS_SENT_BYTES, &[], statistics.sent_bytes.get() as f64);
         all.set(&REDIS_CONFLICTS, &[], frontend.as_deref().map_or(0, Frontend::conflicts) as f64);
         all.set(&REDIS_SLOW_CLIENTS, &[], statistics.slow_clients.get() as f64);
         all.set(&REDIS_BUFFER, &[], used as f64);

@@ -12,7 +12,7 @@ use thermocline_shard::fitness::{Cause, Fitness};
 use thermocline_shard::raft::Leases;
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
-use crate::admission::AdmissionState;
+use crate::admission::{AdmissionPool, AdmissionState};
 use crate::health_board::NodeHealth;
 use crate::system::Load;
 
@@ -71,6 +71,16 @@ pub(crate) fn render_activity(
         out.set(&table::TIER_COMPACTION_TIME, name, lsm.compactions.time.as_secs_f64());
         out.set(&table::TIER_COMPACTION_READ, name, lsm.compactions.read_bytes as f64);
         out.set(&table::TIER_COMPACTION_WRITTEN, name, lsm.compactions.written_bytes as f64);
+    }
+    TextEncoder::new().encode_to_string(&out.families)
+}
+
+/// The admission queue of each tier, in the same format.
+pub(crate) fn render_queues(requests: &AdmissionPool, tiers: &[TierReport]) -> Result<String, prometheus::Error> {
+    let mut out = Families::default();
+    for (tier, (running, waiting)) in tiers.iter().zip(requests.queue_lengths()) {
+        out.set(&table::TIER_QUEUE_RUNNING, &[tier.name.as_str()], running as f64);
+        out.set(&table::TIER_QUEUE_WAITING, &[tier.name.as_str()], waiting as f64);
     }
     TextEncoder::new().encode_to_string(&out.families)
 }

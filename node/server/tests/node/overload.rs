@@ -33,6 +33,7 @@ async fn a_request_that_finds_no_room_is_refused_at_once_and_served_when_there_i
     within("the write behind it", || {
         (node.metric("thermocline_admission_waiting{pool=\"requests\"}")? > 0.0).then_some(())
     });
+    assert_eq!(node.metric("thermocline_tier_queue_waiting{tier=\"hot\"}"), Some(1.0));
     let refused = kv.clone().put(put("key", "lost")).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("1 requests are already queued; retry later"), "{refused}");

@@ -32,7 +32,7 @@ pub fn start(namespace: &str, cluster: &Value) -> Place {
 }
 
 /// Sends a request through `kubectl port-forward`, and returns the lines of the response.
-fn exchange(place: &Place, object: &str, port: u16, request: &str) -> Vec<String> {
+pub fn exchange(place: &Place, object: &str, port: u16, request: &str) -> Vec<String> {
     let arguments = ["port-forward", "--address=127.0.0.1", object, &format!(":{port}")];
     let mut forward = place.command().args(arguments).stdout(Stdio::piped()).spawn().expect("kubectl starts");
     let mut output = BufReader::new(forward.stdout.take().expect("it prints"));
