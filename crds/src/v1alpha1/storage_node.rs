@@ -31,6 +31,8 @@ use crate::schema::{cluster_name, count, immutable, pool_name};
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicas"),
     printcolumn(name = "Restarts", type_ = "integer", json_path = ".status.restarts"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Health", type_ = "integer", json_path = ".status.health.score"),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.health.reason"),
     validation = name_rule(NodeName::MAX)
 )]
 #[serde(rename_all = "camelCase")]
@@ -68,13 +70,22 @@ pub enum NodeState {
     Draining,
 }
 
-/// Health of the node, as the node reports it.
+/// Health of the node, as it reports it and as the controller scores it.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct NodeHealthStatus {
-    /// One of Serving, ReadOnly, NotServing and Draining.
+    /// One of Serving, ReadOnly, NotServing, Draining and Unreachable.
     pub state: String,
+    /// From 0 to 100. A node under 50 gets leaderships and replicas only in an emergency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub score: Option<i32>,
+    /// The largest penalty of the score, or Healthy. With SlowDisk or Restarting, the node loses its leaderships.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// A sentence for each penalty of the score.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
     /// Why the node does not serve fully.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

@@ -37,6 +37,12 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.health.score
+      name: Health
+      type: integer
+    - jsonPath: .status.health.reason
+      name: Reason
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -115,11 +121,23 @@ spec:
               health:
                 description: Health of the node. Absent while the node does not respond.
                 properties:
+                  details:
+                    description: A sentence for each penalty of the score.
+                    items:
+                      type: string
+                    type: array
                   message:
                     description: Why the node does not serve fully.
                     type: string
+                  reason:
+                    description: The largest penalty of the score, or Healthy. With SlowDisk or Restarting, the node loses its leaderships.
+                    type: string
+                  score:
+                    description: From 0 to 100. A node under 50 gets leaderships and replicas only in an emergency.
+                    format: int32
+                    type: integer
                   state:
-                    description: One of Serving, ReadOnly, NotServing and Draining.
+                    description: One of Serving, ReadOnly, NotServing, Draining and Unreachable.
                     type: string
                   unfit:
                     description: Causes for which the node gives leadership to healthier replicas, the worst first.
