@@ -69,6 +69,7 @@ async fn keep(
     settings: Settings,
     turns: Arc<Semaphore>,
 ) -> ClusterKey {
+    settings.metrics.add_cluster([&key.0, &key.1]);
     let changes = cache.changes_of(&key);
     let (mut controller, mut pause, mut busy, id) = (None, FIRST_PAUSE, BUSY, home.object_id());
     loop {
@@ -77,6 +78,7 @@ async fn keep(
         // One that is created anew has nothing of what was known of the one before.
         if !home.is_named() || home.object_id() != id {
             settings.metrics.queue_depth.dec();
+            settings.metrics.remove_cluster([&key.0, &key.1]);
             return key;
         }
         let began = Instant::now();

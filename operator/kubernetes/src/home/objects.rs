@@ -96,7 +96,8 @@ impl KubernetesHome {
                 let before = self.cache.migrations.get(&self.namespace, &object.name_any());
                 self.tell(&self.cache.migrations, &object).await?;
                 let before = before.and_then(|before| before.status.clone()).unwrap_or_default();
-                self.settings.metrics.moved(&before, &object.status.unwrap_or_default());
+                let cluster = [self.namespace.as_str(), object.spec.cluster.as_str()];
+                self.settings.metrics.moved_in(cluster, &before, &object.status.unwrap_or_default());
                 Ok(())
             }
             Object::StorageNode(mut object) => {

@@ -10,13 +10,13 @@ use prometheus::proto::MetricFamily;
 use thermocline_crds::condition::{ConditionType, is_true};
 use thermocline_crds::time_span::TimeSpan;
 use thermocline_crds::v1alpha1::{
-    BackupSchedule, Migration, MigrationPhase, StorageCluster, StorageNode, StoragePool, StorageTier,
+    BackupSchedule, Migration, MigrationPhase, MigrationPriority, StorageCluster, StorageNode, StoragePool, StorageTier,
 };
 
 use super::figure::Figure;
 use crate::cache::Cache;
 
-const CLUSTER: [&str; 2] = ["namespace", "cluster"];
+pub(super) const CLUSTER: [&str; 2] = ["namespace", "cluster"];
 
 /// The objects that the figures are taken from.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub struct Objects {
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: [Desc; 8],
+    descriptions: [Desc; 10],
 }
 
 /// One set of them, for one answer.
@@ -44,6 +44,8 @@ struct Gauges {
     imbalance: Figure,
     moves_back: Figure,
     migrations: Figure,
+    urgent: Figure,
+    health: Figure,
     backups_due: Figure,
 }
 
@@ -104,6 +106,16 @@ impl Gauges {
                 &[],
             )?,
             migrations: gauge("thermocline_cluster_migrations", "Existing Migration objects, by phase.", &["phase"])?,
+            urgent: gauge(
+                "thermocline_cluster_urgent_proposals",
+                "Migrations of priority High or Critical that wait for approval.",
+                &[],
+            )?,
+            health: gauge(
+                "thermocline_node_health_score",
+                "Health score of the node, from 0 to 100, with its reason (the StorageNode's status.health).",
+                &["node", "reason"],
+            )?,
             backups_due: gauge(
                 "thermocline_backup_due_timestamp_seconds",
                 "First scheduled time after a BackupSchedule's last complete backup. Absent while it is suspended.",
@@ -157,6 +169,15 @@ impl Gauges {
             for (state, count) in [("wanted", wanted), ("serving", serving as f64)] {
                 self.nodes.add(&[at[0], at[1], state], count);
             }
+            for node in nodes.at(at) {
+                if let Some(health) = node.status.as_ref().and_then(|status| status.health.as_ref())
+                    && let Some(score) = health.score
+                {
+                    let reason = health.reason.as_deref().unwrap_or_default();
+                    self.health.add(&[at[0], at[1], &node.name_any(), reason], f64::from(score));
+                }
+            }
+            self.urgent.add(&at, migrations.at(at).filter(|migration| is_urgent_proposal(migration)).count() as f64);
             // All phases from the beginning: what fails for the first time is a change, not a new figure.
             let mut phases: BTreeMap<String, f64> =
                 MigrationPhase::ALL.iter().map(|phase| (format!("{phase:?}"), 0.0)).collect();
@@ -170,10 +191,16 @@ impl Gauges {
         }
     }
 
-    fn all(self) -> [Figure; 8] {
-        let Self { ready, nodes, prices, objectives, imbalance, moves_back, migrations, backups_due } = self;
-        [ready, nodes, prices, objectives, imbalance, moves_back, migrations, backups_due]
+    fn all(self) -> [Figure; 10] {
+        let Self { ready, nodes, prices, objectives, imbalance, moves_back, migrations, urgent, health, backups_due } =
+            self;
+        [ready, nodes, prices, objectives, imbalance, moves_back, migrations, urgent, health, backups_due]
     }
+}
+
+fn is_urgent_proposal(migration: &Migration) -> bool {
+    matches!(migration.spec.priority, MigrationPriority::High | MigrationPriority::Critical)
+        && migration.status.as_ref().is_some_and(|status| status.phase == MigrationPhase::Proposed)
 }
 
 /// Objects of one kind by their namespace and cluster: an answer looks at each once, not once for every cluster.
@@ -242,6 +269,10 @@ mod tests {
                 )
             };
             let ready = "conditions: [{type: Ready, status: 'True', reason: AsDeclared, message: '', lastTransitionTime: '2026-01-01T00:00:00Z'}]";
+            let migration = |priority: &str, phase: &str| {
+                let spec = format!("spec: {{cluster: demo, kind: MergeShards, shard: 1, priority: {priority}}}");
+                object::<Migration>(&kind("Migration", "one", &format!("{spec}, status: {{phase: {phase}}}")))
+            };
             Objects {
                 clusters: vec![object(&kind(
                     "StorageCluster",
@@ -267,7 +298,11 @@ mod tests {
                         "main-0",
                         &format!("spec: {{cluster: demo, pool: main}}, status: {{{ready}}}"),
                     )),
-                    object(&kind("StorageNode", "main-1", "spec: {cluster: demo, pool: main}")),
+                    object(&kind(
+                        "StorageNode",
+                        "main-1",
+                        "spec: {cluster: demo, pool: main}, status: {health: {state: Serving, score: 40, reason: SlowDisk}}",
+                    )),
                     object(&kind(
                         "StorageNode",
                         "other-0",
@@ -279,11 +314,11 @@ mod tests {
                     "nightly",
                     "spec: {cluster: demo, schedule: '@daily', destination: {url: 's3://b'}}, status: {dueTime: '1970-01-02T00:00:00Z'}",
                 ))],
-                migrations: vec![object(&kind(
-                    "Migration",
-                    "one",
-                    "spec: {cluster: demo, kind: MergeShards, shard: 1}, status: {phase: Failed}",
-                ))],
+                migrations: vec![
+                    migration("High", "Failed"),
+                    migration("High", "Proposed"),
+                    migration("Normal", "Proposed"),
+                ],
             }
         });
         let has = |line: &str| assert!(text.lines().any(|told| told == line), "{line} is missing:\n{text}");
@@ -299,6 +334,9 @@ mod tests {
         assert_eq!(text.matches("thermocline_tier_read_objective_seconds{").count(), 1, "cold has no objective");
         has(r#"thermocline_cluster_migrations{cluster="demo",namespace="a",phase="Failed"} 1"#);
         has(r#"thermocline_cluster_migrations{cluster="demo",namespace="a",phase="Running"} 0"#);
+        has(r#"thermocline_cluster_urgent_proposals{cluster="demo",namespace="a"} 1"#);
+        has(r#"thermocline_node_health_score{cluster="demo",namespace="a",node="main-1",reason="SlowDisk"} 40"#);
+        assert_eq!(text.matches("thermocline_node_health_score{").count(), 1, "main-0 has no score");
     }
 
     #[test]

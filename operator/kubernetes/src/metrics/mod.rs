@@ -28,6 +28,7 @@ pub struct Metrics {
     /// Clusters whose look is due and has not ended.
     pub queue_depth: IntGauge,
     migrations: IntCounterVec,
+    failed_migrations: IntCounterVec,
     migrated: IntCounter,
     refusals: IntCounterVec,
     rounds: IntCounterVec,
@@ -49,6 +50,10 @@ impl Metrics {
             HistogramOpts::new("thermocline_operator_reconcile_seconds", "Duration of a cluster's reconciliation.");
         let seconds = Histogram::with_opts(seconds.buckets(vec![0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0]))?;
         let migrated = IntCounter::new("thermocline_operator_migrated_bytes_total", "Bytes moved by Migrations.")?;
+        let failed = Opts::new(
+            "thermocline_cluster_migrations_failed_total",
+            "Migrations of the cluster that have failed since this operator became the leader.",
+        );
         let metrics = Self {
             leader: gauge("thermocline_operator_leader", "1 while this operator is the leader, 0 on a standby.")?,
             clusters: gauge("thermocline_operator_clusters", "Clusters that this operator manages.")?,
@@ -76,6 +81,7 @@ impl Metrics {
                 "Warning events for moves that the planner refused, by event reason.",
                 "reason",
             )?,
+            failed_migrations: registered(&registry, IntCounterVec::new(failed, &clusters::CLUSTER)?)?,
             migrated: registered(&registry, migrated)?,
             seconds: registered(&registry, seconds)?,
             registry,
@@ -96,6 +102,24 @@ impl Metrics {
         self.migrated.inc_by(u64::try_from(more).unwrap_or(0));
         if now.phase.is_final() && !before.phase.is_final() {
             self.migrations.with_label_values(&[format!("{:?}", now.phase)]).inc();
+        }
+    }
+
+    /// Starts a cluster's counter at zero, so that its first failure is an increase.
+    pub(crate) fn add_cluster(&self, cluster: [&str; 2]) {
+        self.failed_migrations.with_label_values(&cluster);
+    }
+
+    pub(crate) fn remove_cluster(&self, cluster: [&str; 2]) {
+        // The only error is that the series does not exist.
+        let _ = self.failed_migrations.remove_label_values(&cluster);
+    }
+
+    /// As [`moved`](Self::moved), and counts a failure for the cluster, which is given by namespace and name.
+    pub(crate) fn moved_in(&self, cluster: [&str; 2], before: &MigrationStatus, now: &MigrationStatus) {
+        self.moved(before, now);
+        if now.phase == MigrationPhase::Failed && !before.phase.is_final() {
+            self.failed_migrations.with_label_values(&cluster).inc();
         }
     }
 
@@ -151,6 +175,21 @@ mod tests {
         assert_eq!((metrics.migrated.get(), metrics.migrations.with_label_values(&["Completed"]).get()), (100, 1));
     }
 
+    #[test]
+    fn failed_migrations_are_counted_from_zero_while_their_cluster_exists() {
+        use MigrationPhase::{Failed, Running};
+        let (metrics, cluster) = (Metrics::new().unwrap(), ["a", "demo"]);
+        let series = r#"thermocline_cluster_migrations_failed_total{cluster="demo",namespace="a"}"#;
+        let has = |value: &str| metrics.text().unwrap().contains(&format!("{series} {value}"));
+        metrics.add_cluster(cluster);
+        assert!(has("0"));
+        let written = [Running, Failed, Failed].map(|phase| MigrationStatus { phase, ..MigrationStatus::default() });
+        written.array_windows().for_each(|[before, now]| metrics.moved_in(cluster, before, now));
+        assert!(has("1"));
+        metrics.remove_cluster(cluster);
+        assert!(!has(""));
+    }
+
     /// Reads the collector itself, because a registry omits the families that have no sample yet.
     fn reference_rows(collector: &dyn Collector) -> Vec<String> {
         let families = collector.collect();
@@ -176,13 +215,14 @@ mod tests {
             clusters,
             queue_depth,
             migrations,
+            failed_migrations,
             migrated,
             refusals,
             rounds,
             seconds,
             api_requests,
         } = Metrics::new().unwrap();
-        let collectors: [&dyn Collector; 10] = [
+        let collectors: [&dyn Collector; 11] = [
             &leader,
             &clusters,
             &queue_depth,
@@ -193,6 +233,7 @@ mod tests {
             &migrated,
             &refusals,
             &per_cluster,
+            &failed_migrations,
         ];
         let rows: Vec<String> = collectors.into_iter().flat_map(reference_rows).collect();
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
