@@ -22,7 +22,7 @@ tests:
       - {series: 'thermocline_corrupt_files_total{namespace="a",cluster="demo",node="main-0"}', values: '1x60'}
       - {series: 'thermocline_replicas_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x44 1x15'}
       - {series: 'thermocline_files_damaged{namespace="a",cluster="demo",node="main-0"}', values: '0x60'}
-      - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '5x60'}
+      - {series: 'thermocline_cluster_migrations_failed_total{namespace="a",cluster="demo"}', values: '5x60'}
       - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '2x60'}
       - {series: 'thermocline_operator_leader{pod="one"}', values: '1x60'}
       - {series: 'thermocline_operator_leader{pod="two"}', values: '0x60'}
@@ -78,7 +78,7 @@ tests:
       - {series: 'thermocline_disk_usage_ratio{namespace="a",cluster="demo",node="main-0",tier="hot"}', values: '0.76+0.002x60'}
       - {series: 'thermocline_stall_seconds_total{namespace="a",cluster="demo",node="main-0"}', values: '0+30x60'}
       - {series: 'thermocline_admission_refused_total{namespace="a",cluster="demo",node="main-0",pool="reads"}', values: '0+60x60'}
-      - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '0x40 6x20'}
+      - {series: 'thermocline_cluster_migrations_failed_total{namespace="a",cluster="demo"}', values: '0x40 6x20'}
       - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-0"}', values: '0+9x60'}
       - {series: 'thermocline_writes_refused_total{namespace="a",cluster="demo",node="main-1"}', values: '0+9x60'}
       - {series: 'thermocline_cluster_moves_back{namespace="a",cluster="demo"}', values: '12x60'}
@@ -397,3 +397,100 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
             exp_annotations: {summary: 'a/demo: the archive was resynchronized and lacks some earlier versions', runbook_url: docs/runbooks.md#thermoclinearchivehistorygap}
+
+  - name: Migrations keep failing while the number of their objects is constant
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_cluster_migrations{namespace="a",cluster="demo",phase="Failed"}', values: '64x130'}
+      - {series: 'thermocline_cluster_migrations_failed_total{namespace="a",cluster="demo"}', values: '100+1x130'}
+    alert_rule_test:
+      - eval_time: 120m
+        alertname: ThermoclineMigrationsFail
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: 60 Migrations failed in the last hour', runbook_url: docs/runbooks.md#thermoclinemigrationsfail}
+
+  - name: slow requests of either protocol fire, but not scans or rare requests
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",rpc="put",le="0.25"}', values: '0+500x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",rpc="put",le="1"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",rpc="put",le="+Inf"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_count{namespace="a",cluster="demo",node="main-0",rpc="put"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",kind="read",le="0.25"}', values: '0+500x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",kind="read",le="1"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-0",kind="read",le="+Inf"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_count{namespace="a",cluster="demo",node="main-0",kind="read"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="get",le="0.25"}', values: '0+599x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="get",le="1"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="get",le="+Inf"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_count{namespace="a",cluster="demo",node="main-1",rpc="get"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="scan",le="0.25"}', values: '0+0x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="scan",le="1"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",rpc="scan",le="+Inf"}', values: '0+600x30'}
+      - {series: 'thermocline_request_duration_seconds_count{namespace="a",cluster="demo",node="main-1",rpc="scan"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",kind="other",le="0.25"}', values: '0+0x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",kind="other",le="1"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-1",kind="other",le="+Inf"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_count{namespace="a",cluster="demo",node="main-1",kind="other"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-2",kind="write",le="0.25"}', values: '0+0x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-2",kind="write",le="1"}', values: '0+6x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_bucket{namespace="a",cluster="demo",node="main-2",kind="write",le="+Inf"}', values: '0+6x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_count{namespace="a",cluster="demo",node="main-2",kind="write"}', values: '0+6x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: ThermoclineRequestLatencyHigh, exp_alerts: []}
+      - eval_time: 20m
+        alertname: ThermoclineRequestLatencyHigh
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, protocol: gRPC, severity: warning}
+            exp_annotations: {summary: 'a/main-0: the p99 latency of gRPC requests is over 250 ms', runbook_url: docs/runbooks.md#thermoclinerequestlatencyhigh}
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, protocol: Redis, severity: warning}
+            exp_annotations: {summary: 'a/main-0: the p99 latency of Redis requests is over 250 ms', runbook_url: docs/runbooks.md#thermoclinerequestlatencyhigh}
+
+  - name: lasting Redis server errors fire, but not clients' mistakes or one election
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_redis_command_duration_seconds_count{namespace="a",cluster="demo",kind="write"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_server_errors_total{namespace="a",cluster="demo"}', values: '0+30x30'}
+      - {series: 'thermocline_redis_command_duration_seconds_count{namespace="a",cluster="healthy",kind="write"}', values: '0+600x30'}
+      - {series: 'thermocline_redis_errors_total{namespace="a",cluster="healthy",code="WRONGTYPE"}', values: '0+300x30'}
+      - {series: 'thermocline_redis_server_errors_total{namespace="a",cluster="healthy"}', values: '0x17 200x12'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: ThermoclineRedisErrorRateHigh, exp_alerts: []}
+      - eval_time: 20m
+        alertname: ThermoclineRedisErrorRateHigh
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: critical}
+            exp_annotations: {summary: 'a/demo: 5% of the Redis commands fail with a server error', runbook_url: docs/runbooks.md#thermoclinerediserrorratehigh}
+
+  - name: a slow or crash-looping node is impaired until it recovers
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_node_health_score{namespace="a",cluster="demo",node="main-0",reason="SlowDisk"}', values: '40x20 stale'}
+      - {series: 'thermocline_node_health_score{namespace="a",cluster="demo",node="main-1",reason="Restarting"}', values: '30 stale _ 30 stale _ 30 stale _ 30 stale _ 30 stale _ 30 stale _'}
+      - {series: 'thermocline_node_health_score{namespace="a",cluster="demo",node="main-2",reason="Healthy"}', values: '100x30'}
+      - {series: 'thermocline_node_health_score{namespace="a",cluster="demo",node="main-3",reason="Unreachable"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: ThermoclineNodeImpaired, exp_alerts: []}
+      - {eval_time: 30m, alertname: ThermoclineNodeImpaired, exp_alerts: []}
+      - eval_time: 14m
+        alertname: ThermoclineNodeImpaired
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, node: main-0, reason: SlowDisk, severity: warning}
+            exp_annotations: {summary: 'a/main-0 is impaired: SlowDisk', runbook_url: docs/runbooks.md#thermoclinenodeimpaired}
+          - exp_labels: {namespace: a, cluster: demo, node: main-1, reason: Restarting, severity: warning}
+            exp_annotations: {summary: 'a/main-1 is impaired: Restarting', runbook_url: docs/runbooks.md#thermoclinenodeimpaired}
+
+  - name: an urgent proposal waits until it is approved
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_cluster_urgent_proposals{namespace="a",cluster="demo"}', values: '2x10 0x10'}
+      - {series: 'thermocline_cluster_urgent_proposals{namespace="a",cluster="healthy"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: ThermoclineUrgentProposalWaiting, exp_alerts: []}
+      - {eval_time: 15m, alertname: ThermoclineUrgentProposalWaiting, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ThermoclineUrgentProposalWaiting
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, severity: warning}
+            exp_annotations: {summary: 'a/demo: 2 urgent Migrations are waiting for approval', runbook_url: docs/runbooks.md#thermoclineurgentproposalwaiting}

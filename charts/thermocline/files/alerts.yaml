@@ -82,6 +82,15 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} nodes are not serving'
           runbook_url: docs/runbooks.md#thermoclinenodesmissing
 
+      - alert: ThermoclineNodeImpaired
+        # The window bridges the times in which a restarting node has the reason Unreachable.
+        expr: min by (namespace, cluster, node, reason) (min_over_time(thermocline_node_health_score{reason=~"SlowDisk|Restarting"}[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }} is impaired: {{ $labels.reason }}'
+          runbook_url: docs/runbooks.md#thermoclinenodeimpaired
+
       - alert: ThermoclineStoreNotReady
         expr: max by (namespace, cluster) (thermocline_cluster_ready) == 0
         for: 30m
@@ -178,6 +187,26 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.node }}: the p99 read latency of tier {{ $labels.tier }} is {{ $value | humanizeDuration }}, which is over its objective'
           runbook_url: docs/runbooks.md#thermoclinereadlatencyhigh
 
+      - alert: ThermoclineRequestLatencyHigh
+        # Scans and Redis commands of kind other, such as KEYS, take as long as their range needs.
+        expr: |
+          label_replace(
+            histogram_quantile(0.99, sum by (namespace, cluster, node, le) (rate(thermocline_request_duration_seconds_bucket{rpc!="scan"}[5m]))) > 0.25
+              and sum by (namespace, cluster, node) (rate(thermocline_request_duration_seconds_count{rpc!="scan"}[5m])) >= 1,
+            "protocol", "gRPC", "", ""
+          )
+          or
+          label_replace(
+            histogram_quantile(0.99, sum by (namespace, cluster, node, le) (rate(thermocline_redis_command_duration_seconds_bucket{kind!="other"}[5m]))) > 0.25
+              and sum by (namespace, cluster, node) (rate(thermocline_redis_command_duration_seconds_count{kind!="other"}[5m])) >= 1,
+            "protocol", "Redis", "", ""
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.node }}: the p99 latency of {{ $labels.protocol }} requests is over 250 ms'
+          runbook_url: docs/runbooks.md#thermoclinerequestlatencyhigh
+
       - alert: ThermoclineErrorRateHigh
         # A code has no series before its first error. The `for` outlasts the window, so one election does not fire the alert.
         expr: |
@@ -188,6 +217,16 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value | humanizePercentage }} of the requests fail with a server error'
           runbook_url: docs/runbooks.md#thermoclineerrorratehigh
+
+      - alert: ThermoclineRedisErrorRateHigh
+        expr: |
+          sum by (namespace, cluster) (rate(thermocline_redis_server_errors_total[5m]))
+            / sum by (namespace, cluster) (rate(thermocline_redis_command_duration_seconds_count[5m])) > 0.01
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value | humanizePercentage }} of the Redis commands fail with a server error'
+          runbook_url: docs/runbooks.md#thermoclinerediserrorratehigh
 
       - alert: ThermoclineFastTierShareFalling
         # The share of the reads that go to slower tiers is 20 points higher than in the 6 hours that ended an hour ago.
@@ -206,11 +245,19 @@ groups:
           runbook_url: docs/runbooks.md#thermoclinefasttiersharefalling
 
       - alert: ThermoclineMigrationsFail
-        expr: max by (namespace, cluster) (delta(thermocline_cluster_migrations{phase="Failed"}[1h])) > 2
+        expr: sum by (namespace, cluster) (increase(thermocline_cluster_migrations_failed_total[1h])) > 2
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} Migrations failed in the last hour'
           runbook_url: docs/runbooks.md#thermoclinemigrationsfail
+
+      - alert: ThermoclineUrgentProposalWaiting
+        expr: max by (namespace, cluster) (thermocline_cluster_urgent_proposals) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ $value }} urgent Migrations are waiting for approval'
+          runbook_url: docs/runbooks.md#thermoclineurgentproposalwaiting
 
       - alert: ThermoclineMovesLoop
         expr: max by (namespace, cluster) (thermocline_cluster_moves_back) > 10

@@ -7,10 +7,13 @@ use serde_json::Value;
 
 use crate::layers;
 use crate::load::Load;
+use crate::place::Place;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Panels that are empty where all is well.
-const OF_TROUBLE: [&str; 2] = ["Errors by gRPC code", "Firing alerts"];
+const OF_TROUBLE: [&str; 2] = ["Errors by code", "Firing alerts"];
+/// Panels that must show the load of both gRPC and Redis.
+const OF_LOAD: [&str; 4] = ["Request rate", "Byte throughput", "Request latency (p50)", "Request latency (p99)"];
 
 fn file(path: &str) -> PathBuf {
     Path::new(ROOT).join(path)
@@ -30,6 +33,14 @@ fn panels() -> Vec<(String, String)> {
     let set = [("$namespace", "monitoring"), ("$cluster", "demo"), ("$__rate_interval", "30s")];
     let filled = |query: String| set.iter().fold(query, |query, (name, value)| query.replace(name, value));
     queries.map(|(title, query)| (title, filled(query))).collect()
+}
+
+/// Sends reads and writes to the Redis port, and one command that is the client's mistake.
+fn redis_load(place: &Place) {
+    let commands = "SET redis v\r\nGET redis\r\n".repeat(50) + "LPUSH redis v\r\nQUIT\r\n";
+    let replies = layers::exchange(place, "service/demo", 6379, &commands);
+    let errors: Vec<_> = replies.iter().filter(|reply| reply.starts_with('-')).collect();
+    assert!(matches!(errors[..], [error] if error.starts_with("-WRONGTYPE")), "{replies:?}");
 }
 
 #[test]
@@ -61,8 +72,17 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     };
     let panels = panels();
     assert!(panels.len() > 60, "{} panels", panels.len());
-    let mut open: Vec<_> = panels.iter().filter(|(title, _)| !OF_TROUBLE.contains(&title.as_str())).collect();
+    let is_redis = |query: &str| query.contains("thermocline_redis_");
+    for wanted in OF_LOAD.into_iter().chain(["Errors by code", "Server error rate"]) {
+        assert!(panels.iter().any(|(title, query)| title == wanted && is_redis(query)), "{wanted} leaves out Redis");
+    }
+    let mut open = panels.clone();
+    open.retain(|(title, query)| !OF_TROUBLE.contains(&title.as_str()) || is_redis(query));
+    for (_, query) in open.iter_mut().filter(|(title, _)| OF_LOAD.contains(&title.as_str())) {
+        *query = format!("({query}) > 0");
+    }
     place.wait_for("an answer to every panel", || {
+        redis_load(&place);
         open.retain(|(_, query)| ask(query).trim().is_empty());
         let without: Vec<_> = open.iter().map(|(title, query)| format!("{title}: {query}")).collect();
         println!("without an answer: {without:#?}");
@@ -83,6 +103,8 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
             ask(rule["expr"].as_str().expect("a rule has a query"));
         }
     }
+    let server_errors = ask("thermocline_redis_server_errors_total{namespace=\"monitoring\"} > 0");
+    assert_eq!(server_errors.trim(), "", "WRONGTYPE is not a server error");
     let firing = ask("ALERTS{alertstate=\"firing\",namespace=\"monitoring\"}");
     assert_eq!(firing.trim(), "", "a store that is well");
     load.judge();
