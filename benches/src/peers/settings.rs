@@ -82,6 +82,7 @@ impl Settings {
             fast_mib: (data_mib / 10).max(16),
             slow_mib: (data_mib * 4).max(2048),
             shard_mib: data_mib / 16,
+            is_pinned: false,
         }
     }
 }

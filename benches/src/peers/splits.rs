@@ -11,9 +11,8 @@ use crate::tiers::devices::Speed;
 /// Starts a cluster for a fifth of the records, whose shards never grow enough to split.
 async fn start(harness: &Harness<'_>, address: Ipv4Addr, splits: Vec<Vec<u8>>) -> anyhow::Result<System> {
     let full = harness.settings.sizes();
-    let system = harness
-        .start_cluster(address, Sizes { records: full.records / 5, shard_mib: full.slow_mib / 4, ..full })
-        .await?;
+    let sizes = Sizes { records: full.records / 5, shard_mib: full.slow_mib / 4, is_pinned: true, ..full };
+    let system = harness.start_cluster(address, sizes).await?;
     system.nodes()?.cluster.cut_at(splits).await?;
     Ok(system)
 }

@@ -31,6 +31,8 @@ pub struct Sizes {
     pub fast_mib: u64,
     pub slow_mib: u64,
     pub shard_mib: u64,
+    /// The benchmark places the shards and their leaders, and the planner leaves them there.
+    pub is_pinned: bool,
 }
 
 /// Thermocline's nodes.
@@ -65,7 +67,7 @@ impl System {
         address: Ipv4Addr,
         sizes: Sizes,
     ) -> anyhow::Result<Self> {
-        let Sizes { records, fast_mib, slow_mib, shard_mib } = sizes;
+        let Sizes { records, fast_mib, slow_mib, shard_mib, is_pinned } = sizes;
         let fields = [
             ("@FAST_MIB@", fast_mib),
             ("@SLOW_MIB@", slow_mib),
@@ -73,8 +75,8 @@ impl System {
             ("@MEMORY_MIB@", MEMORY_MIB),
             ("@PORT@", PORT.into()),
         ];
-        let text =
-            fields.iter().fold(MANIFESTS.to_owned(), |text, (name, value)| text.replace(name, &value.to_string()));
+        let text = MANIFESTS.replace("@DISABLED@", if is_pinned { "Rebalance, NodeOverload" } else { "" });
+        let text = fields.iter().fold(text, |text, (name, value)| text.replace(name, &value.to_string()));
         let (devices, manifests) = (Devices::create(directory.path())?, directory.path().join("cluster.yaml"));
         std::fs::write(&manifests, text).context("write the manifests")?;
         devices.share_queues()?;

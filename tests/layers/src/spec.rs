@@ -30,6 +30,8 @@ impl Default for Spec {
         spec.cluster(json!({"version": "0.1.0"}))
             .pool(json!({"replicas": 3, "tiers": tiers, "resources": {"limits": {"memory": "256Mi"}}}))
             .policy(json!({"mode": "Paused", "tiering": "Auto"}))
+            // Leaders and replicas also stay in place in a test that changes the mode.
+            .policy(json!({"triggers": {"disabled": ["Rebalance", "NodeOverload"]}}))
     }
 }
 
@@ -53,6 +55,12 @@ impl Spec {
     /// Patches the MigrationPolicy `manual`.
     pub fn policy(self, patch: Value) -> Self {
         self.object("MigrationPolicy", "manual", patch)
+    }
+
+    /// Removes the MigrationPolicy, so that the planner runs with its defaults.
+    pub fn without_policy(mut self) -> Self {
+        self.objects.retain(|(kind, _), _| kind != "MigrationPolicy");
+        self
     }
 
     /// Opens the Redis listener on a free port.

@@ -40,6 +40,7 @@ fn nodes_are_in_three_zones_and_are_replaced_where_a_tier_with_records_is_taken_
     place.kubectl(&["apply", "-f", &format!("{QUICKSTART}/pool.yaml")]);
     place.declare("storagepool/main", r#"{"spread":{"zones":"Required"}}"#);
     place.kubectl(&["apply", "-f", QUICKSTART]);
+    place.pin_shards();
     place.wait_ready();
     let zone = |node: &String| place.field(&format!("configmap/{node}"), "{.data.zone}");
     assert_eq!(place.nodes().iter().map(zone).collect::<BTreeSet<_>>().len(), 3);
@@ -142,7 +143,8 @@ fn a_pool_that_is_to_shrink_keeps_its_node_where_that_is_taken_back_in_time() {
     place.wait_for("data on it", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
     // So that there is time: no mode of a policy holds a drain back, but its budget sets the pace.
     place.declare("migrationpolicy/by-heat", r#"{"budget":{"bytesPerSecond":"1Ki"}}"#);
-    place.wait_for("the budget", || place.field("migrationpolicy/by-heat", "{.status.observedGeneration}") == "2");
+    let policy = |path: &str| place.field("migrationpolicy/by-heat", path);
+    place.wait_for("the budget", || policy("{.status.observedGeneration}") == policy("{.metadata.generation}"));
     let (pods, state) = (place.pods(), || place.field("storagenode/main-3", "{.status.state}"));
     let drains = || place.field("migrations", r#"{.items[?(@.spec.reason=="Drain")].status.phase}"#);
 

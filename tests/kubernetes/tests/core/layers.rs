@@ -16,6 +16,7 @@ pub fn start(namespace: &str, cluster: &Value) -> Place {
     for file in ["tiers", "pool", "policy"] {
         place.kubectl(&["apply", "-f", &format!("{QUICKSTART}/{file}.yaml")]);
     }
+    place.pin_shards();
     place.declare("storagepool/main", r#"{"archive": {"pool": "ledger", "coldAfter": "2s"}}"#);
     let edges = json!({"layer": "Edge", "region": "eu", "replicas": 1});
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "hot"}]});

@@ -29,7 +29,7 @@ fn a_pool_grows_and_shrinks_and_loses_nothing() {
     assert_eq!(pods.lines().count(), 3, "it is paused");
     pause(false);
     place.wait_for("five nodes", || place.field("storagecluster/demo", "{.status.nodes}") == "5/5");
-    // The policy only proposes: else those that go would have nothing to give away.
+    // Rebalance is disabled, so the new nodes would have nothing to drain.
     place.move_leader("main-4", "32Mi");
     place.wait_for("data on the last node", || place.field("migration/by-hand", "{.status.phase}") == "Completed");
     place.holds(&written);

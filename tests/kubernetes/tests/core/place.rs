@@ -39,12 +39,19 @@ impl Place {
         Self { namespace: namespace.to_owned(), stays: true }
     }
 
-    /// One with the quick start's store in it, ready.
+    /// One with the quick start's store in it, ready and with [pinned shards](Self::pin_shards).
     pub fn with_store(namespace: &str) -> Self {
         let place = Self::new(namespace);
         place.kubectl(&["apply", "-f", QUICKSTART]);
+        place.pin_shards();
         place.wait_ready();
         place
+    }
+
+    /// Changes the quick start's policy, so that leaders and replicas stay where a test puts them, however busy the host is.
+    pub fn pin_shards(&self) {
+        let pinned = r#"{"mode":"Propose","triggers":{"disabled":["Rebalance","NodeOverload"]}}"#;
+        self.declare("migrationpolicy/by-heat", pinned);
     }
 
     /// Runs `kubectl` here; what it printed.

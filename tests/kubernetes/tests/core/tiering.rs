@@ -22,6 +22,7 @@ fn what_is_read_stays_on_the_fast_volumes_and_the_rest_goes_down_and_the_tiers_s
     }
     place.wait_ready();
     place.kubectl(&["apply", "-f", LOAD]);
+    place.pin_shards();
     let of = |tier: &str, field: &str| -> f64 {
         let told = place.field(&format!("storagetier/{tier}"), &format!("{{.status.pools[0].{field}}}"));
         told.parse().unwrap_or_default()

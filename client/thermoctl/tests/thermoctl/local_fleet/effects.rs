@@ -26,6 +26,8 @@ use super::support::*;
 const PATIENCE: Duration = Duration::from_secs(900);
 /// Splits are not held up by it.
 const HELD: (&str, &str) = ("mode: Auto", "mode: Paused");
+/// Rebalance would spread the new shards, and hide the effect of the trigger under test.
+const NO_REBALANCE: (&str, &str) = ("  budget:", "  triggers: {disabled: [Rebalance]}\n  budget:");
 
 /// Well over the 85 % from which on the planner relieves a tier: a compaction must not take it under them meanwhile.
 const FULL_PERCENT: f64 = 88.0;
@@ -96,7 +98,7 @@ async fn filled_up(client: &Client) -> (v1::NodeStatus, u64) {
 #[ignore = "needs the machine to itself for minutes; `make balance` runs it"]
 async fn a_node_whose_disk_is_nearly_full_falls_under_its_low_watermark_and_nothing_is_lost() {
     let fleet = Fleet::new();
-    let manifests = one_copy_each(&fleet, &[HELD, ("size: 2Gi", "size: 128Mi")]);
+    let manifests = one_copy_each(&fleet, &[HELD, NO_REBALANCE, ("size: 2Gi", "size: 128Mi")]);
     fleet.ok(&["local", "up", "-f", &manifests, "--address", &fleet.address]);
     let client = fleet.client().await;
     let (full, written) = filled_up(&client).await;
@@ -217,6 +219,7 @@ async fn an_overloaded_node_loses_two_fifths_of_its_load_or_more_to_nodes_with_r
     // first. A few shards bear it all.
     let changes = [
         HELD,
+        NO_REBALANCE,
         ("tiering: Auto", "tiering: Paused"),
         ("size: 48Mi", "size: 256Mi"),
         ("shardSize: 4Mi", "shardSize: 8Mi"),

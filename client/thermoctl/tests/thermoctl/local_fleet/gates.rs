@@ -14,7 +14,7 @@ use super::support::*;
 /// A node counts as lost after 30 s; this is well behind that.
 const LOST: Duration = Duration::from_secs(45);
 
-/// The moves that have begun. What is only proposed is no such move: on a busy machine the planner would like to relieve nodes.
+/// The moves that have begun.
 fn moves(fleet: &Fleet) -> Vec<String> {
     let all = fleet.get(&["tcm"]);
     let has_begun = |one: &&Value| {
@@ -231,7 +231,7 @@ async fn a_supervisor_that_is_killed_in_the_middle_of_a_drain_or_a_replacement_l
 async fn supervisors_that_are_killed_while_a_cluster_begins_splits_merges_and_restarts_are_followed_by_one_that_ends_it()
  {
     let fleet = Fleet::new();
-    let manifests = examples("quickstart");
+    let manifests = fleet.quickstart();
     // It gives up waiting at once, while the supervisor has hardly begun.
     let up = ["local", "up", "-f", manifests.to_str().unwrap(), "--address", &fleet.address, "--wait", "0s"];
     fleet.refused(&up, 5);

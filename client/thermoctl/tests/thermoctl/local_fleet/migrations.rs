@@ -299,8 +299,10 @@ async fn what_the_planner_proposes_waits_for_approval_and_expires_without_it() {
     replicated(&fleet, 4);
     let client = fleet.client().await;
     whole(&fleet, FIRST).await;
-    // What has moved a short while ago would stay for longer than this waits.
-    fleet.ok(&["apply", "-f", &fleet.edited("policy.yaml", "minResidency: 10m", "minResidency: 1s")]);
+    // Rebalance proposes the removal, after `minResidency`. It must find no imbalance, or it would move leaders.
+    let pinned = "minResidency: 10m\n  triggers: {disabled: [Rebalance, NodeOverload]}";
+    let proposing = "minResidency: 1s\n  triggers: {disabled: [NodeOverload], imbalancePercent: 10000}";
+    fleet.ok(&["apply", "-f", &fleet.edited("policy.yaml", pinned, proposing)]);
     let (_, without) = members(&client).await;
     apply(&fleet, "one-more", &format!("kind: AddReplica, shard: {FIRST}, to: {}", without[0]));
     until_phase(&fleet, "one-more", "Completed").await;

@@ -47,7 +47,7 @@ async fn a_killed_node_is_started_again_with_its_data() {
 async fn nodes_outlive_their_supervisor_and_the_next_one_takes_them_up() {
     let fleet = Fleet::new();
     fleet.up();
-    let manifests = examples("quickstart");
+    let manifests = fleet.quickstart();
     let up = ["local", "up", "-f", manifests.to_str().unwrap()];
     let said = fleet.refused(&up, 2);
     assert!(said.contains("a supervisor is already running"), "{said}");
@@ -79,7 +79,7 @@ async fn nodes_outlive_their_supervisor_and_the_next_one_takes_them_up() {
 fn a_node_whose_start_was_not_recorded_is_found_and_not_run_twice() {
     let fleet = Fleet::new();
     fleet.up();
-    let manifests = examples("quickstart");
+    let manifests = fleet.quickstart();
     let up = ["local", "up", "-f", manifests.to_str().unwrap()];
     let pids = fleet.pids();
     // As a supervisor leaves it that is killed between the start of a process and its record.
@@ -127,7 +127,7 @@ fn the_log_of_the_supervisor_is_bounded() {
     fleet.ok(&["local", "down"]);
     let log = fleet.layout().supervisor_log();
     std::fs::write(&log, vec![b'.'; 17 << 20]).unwrap();
-    let manifests = examples("quickstart");
+    let manifests = fleet.quickstart();
     fleet.ok(&["local", "up", "-f", manifests.to_str().unwrap()]);
     until("it is cut", || (std::fs::metadata(&log).unwrap().len() < 1 << 20).then_some(()));
     fleet.ok(&["local", "down", "--destroy", "--yes"]);

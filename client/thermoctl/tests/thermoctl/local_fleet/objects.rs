@@ -56,7 +56,7 @@ fn a_bad_manifest_leaves_everything_as_it_was() {
     let manifests = fleet.folder.path().join("bad");
     std::fs::create_dir(&manifests).unwrap();
     for file in ["cluster.yaml", "policy.yaml", "pool.yaml"] {
-        std::fs::copy(examples("quickstart").join(file), manifests.join(file)).unwrap();
+        std::fs::copy(fleet.quickstart().join(file), manifests.join(file)).unwrap();
     }
     let up = ["local", "up", "-f", manifests.to_str().unwrap(), "--address", &fleet.address];
     let said = fleet.refused(&up, 2);
@@ -84,7 +84,7 @@ fn a_pool_that_holds_data_is_deleted_only_where_it_is_meant_and_can_be_had_back(
     let folder = fleet.layout().node("main-0").display().to_string();
     assert!(said.contains("holds data") && said.contains("--yes") && said.contains(&folder), "{said}");
     // A folder of manifests that lacks the pool takes nothing away either.
-    let tiers = examples("quickstart").join("tiers.yaml");
+    let tiers = fleet.quickstart().join("tiers.yaml");
     fleet.ok(&["apply", "-f", tiers.to_str().unwrap()]);
     assert_eq!(fleet.pids(), pids, "nothing was stopped");
     let output = fleet.run(&["delete", "tcp", "main", "--yes"]);
@@ -95,14 +95,14 @@ fn a_pool_that_holds_data_is_deleted_only_where_it_is_meant_and_can_be_had_back(
         (fleet.pids().is_empty() && fleet.get(&["tcn"]).as_array()?.is_empty()).then_some(())
     });
     assert!(Path::new(&folder).join("root").exists(), "the data stays");
-    let pool = examples("quickstart").join("pool.yaml");
+    let pool = fleet.quickstart().join("pool.yaml");
     fleet.ok(&["apply", "-f", pool.to_str().unwrap()]);
     until("the pool is back", || (fleet.get(&["tc", "demo"])["status"]["nodes"] == "3/3").then_some(()));
     assert_eq!(fleet.ok(&["get", "zebra"]), "striped\n");
     // Deleted while nobody supervised: its nodes are no objects any more either.
     fleet.ok(&["local", "down"]);
     fleet.ok(&["delete", "tcp", "main", "--yes"]);
-    let manifests = examples("quickstart");
+    let manifests = fleet.quickstart();
     let supervisor = Command::new(env!("CARGO_BIN_EXE_thermoctl"))
         .args(["local", "supervise"])
         .env("THERMOCLINE_HOME", fleet.home())

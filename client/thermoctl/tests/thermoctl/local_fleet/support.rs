@@ -13,6 +13,18 @@ use thermocline_fleet::local::{Layout, NodeProcess, process};
 
 /// Generous: machines that run tests are busy.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Leaders and replicas stay where a test puts them, however busy the host is. Tests edit the defaults that it states.
+const POLICY: &str = "apiVersion: thermocline.dev/v1alpha1
+kind: MigrationPolicy
+metadata:
+  name: by-heat
+spec:
+  cluster: demo
+  hysteresis: 2
+  mode: Propose
+  minResidency: 10m
+  triggers: {disabled: [Rebalance, NodeOverload]}
+";
 static FLEETS: AtomicU32 = AtomicU32::new(0);
 
 /// A fleet with a state folder and addresses of its own; stopped and removed when it goes.
@@ -68,19 +80,30 @@ impl Fleet {
         text(&output.stderr)
     }
 
-    pub fn up(&self) {
-        let manifests = examples("quickstart");
-        self.ok(&["local", "up", "-f", manifests.to_str().unwrap(), "--address", &self.address]);
+    /// The quick start's manifests, with [`POLICY`].
+    pub fn quickstart(&self) -> PathBuf {
+        self.copy_quickstart("quickstart")
     }
 
-    /// The folder of manifests of the quick start with one of them changed.
-    pub fn manifests(&self, file: &str, from: &str, to: &str) -> String {
-        let folder = self.folder.path().join("manifests");
+    fn copy_quickstart(&self, name: &str) -> PathBuf {
+        let folder = self.folder.path().join(name);
         std::fs::create_dir_all(&folder).unwrap();
         for entry in std::fs::read_dir(examples("quickstart")).unwrap() {
             let path = entry.unwrap().path();
             std::fs::copy(&path, folder.join(path.file_name().unwrap())).unwrap();
         }
+        std::fs::write(folder.join("policy.yaml"), POLICY).unwrap();
+        folder
+    }
+
+    pub fn up(&self) {
+        let manifests = self.quickstart();
+        self.ok(&["local", "up", "-f", manifests.to_str().unwrap(), "--address", &self.address]);
+    }
+
+    /// The folder of manifests of the quick start with one of them changed.
+    pub fn manifests(&self, file: &str, from: &str, to: &str) -> String {
+        let folder = self.copy_quickstart("manifests");
         std::fs::copy(self.edited(file, from, to), folder.join(file)).unwrap();
         folder.to_str().unwrap().to_owned()
     }
@@ -91,7 +114,7 @@ impl Fleet {
 
     /// Writes a manifest of one object that was changed as a person would edit it.
     pub fn edited(&self, file: &str, from: &str, to: &str) -> String {
-        let text = std::fs::read_to_string(examples("quickstart").join(file)).unwrap();
+        let text = std::fs::read_to_string(self.quickstart().join(file)).unwrap();
         assert!(text.contains(from), "{from} stands in {file}");
         let path = self.folder.path().join(file);
         std::fs::write(&path, text.replacen(from, to, 1)).unwrap();

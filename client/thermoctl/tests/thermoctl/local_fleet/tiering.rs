@@ -26,7 +26,7 @@ fn up(fleet: &Fleet) {
         (
             "MigrationPolicy",
             "archive",
-            "cluster: demo, minResidency: 2s, temperatures: {hot: {reads: 1000, per: 1s, readWithin: 1s}}, triggers: {coldKeys: 500, disabled: [Rebalance]}",
+            "cluster: demo, minResidency: 2s, temperatures: {hot: {reads: 1000, per: 1s, readWithin: 1s}}, triggers: {coldKeys: 500, disabled: [Rebalance, NodeOverload]}",
         ),
     ];
     let documents = objects.map(|(kind, name, spec)| {
