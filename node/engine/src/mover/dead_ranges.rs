@@ -1,4 +1,4 @@
-//! A durable queue of ranges in which a small write has superseded much data: a range delete, or a batch of stubs.
+//! A durable queue of ranges in which a small write has superseded much data: a range delete, a wipe under a snapshot, or a batch of stubs.
 //!
 //! Neither RocksDB nor the reclaimer's regular pass would notice them in the slowest tier. An entry is part of the write's own
 //! batch, so a restart does not leak the space.

@@ -62,6 +62,10 @@ impl Inner {
         self.database.sync_wal()?;
         let mut batch = WriteBatch::default();
         self.close_journal(lease, &mut batch)?;
+        // Any snapshot, also that of another shard's move, makes the compaction after the wipe keep the records.
+        if self.database.has_snapshot_from(u64::MAX) {
+            self.stage_dead_range(&mut batch, range)?;
+        }
         self.database.write(&batch, &self.database.sync, "finish a wipe")
     }
 
