@@ -54,15 +54,17 @@ pub enum EngineError {
         needed: u64,
     },
     /// The fastest tier has reached its size and nothing can leave it. Reads and deletes go on.
-    #[error("writes are refused: tier {tier} is full at its size of {size_bytes} bytes, and {reason}")]
+    #[error("writes are refused: tier {tier} is full at its size of {size_bytes} bytes, and {reason}; {remedy}")]
     #[non_exhaustive]
     Full {
         /// The fastest tier.
         tier: String,
         /// Its size.
         size_bytes: u64,
-        /// Why nothing leaves it, and what helps.
+        /// Why nothing leaves it.
         reason: &'static str,
+        /// What helps.
+        remedy: Box<str>,
     },
     /// Buffered writes cannot be written to storage and no more fit into their queue. This one was not taken; the ones
     /// that wait stay visible and are written when storage takes them.

@@ -168,6 +168,7 @@ impl Facade {
             health_reason: self.health_reason(&health),
             unfit: self.health.fitness().causes().into_iter().map(unfitness).collect(),
             disk_latency_micros: self.health.disk_latency_micros(),
+            tiers_full: self.engine.recent_refusal().map(|refusal| refusal.to_string()).unwrap_or_default(),
             uptime_ms: uptime,
             range_start: self.range.start().to_vec().into(),
             range_end: self.range.end().to_vec().into(),

@@ -26,6 +26,20 @@ impl Engine {
         self.inner.backpressure.is_stalled()
     }
 
+    /// Announces that data is leaving the store for the next `relief`, during which writers are slowed instead of refused. A
+    /// `remedy` that is not empty replaces the store's own in refusals. Does no I/O.
+    #[doc(hidden)]
+    pub fn advise_capacity(&self, relief: Duration, remedy: &str) {
+        self.inner.backpressure.advise(self.inner.environment.clock.monotonic().saturating_add(relief), remedy);
+    }
+
+    /// The error of a put, if the tiers are full or were in the last seconds. Does no I/O.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recent_refusal(&self) -> Option<crate::EngineError> {
+        self.inner.recent_refusal()
+    }
+
     /// The hot keys in the next page of a range's faster tiers, as a message for [`follow_placement`](Self::follow_placement) on
     /// another replica. A page is about 8 MiB of records and the message about 512 KiB at most. It is empty if the page has no
     /// hot key. After the last page the cursor begins again.

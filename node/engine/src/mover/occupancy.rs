@@ -32,7 +32,7 @@ impl Inner {
     }
 
     /// Whether the policy may move records into a tier, however full it is.
-    pub(super) fn accepts_moves(&self, tier: usize) -> bool {
+    pub(crate) fn accepts_moves(&self, tier: usize) -> bool {
         !self.space.under_reserve(tier) && !self.is_blocked_by_damage(tier) && !self.tiers[tier].is_leaving()
     }
 

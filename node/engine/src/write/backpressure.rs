@@ -1,6 +1,7 @@
 //! Backpressure: writers wait when the fastest tier fills faster than it evicts, and are refused when it cannot evict.
 //!
 //! [`Backpressure`] holds the current verdict. Writers refresh it after every so many bytes, and the evictor after each look.
+//! While replicas move off the node, [`relief`] turns stalls and refusals into bounded delays.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::batch::Mutation;
+use super::relief::{self, Pacer};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::mover::Bucket;
@@ -31,10 +33,14 @@ const LONGEST_APPLY_STALL: Duration = Duration::from_secs(2);
 const SHORTEST_EVICTION: Duration = Duration::from_millis(50);
 /// A flood counts as over when there was no sign of it for one eviction and this long.
 const FLOOD_OUTLASTS: Duration = Duration::from_secs(1);
+/// A store is reported as full for this long after it last was. Each flush frees a little, and the report should not flap.
+const FULL_OUTLASTS: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Pace(WritePace),
+    /// Bytes a second, while relief is under way.
+    Relieved(u64),
     /// The fastest tier has reached its size, and nothing can leave it.
     Full {
         paused: bool,
@@ -59,6 +65,12 @@ pub(crate) struct Backpressure {
     /// Until when the writes count as a flood, on the monotonic clock.
     flood_until: Mutex<Duration>,
     refused: AtomicU64,
+    /// Until when the store is reported as full, and until when relief is expected, on the monotonic clock.
+    full_until: Mutex<Duration>,
+    relief_until: Mutex<Duration>,
+    relief_pacer: Mutex<Pacer>,
+    /// What the cluster's controller recommends for full tiers. Empty if it has not said.
+    remedy: Mutex<Box<str>>,
     /// The bytes of keys and values that users have put.
     pub(crate) written: SpreadCounter,
 }
@@ -77,6 +89,10 @@ impl Backpressure {
             leaving: AtomicU64::new(0),
             flood_until: Mutex::default(),
             refused: AtomicU64::new(0),
+            full_until: Mutex::default(),
+            relief_until: Mutex::default(),
+            relief_pacer: Mutex::default(),
+            remedy: Mutex::default(),
             written: SpreadCounter::default(),
         }
     }
@@ -87,7 +103,7 @@ impl Backpressure {
 
     /// Whether writers are waiting for room, or would be.
     pub(crate) fn is_limiting(&self) -> bool {
-        matches!(self.verdict(), Verdict::Pace(WritePace::Paced(_) | WritePace::Stalled))
+        matches!(self.verdict(), Verdict::Pace(WritePace::Paced(_) | WritePace::Stalled) | Verdict::Relieved(_))
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -123,6 +139,12 @@ impl Backpressure {
         now < *self.flood_until.lock()
     }
 
+    /// Takes effect with the next refresh.
+    pub(crate) fn advise(&self, relief_until: Duration, remedy: &str) {
+        *self.relief_until.lock() = relief_until;
+        *self.remedy.lock() = remedy.into();
+    }
+
     /// Writes that were refused because the store was full.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
@@ -142,18 +164,39 @@ impl Inner {
         let on_device = Occupancy { used: occupancy.used + self.database.release_replaced_files(0), ..occupancy };
         let pace = on_device.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
         let paused = self.policy.load().paused;
-        *verdict = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
-            Verdict::Pace(pace)
+        let usual = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
+            Some(pace)
         } else if occupancy.used >= self.tiers[0].settings().size_bytes {
             // Some of it may be deleted or overwritten records.
             self.mover.reclaim_soon();
-            Verdict::Full { paused }
+            None
         } else {
             // Waiting would make no room.
-            Verdict::Pace(WritePace::Unlimited)
+            Some(WritePace::Unlimited)
+        };
+        let now = self.environment.clock.monotonic();
+        let is_relieved = now < *state.relief_until.lock();
+        let relief_rate = if is_relieved { self.relief_rate(usual, &occupancy, paused) } else { None };
+        *verdict = match (relief_rate, usual) {
+            (Some(rate), _) => Verdict::Relieved(rate),
+            (None, Some(pace)) => Verdict::Pace(pace),
+            (None, None) => {
+                *state.full_until.lock() = now + FULL_OUTLASTS;
+                Verdict::Full { paused }
+            }
         };
         state.limited.store(*verdict != Verdict::Pace(WritePace::Unlimited), Ordering::Relaxed);
         state.refresh_bytes.store((occupancy.capacity / REFRESH_SHARE).min(REFRESH_BYTES), Ordering::Relaxed);
+    }
+
+    fn relief_rate(&self, usual: Option<WritePace>, fastest: &Occupancy, paused: bool) -> Option<u64> {
+        let slower = (1..self.tiers.len()).filter(|tier| !paused && self.accepts_moves(*tier));
+        let capacity = slower.map(|tier| self.occupancy(tier).room()).fold(fastest.capacity, u64::saturating_add);
+        let ceiling = relief::ceiling(self.tiers[0].settings().size_bytes);
+        // A device under its reserve would refuse deletes too.
+        let fits_device = self.space.usable(0, ceiling, fastest.used) == ceiling;
+        let overdraft = if fits_device { ceiling.saturating_sub(fastest.used) } else { 0 };
+        relief::rate(usual, capacity.saturating_sub(fastest.used), overdraft)
     }
 
     fn note_put(&self, bytes: u64) {
@@ -184,7 +227,11 @@ impl Inner {
             Verdict::Pace(WritePace::Paced(rate)) => {
                 state.bucket.charge(self.environment.clock.monotonic(), bytes, rate)
             }
-            Verdict::Full { paused } => return Err(self.refuse_full(full_because(paused, self.tiers.len()))),
+            Verdict::Relieved(rate) => {
+                let delay = state.relief_pacer.lock().charge(self.environment.clock.monotonic(), bytes, rate);
+                return Ok(if delay < SHORTEST_DELAY { Duration::ZERO } else { delay });
+            }
+            Verdict::Full { paused } => return Err(self.refuse(self.tiers_full(paused))),
         };
         if delay < SHORTEST_DELAY {
             return Ok(Duration::ZERO);
@@ -207,7 +254,8 @@ impl Inner {
         if self.wait_while_stalled(LONGEST_STALL, || self.admit_write())? {
             return Ok(());
         }
-        Err(self.refuse_full("demotion has freed no space for a minute; check the log and the policy's bytesPerSecond"))
+        let remedy = "check the log and the policy's bytesPerSecond";
+        Err(self.refuse(self.full_error("demotion has freed no space for a minute", remedy)))
     }
 
     /// Delays replicated entries while the fastest tier is at its limit. The replica lags, and its leader slows down.
@@ -235,22 +283,34 @@ impl Inner {
         Ok(true)
     }
 
-    fn refuse_full(&self, reason: &'static str) -> EngineError {
+    /// The refusal of a store that is full, or was a moment ago. It avoids the verdict's lock, which a hung device may hold.
+    pub(crate) fn recent_refusal(&self) -> Option<EngineError> {
+        let is_full = self.environment.clock.monotonic() < *self.backpressure.full_until.lock();
+        is_full.then(|| self.tiers_full(self.policy.load().paused))
+    }
+
+    fn tiers_full(&self, paused: bool) -> EngineError {
+        let (reason, own_remedy) = match (paused, self.tiers.len()) {
+            (_, 1) => ("there is no slower tier", "delete data, raise the size or add a tier"),
+            (true, _) => return self.full_error("tiering is paused", "resume it, delete data or raise the size"),
+            (false, _) => ("all slower tiers are full too", "delete data or raise a tier's size"),
+        };
+        let advised = self.backpressure.remedy.lock();
+        self.full_error(reason, if advised.is_empty() { own_remedy } else { &advised[..] })
+    }
+
+    fn full_error(&self, reason: &'static str, remedy: &str) -> EngineError {
+        let (tier, size_bytes) = (self.tiers[0].name().to_owned(), self.tiers[0].settings().size_bytes);
+        EngineError::Full { tier, size_bytes, reason, remedy: remedy.into() }
+    }
+
+    fn refuse(&self, error: EngineError) -> EngineError {
         self.backpressure.refused.fetch_add(1, Ordering::Relaxed);
-        let tier = &self.tiers[0];
-        EngineError::Full { tier: tier.name().to_owned(), size_bytes: tier.settings().size_bytes, reason }
+        error
     }
 }
 
 /// The bytes of the keys and values that mutations put.
 pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
     mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
-}
-
-const fn full_because(paused: bool, tiers: usize) -> &'static str {
-    match (paused, tiers) {
-        (_, 1) => "there is no slower tier; delete data, raise the size, or add a tier or nodes",
-        (true, _) => "tiering is paused; resume it, delete data or raise the size",
-        (false, _) => "all slower tiers are full too; delete data, raise a tier's size or add nodes",
-    }
 }

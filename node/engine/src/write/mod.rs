@@ -6,6 +6,7 @@ pub(crate) mod buffered;
 pub(crate) mod bulk;
 pub(crate) mod group_sync;
 pub(crate) mod loads;
+mod relief;
 pub(crate) mod stripes;
 #[cfg(test)]
 mod sync_test;

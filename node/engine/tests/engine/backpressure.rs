@@ -1,5 +1,7 @@
 //! A tier's size is a limit: writers wait for eviction, and are refused only when nothing can leave.
 
+use std::time::Duration;
+
 use thermocline_engine::classify::Policy;
 use thermocline_engine::*;
 
@@ -65,4 +67,31 @@ fn a_full_tier_under_a_paused_policy_says_so_and_takes_writes_when_tiering_resum
     assert!(matches!(engine.admit(1), Err(EngineError::Full { .. })));
     engine.set_policy(&Policy::default()).unwrap();
     fill(&engine, hashed, taken..taken + 5000);
+}
+
+#[test]
+fn a_full_store_slows_puts_during_relief_and_otherwise_refuses_them_with_the_advised_remedy() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16]);
+    assert!(engine.recent_refusal().is_none());
+    engine.advise_capacity(Duration::ZERO, "approve the moves");
+    let (taken, refusal) = fill_until_refused(&engine);
+    assert!(refusal.to_string().ends_with("; approve the moves"), "{refusal}");
+    assert_eq!(engine.recent_refusal().unwrap().to_string(), refusal.to_string());
+
+    engine.advise_capacity(Duration::from_secs(3600), "retry later");
+    eventually("puts are delayed", || engine.admit(64 << 10).is_ok_and(|delay| !delay.is_zero()));
+    fill(&engine, hashed, taken..taken + 10);
+}
+
+#[test]
+fn a_range_that_was_wiped_under_a_snapshot_is_reclaimed_after_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[8, 1024]);
+    fill(&engine, hashed, 0..20_000);
+    let snapshot = engine.snapshot().unwrap();
+    engine.wipe(&engine.lease_range(&KeyRange::all()).unwrap()).unwrap();
+    drop(snapshot);
+    engine.reclaim().unwrap();
+    eventually("the space is free", || used(&engine).iter().sum::<u64>() < 4 * MIB);
 }

@@ -18,6 +18,7 @@ use thermocline_proto::replica::v1::shard_calls_server::ShardCallsServer;
 use thermocline_proto::v1::admin_server::AdminServer;
 use thermocline_proto::v1::archive_server::ArchiveServer;
 use thermocline_proto::v1::backups_server::BackupsServer;
+use thermocline_proto::v1::capacity_server::CapacityServer;
 use thermocline_proto::v1::clocks_server::ClocksServer;
 use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
@@ -46,7 +47,7 @@ use crate::peers::ShardCallsService;
 use crate::redis::PeersService;
 use crate::scrub::Scrubber;
 use crate::security::{Port, Security, SecurityService};
-use crate::service::admin::{AdminService, StatisticsService};
+use crate::service::admin::{AdminService, CapacityService, StatisticsService};
 use crate::service::backups::BackupsService;
 use crate::service::clocks::ClocksService;
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
@@ -162,6 +163,7 @@ impl Node {
         let (reporter, service) = tonic_health::server::health_reporter();
         self.report(reporter);
         let mut routes = with_admin_api(Routes::new(service).add_service(reflection()?));
+        routes = routes.add_service(CapacityServer::new(CapacityService(facade.engine.clone())));
         if let Some(security) = &self.security {
             routes = routes.add_service(SecurityServer::new(SecurityService(Arc::clone(security))));
         }

@@ -32,7 +32,7 @@ pub(super) fn role(path: &str) -> Role {
         | ("thermocline.v1.Records", "Inspect" | "WriteExpiring" | "SetExpiry" | "DeleteRange")
         | ("thermocline.v1.Transfer", "Export" | "Import")
         | ("thermocline.v1.Admin", "Status" | "Heat" | "Explain") => Role::Client,
-        ("thermocline.v1.Admin", "Initialize") => Role::Member,
+        ("thermocline.v1.Admin", "Initialize") | ("thermocline.v1.Capacity", _) => Role::Member,
         (
             "thermocline.v1.Admin" | "thermocline.v1.Statistics" | "thermocline.v1.Backups" | "thermocline.v1.Archive",
             _,
@@ -95,6 +95,7 @@ mod tests {
             ("v1.Transfer/Import", "operator active edge"),
             ("v1.Admin/Status", "operator active"),
             ("v1.Backups/ExportShard", "operator active"),
+            ("v1.Capacity/Advise", "operator active"),
             ("v1.Edge/Preload", "operator active"),
             ("v1.Unlisted/Method", "operator active"),
             ("v1.Security/SetBundle", "operator"),

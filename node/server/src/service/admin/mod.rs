@@ -1,5 +1,6 @@
 //! `thermocline.v1.Admin`: the control plane, on a port of its own so that it answers when the data plane is busy.
 
+mod capacity;
 mod checkpoint;
 mod heat;
 mod moves;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 pub use crate::shard_status::statuses as shard_statuses;
+pub(crate) use capacity::CapacityService;
 pub use moves::MoveBoard;
 pub use statistics::StatisticsService;
 
