@@ -95,6 +95,9 @@ pub trait Node: Send + Sync {
     /// Reports that a replica could not read its data. Returns whether an intact one can take over.
     fn fail_over(&self, resident: &Resident<Engine>, cause: &KvError) -> bool;
 
+    /// Counts a record that another replica has read for this leader.
+    fn count_spilled_read(&self);
+
     /// Adds a request to a shard's load statistics.
     fn count(&self, shard: ShardId, writes: bool, zone: &Bytes, keys: &mut dyn Iterator<Item = &[u8]>);
 }

@@ -12,6 +12,7 @@
 //! | [`Dispatcher`] | Takes a call to its shard's leader, and retries what had no effect |
 //! | [`Replicas`] | Serves a call on this node |
 //! | `evaluator` | Turns a write into a log entry |
+//! | `spill` | Has another replica read a record for which the leader's device has a backlog |
 //! | [`Router`] | Knows where shards are, and which peers respond |
 //! | [`Reader`] | Reads the engine: memory in place, each tier through its own queue |
 //! | [`environment`] | The traits that the server implements |
@@ -22,6 +23,7 @@
 #![recursion_limit = "256"]
 
 pub mod admission;
+mod backlog;
 pub mod byte_bound;
 mod context;
 mod coordinator;
@@ -35,6 +37,7 @@ mod queue_depth;
 mod reader;
 mod replicas;
 mod router;
+mod spill;
 mod status;
 mod store;
 pub mod throttle;

@@ -30,6 +30,12 @@ impl Engine {
         self.inner.probe_unheated(key, reach)
     }
 
+    /// Adds the heat of a read that another replica has served in place of `tier`. The key's next local read may promote it.
+    pub fn note_remote_read(&self, key: &[u8], value_bytes: usize, tier: usize) {
+        self.inner.heat.record_tier_read(key, value_bytes, tier);
+        self.inner.placement.count_read(key, value_bytes, tier);
+    }
+
     /// A logical time to compare [`last_written`](Self::last_written) with.
     #[must_use]
     pub fn write_stamp(&self) -> u64 {

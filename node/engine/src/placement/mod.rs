@@ -82,20 +82,25 @@ impl Placement {
         self.filters.first().is_some_and(|filter| filter.cached(hash(key), is_below))
     }
 
-    /// A tier served a read. The record is queued for the fastest tier that admits it.
-    pub(crate) fn read(&self, key: &[u8], read: TierRead<&Bytes>) {
+    /// Counts a read of a record in the tier `source`. Returns the fastest tier that admits it.
+    pub(crate) fn count_read(&self, key: &[u8], value_bytes: usize, source: usize) -> Option<usize> {
         let hash = hash(key);
-        if let Some(own) = self.filters.get(read.tier) {
+        if let Some(own) = self.filters.get(source) {
             own.sketch.increment(hash);
         }
-        let bytes = (key.len() + read.value.len()) as u64;
+        let bytes = (key.len() + value_bytes) as u64;
         let mut to = None;
-        for (tier, filter) in self.filters.iter().enumerate().take(read.tier).rev() {
+        for (tier, filter) in self.filters.iter().enumerate().take(source).rev() {
             if filter.miss(hash, bytes) {
                 to = Some(tier);
             }
         }
-        if let Some(to) = to {
+        to
+    }
+
+    /// A tier served a read. The record is queued for the fastest tier that admits it.
+    pub(crate) fn read(&self, key: &[u8], read: TierRead<&Bytes>) {
+        if let Some(to) = self.count_read(key, read.value.len(), read.tier) {
             let TierRead { tier, version, attributes, value, before } = read;
             let read = Some(TierRead { tier, version, attributes, value: value.clone(), before });
             self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to, read });

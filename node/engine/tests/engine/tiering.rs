@@ -123,3 +123,14 @@ fn heat_takes_no_more_than_its_share_of_memory_however_large_a_tier_is() {
     let memory = 64 << 20;
     assert!(engine.heat(1, 1).unwrap().tracked_bytes <= memory / 16);
 }
+
+#[test]
+fn reads_that_another_replica_serves_make_a_key_hot() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 8 << 20);
+    let day = Duration::from_secs(86_400);
+    let hot = Temperature { tier: "hot".to_owned(), reads: 20.0, per: day, read_within: day };
+    engine.set_policy(&Policy { temperatures: vec![hot], ..Policy::default() }).unwrap();
+    (0..50).for_each(|_| engine.note_remote_read(b"key", 5, 2));
+    assert_eq!(engine.hot_keys(&[KeyRange::all()]), [1]);
+}

@@ -3,10 +3,12 @@
 //! Every read starts in place, with only memory in *reach*. If the engine needs a tier's device, the read runs again on a thread of
 //! that tier's queue. A slow or blocked device therefore fills only its own queue.
 
+mod overflow;
 #[cfg(test)]
 mod tests;
 mod view;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +17,8 @@ use futures::stream::FuturesUnordered;
 use thermocline_engine::{Engine, EngineError, Probe, Record};
 use tokio::time::Instant;
 
+pub(crate) use self::overflow::{Miss, Spill};
+use self::overflow::{Overflow, Ticket};
 use self::view::ReadSet;
 pub use self::view::View;
 use crate::admission::AdmissionPool;
@@ -28,6 +32,8 @@ pub const PAGE_BYTES: usize = 256 << 10;
 /// grows by one with each small value.
 const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 16;
+/// The single misses that one [`Reader::run`] spills. It starts over after each.
+const MAX_SPILLS: usize = 4;
 
 /// How [`Reader::run`] reads.
 #[derive(Debug, Clone, Copy)]
@@ -44,11 +50,12 @@ pub struct ReadPlan<'a> {
 pub struct Reader {
     engine: Engine,
     pool: AdmissionPool,
+    overflow: Option<Arc<Overflow>>,
 }
 
 impl Reader {
     pub const fn new(engine: Engine, pool: AdmissionPool) -> Self {
-        Self { engine, pool }
+        Self { engine, pool, overflow: None }
     }
 
     pub const fn engine(&self) -> &Engine {
@@ -131,10 +138,12 @@ impl Reader {
         deadline: Option<Instant>,
     ) -> Result<Vec<Result<Probe<Option<Record>>>>> {
         let (engine, key_bytes) = (self.engine.clone(), keys.iter().map(Bytes::len).sum::<usize>());
+        let mut ticket = self.ticket(0);
         let run = move || {
             let (start, mut probes, mut bytes) = (Instant::now(), Vec::with_capacity(keys.len()), 0);
             for key in keys {
-                let probed = engine.probe(&key, 1).map_err(KvError::from);
+                // The first key stands for the run.
+                let probed = std::mem::take(&mut ticket).measure(|| engine.probe(&key, 1)).map_err(KvError::from);
                 if let Ok(Probe::Ready(record)) = &probed {
                     bytes += value_bytes(record.as_ref());
                 }
@@ -148,7 +157,7 @@ impl Reader {
         Ok(self.pool.run_on(0, key_bytes, deadline, run).await?)
     }
 
-    /// Reads a record on the queue of `tier`, and then on those of the slower tiers that it needs.
+    /// Reads a record on the queue of `tier`, and then on those of the slower tiers that it needs, unless it spills.
     pub async fn fetch(
         &self,
         key: Bytes,
@@ -157,8 +166,12 @@ impl Reader {
         deadline: Option<Instant>,
     ) -> Result<Option<Record>> {
         loop {
-            let (engine, key) = (self.engine.clone(), key.clone());
-            match self.pool.run_on(tier, key.len(), deadline, move || probe(&engine, &key, tier + 1, heats)).await?? {
+            if let Some(record) = self.try_spill(Miss { key: &key, tier, deadline }, heats).await {
+                return Ok(record);
+            }
+            let (engine, bytes, key, ticket) = (self.engine.clone(), key.len(), key.clone(), self.ticket(tier));
+            let read = move || ticket.measure(|| probe(&engine, &key, tier + 1, heats));
+            match self.pool.run_on(tier, bytes, deadline, read).await?? {
                 Probe::Ready(record) => return Ok(record),
                 Probe::Needs(slower) => tier = slower,
             }
@@ -189,17 +202,34 @@ impl Reader {
         T: Send + 'static,
         F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
     {
+        let mut spills = 0;
         loop {
-            if tier > 0 && plan.keys.len() > 1 {
+            let missed = reads.take_missed();
+            let has_fetched = if plan.keys.len() > 1 && (tier > 0 || self.backlog(tier).is_some()) {
                 let keys = reads.unread(std::mem::take(&mut plan.keys));
                 // A record that cannot be read fails `read` only if it needs that record.
                 reads.extend(&keys, self.get_many(ReadPlan { keys: &keys, ..plan }).await.unwrap_or_default());
-                tier = 0;
-            }
-            let (engine, bytes) = (self.engine.clone(), reads.bytes());
-            let attempt = move || (reads.attempt(&engine, tier + 1, &read), reads, read);
+                true
+            } else if spills < MAX_SPILLS
+                && let Some(key) = &missed
+                && let Some(record) = self.try_spill(Miss { key, tier, deadline: plan.deadline }, plan.heats).await
+            {
+                reads.extend(std::slice::from_ref(key), vec![record]);
+                spills += 1;
+                true
+            } else {
+                false
+            };
             let probed;
-            (probed, reads, read) = self.pool.run_on(tier, bytes, plan.deadline, attempt).await?;
+            if has_fetched {
+                probed = reads.attempt(&self.engine, 0, &read);
+            } else {
+                // The time of a range read or a large read says little about the device.
+                let ticket = if missed.is_some() { self.ticket(tier) } else { Ticket::default() };
+                let (engine, bytes) = (self.engine.clone(), reads.bytes());
+                let attempt = move || (ticket.measure(|| reads.attempt(&engine, tier + 1, &read)), reads, read);
+                (probed, reads, read) = self.pool.run_on(tier, bytes, plan.deadline, attempt).await?;
+            }
             match probed? {
                 Probe::Ready(result) => return Ok(result),
                 Probe::Needs(slower) => tier = slower,

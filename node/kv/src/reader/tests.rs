@@ -2,11 +2,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use thermocline_engine::{Durability, EngineOptions, Environment, Medium, TierSpec};
 use thermocline_shard::program::RecordSource;
 
 use super::*;
 use crate::admission::{AdmissionError, Limits};
+use crate::backlog::Backlog;
 
 const PLAN: ReadPlan<'_> = ReadPlan { keys: &[], heats: true, deadline: None };
 
@@ -80,4 +82,54 @@ async fn a_run_on_the_fastest_tier_stops_at_its_time_or_size_limit() {
         assert_eq!(probes.len(), count);
         assert!(probes.iter().all(|probed| matches!(probed, Ok(Probe::Ready(Some(_))))));
     }
+}
+
+/// Serves every key but `refused`. During the read of `raced`, a write changes that key and `cached`.
+struct Peer(Engine);
+
+impl Spill for Peer {
+    fn read<'a>(&'a self, miss: Miss<'a>, _: Backlog) -> BoxFuture<'a, Option<Option<Record>>> {
+        if *miss.key == "raced" {
+            put(&self.0, &["raced", "cached"], b"new");
+        }
+        let record = Record { value: Bytes::from_static(b"peer").into(), version: 1 };
+        Box::pin(std::future::ready((*miss.key != "refused").then_some(Some(record))))
+    }
+}
+
+/// A reader whose device has a backlog. Only `cached` is in memory.
+fn congested() -> (Reader, tempfile::TempDir) {
+    let (reader, directory) = reader(1);
+    put(reader.engine(), &["a", "b", "raced", "refused"], b"local");
+    reader.engine().flush().unwrap();
+    put(reader.engine(), &["cached"], b"local");
+    let reader = reader.spilling_to(Peer(reader.engine().clone()));
+    for _ in 0..32 {
+        let mut device = reader.overflow.as_ref().unwrap().devices[0].lock();
+        let position = device.queue.enter();
+        device.observe(position, Duration::from_secs(1), Duration::from_secs(1));
+    }
+    (reader, directory)
+}
+
+async fn values(reader: &Reader, keys: [&'static str; 2]) -> [Bytes; 2] {
+    let records =
+        reader.run(PLAN, move |view| Ok([view.record(keys[0].as_bytes())?, view.record(keys[1].as_bytes())?]));
+    records.await.unwrap().map(|record| record.unwrap().value)
+}
+
+#[tokio::test]
+async fn misses_spill_from_a_backlog_and_fall_back_to_the_device() {
+    let (reader, _directory) = congested();
+    assert_eq!(values(&reader, ["a", "b"]).await, ["peer", "peer"]);
+    let keys = ["cached", "a", "refused"].map(Bytes::from);
+    let page = reader.get_many(ReadPlan { keys: &keys, ..PLAN }).await.unwrap();
+    let page: Vec<Bytes> = page.into_iter().map(|record| record.unwrap().value.into()).collect();
+    assert_eq!(page, ["local", "peer", "local"]);
+}
+
+#[tokio::test]
+async fn a_view_starts_over_if_a_record_changes_while_it_spills() {
+    let (reader, _directory) = congested();
+    assert_eq!(values(&reader, ["raced", "cached"]).await, ["new", "new"]);
 }

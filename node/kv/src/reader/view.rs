@@ -31,6 +31,8 @@ pub(super) struct ReadSet {
     heats: bool,
     records: BTreeMap<Bytes, Option<DetailedRecord>>,
     needs_snapshot: bool,
+    /// The key whose device the last attempt needed, unless it was reading a snapshot.
+    missed: Option<Bytes>,
 }
 
 /// Why an attempt stopped early.
@@ -42,7 +44,11 @@ enum Interruption {
 
 impl ReadSet {
     pub(super) fn new(engine: &Engine, heats: bool) -> Self {
-        Self { began: engine.write_stamp(), heats, records: BTreeMap::new(), needs_snapshot: false }
+        Self { began: engine.write_stamp(), heats, records: BTreeMap::new(), needs_snapshot: false, missed: None }
+    }
+
+    pub(super) const fn take_missed(&mut self) -> Option<Bytes> {
+        self.missed.take()
     }
 
     /// The keys that are worth reading ahead.
@@ -159,8 +165,11 @@ impl<'a> View<'a> {
         if self.bytes.get() > LARGE_BYTES {
             return Err(self.interrupt(Interruption::NeedsSnapshot));
         }
-        let record = self.ready(super::probe(self.engine, &key, self.reach, reads.heats)?)?;
-        let record = record.map(|record| detailed(key.clone(), record));
+        let probed = super::probe(self.engine, &key, self.reach, reads.heats)?;
+        if matches!(probed, Probe::Needs(_)) {
+            reads.missed = Some(key.clone());
+        }
+        let record = self.ready(probed)?.map(|record| detailed(key.clone(), record));
         reads.records.insert(key, record.clone());
         Ok(record)
     }

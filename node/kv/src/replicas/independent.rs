@@ -46,6 +46,7 @@ pub enum ReadOutcome {
 /// A local replica that may serve a group.
 struct Confirmed {
     context: Context,
+    consistency: Consistency,
     permit: Permit,
 }
 
@@ -67,7 +68,7 @@ enum Step {
 pub struct IndependentReads<'a> {
     replicas: &'a Replicas,
     steps: FuturesUnordered<BoxFuture<'a, Step>>,
-    /// Misses of the fastest tier that are in no run yet.
+    /// Misses of the fastest tier that are in no run yet. During a backlog they are read singly, so that they can spill.
     fast_misses: Vec<Get>,
     open_runs: usize,
     outcomes: Vec<(u32, ReadOutcome)>,
@@ -128,10 +129,13 @@ impl<'a> IndependentReads<'a> {
     fn advance(&mut self, step: Step) {
         match step {
             Step::Confirmed(first, keys, group) => {
+                let reader = self.replicas.reader_for(group.consistency);
                 for (key, index) in keys.into_iter().zip(first..) {
                     let get = Get { index, key, group: Arc::clone(&group) };
-                    match self.replicas.reader.get_in_place(&get.key) {
-                        Ok(Probe::Needs(0)) if self.may_fetch() => self.fast_misses.push(get),
+                    match reader.get_in_place(&get.key) {
+                        Ok(Probe::Needs(0)) if self.may_fetch() && reader.backlog(0).is_none() => {
+                            self.fast_misses.push(get)
+                        }
                         probed => self.resolve(get, probed),
                     }
                 }
@@ -162,7 +166,7 @@ impl<'a> IndependentReads<'a> {
             self.open_runs += 1;
             self.steps.push(Box::pin(async move {
                 // The keys of a refused run are tried singly.
-                let probes = replicas.reader.probe_fastest(keys, RUN_TIME, deadline).await.unwrap_or_default();
+                let probes = replicas.spilling_reader.probe_fastest(keys, RUN_TIME, deadline).await.unwrap_or_default();
                 Step::Probed(gets, probes)
             }));
         }
@@ -175,7 +179,7 @@ impl<'a> IndependentReads<'a> {
             Ok(Probe::Needs(tier)) if self.may_fetch() => {
                 let (replicas, key, deadline) = (self.replicas, get.key.clone(), get.group.context.deadline);
                 self.steps.push(Box::pin(async move {
-                    let record = replicas.reader.fetch(key, tier, true, deadline).await;
+                    let record = replicas.reader_for(get.group.consistency).fetch(key, tier, true, deadline).await;
                     Step::Fetched(get, record)
                 }));
                 return;
@@ -189,7 +193,7 @@ impl<'a> IndependentReads<'a> {
     }
 
     fn serve(&mut self, get: &Get, record: Option<Record>) -> Option<ReadOutcome> {
-        let (replicas, Confirmed { context, permit }) = (self.replicas, &*get.group);
+        let (replicas, Confirmed { context, permit, .. }) = (self.replicas, &*get.group);
         let attributes = record.as_ref().map(|record| record.value.attributes()).filter(|found| !found.is_none());
         let record = match attributes.map(|attributes| replicas.filter(permit).judge(attributes)) {
             None | Some(Visibility::Visible) => record,
@@ -215,7 +219,9 @@ async fn confirm(replicas: &Replicas, first: u32, group: ReadGroup) -> Step {
     let Some(range) = hull(keys.iter()) else { return Step::Declined(first, keys.len(), None) };
     let permitted = replicas.permit(&context, &range, Some(&keys), consistency).await;
     let route = match permitted {
-        Ok(Served::Here(permit)) => return Step::Confirmed(first, keys, Arc::new(Confirmed { context, permit })),
+        Ok(Served::Here(permit)) => {
+            return Step::Confirmed(first, keys, Arc::new(Confirmed { context, consistency, permit }));
+        }
         Ok(Served::Elsewhere(Some(_))) => replicas.router.topology().local_route(range.start()),
         Ok(Served::Elsewhere(None)) | Err(_) => None,
     };

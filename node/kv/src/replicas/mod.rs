@@ -1,4 +1,4 @@
-//! Serves calls on the replicas of this node. It never forwards or retries.
+//! Serves calls on the replicas of this node. It never forwards or retries a call.
 
 mod independent;
 mod permit;
@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use thermocline_engine::KeyRange;
 use thermocline_shard::NodeId;
+use thermocline_shard::host::Consistency;
 use thermocline_shard::operation::Outcome;
 
 pub use self::independent::{IndependentReads, ReadGroup, ReadOutcome};
 pub use self::permit::{Permit, staleness_ms};
 use crate::environment::Node;
 use crate::evaluator::Evaluator;
+use crate::spill::ReplicaSpill;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Router};
 
 /// The result of asking this node.
@@ -29,16 +31,23 @@ pub struct Replicas {
     node: Arc<dyn Node>,
     router: Arc<Router>,
     reader: Reader,
+    spilling_reader: Reader,
     evaluator: Evaluator,
 }
 
 impl Replicas {
     pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, reader: Reader) -> Self {
-        Self { evaluator: Evaluator::new(Arc::clone(&node), reader.clone()), node, router, reader }
+        let spilling_reader = reader.spilling_to(ReplicaSpill::new(Arc::clone(&node), Arc::clone(&router)));
+        Self { evaluator: Evaluator::new(Arc::clone(&node), reader.clone()), node, router, reader, spilling_reader }
     }
 
     pub const fn reader(&self) -> &Reader {
         &self.reader
+    }
+
+    /// Only a leader read may spill.
+    const fn reader_for(&self, consistency: Consistency) -> &Reader {
+        if matches!(consistency, Consistency::Leader) { &self.spilling_reader } else { &self.reader }
     }
 
     /// `keys` is the smallest range that has the call's keys.

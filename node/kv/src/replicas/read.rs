@@ -87,7 +87,7 @@ impl Replicas {
     ) -> Result<Read> {
         match call {
             Call::Get(get) => {
-                let record = self.reader.get(&get.key, context.deadline).await?;
+                let record = self.reader_for(consistency_of(get.read)).get(&get.key, context.deadline).await?;
                 Ok(page_of(record.map(|record| detailed(get.key.clone(), record)).into_iter().collect(), None, now_ms))
             }
             Call::GetMany(many) => {
@@ -105,7 +105,8 @@ impl Replicas {
                     shard.filter(|shard| shard.covers(range)).ok_or_else(|| self.router.changed(range.start()))?;
                 let (plan, query) =
                     (ReadPlan { keys: &query.keys, heats: true, deadline: context.deadline }, query.clone());
-                let ran = self.reader.run(plan, move |view| program::run(&query, &shard, now_ms, view)).await?;
+                let ran =
+                    self.spilling_reader.run(plan, move |view| program::run(&query, &shard, now_ms, view)).await?;
                 Ok((ran.outcome, ran.hidden_until_ms))
             }
             Call::Scan(scan) => {
@@ -126,8 +127,9 @@ impl Replicas {
 
     /// The stored records of the first keys, with their write stamps. `mark` is from before the permits.
     async fn read_keys(&self, context: &Context, read: &wire::ReadKeys, mark: wire::WriteMark) -> Result<wire::Page> {
-        let mut found =
-            self.reader.get_many(ReadPlan { keys: &read.keys, heats: true, deadline: context.deadline }).await?;
+        // Another replica would wait for the sender's own locks.
+        let reader = if read.holds_locks { &self.reader } else { self.reader_for(consistency_of(read.read)) };
+        let mut found = reader.get_many(ReadPlan { keys: &read.keys, heats: true, deadline: context.deadline }).await?;
         let mut stamps: Vec<u64> =
             read.keys.iter().take(found.len()).map(|key| self.reader.engine().last_written(key)).collect();
         if !read.any_order

@@ -110,6 +110,10 @@ impl Node for LocalNode {
         self.cluster.fails_over(resident, cause)
     }
 
+    fn count_spilled_read(&self) {
+        self.cluster.figures.count_spilled_read();
+    }
+
     fn count(&self, shard: ShardId, writes: bool, zone: &Bytes, keys: &mut dyn Iterator<Item = &[u8]>) {
         let figures = &self.cluster.figures;
         figures.used(shard, writes, figures.name(keys, zone));

@@ -67,6 +67,7 @@ pub struct Figures {
     named: AtomicU64,
     /// Keys of the write requests that were answered as leader, without the cluster's own records.
     client_writes: AtomicU64,
+    spilled_reads: AtomicU64,
     sized: Mutex<BTreeMap<ReplicaId, Sized>>,
     hot_keys: Mutex<BTreeMap<ReplicaId, u64>>,
     cold_keys: Mutex<BTreeMap<ReplicaId, u64>>,
@@ -98,6 +99,16 @@ impl Figures {
     /// Keys that clients wrote or deleted in the shards that this node led, since the node started.
     pub fn client_writes(&self) -> u64 {
         self.client_writes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_spilled_read(&self) {
+        self.spilled_reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records that other replicas have read for this node's leaders, since the node started.
+    #[doc(hidden)]
+    pub fn spilled_reads(&self) -> u64 {
+        self.spilled_reads.load(Ordering::Relaxed)
     }
 
     /// Reads and writes a second that this node answered for a shard.

@@ -8,6 +8,7 @@ mod get_many;
 mod large_writes;
 mod reading;
 mod records;
+mod spill;
 mod tiering;
 
 use std::time::Duration;
