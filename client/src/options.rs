@@ -84,7 +84,8 @@ pub struct Options {
     /// Which replicas may answer reads that do not say otherwise.
     pub consistency: Consistency,
     /// Where the client is, as nodes name their zones: of replicas that may answer a read those of this zone are preferred, and a
-    /// shard that most requests come to from here is led from near. `None`: not known; replicas with the shortest way are preferred.
+    /// shard that most requests come to from here is led from near. `None`: requests count in the zone of the endpoint that responds
+    /// first, and replicas with low latency are preferred.
     pub zone: Option<String>,
     /// The size limit of a response, in bytes. `batch_get` splits its requests to stay within it, and within 64 MiB.
     pub max_message_bytes: usize,

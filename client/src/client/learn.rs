@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use thermocline_proto::v1;
+use thermocline_proto::{ZONE_METADATA, v1};
 use thermocline_security::HandshakeError;
 use tonic::{Code, Status};
 
@@ -15,8 +16,8 @@ use crate::{EndpointsError, Error, NodeEndpoint, connection::Connection, retry::
 pub(super) enum Told {
     /// That it has no shards, with its name.
     StandsAlone(String),
-    /// Where the first shards are; none where it has shards, but could not say.
-    Shards(Vec<v1::ShardRoute>),
+    /// Where the first shards are; none where it has shards, but could not say. With the node's zone, which may be empty.
+    Shards(Vec<v1::ShardRoute>, Bytes),
 }
 
 /// Asks every node at once where the shards are; the first answer counts.
@@ -34,11 +35,14 @@ pub(super) async fn ask_first(
     let mut silent = Err(Error::Endpoints(EndpointsError::Empty));
     while let Some((node, answer)) = asked.next().await {
         match answer {
-            Ok(told) => return Ok(Told::Shards(told.into_inner().shards)),
+            Ok(told) => {
+                let zone = told.metadata().get_bin(ZONE_METADATA).and_then(|zone| zone.to_bytes().ok());
+                return Ok(Told::Shards(told.into_inner().shards, zone.unwrap_or_default()));
+            }
             Err(status) if status.code() == Code::Unimplemented => return Ok(Told::StandsAlone(node.name.clone())),
             // An answer of a node that cannot say at the moment where the shards are.
             Err(status) if matches!(Failure::of(&status), Failure::Answered(Code::Unavailable)) => {
-                return Ok(Told::Shards(Vec::new()));
+                return Ok(Told::Shards(Vec::new(), Bytes::new()));
             }
             // Another node may already know a new user. If none does, this explains more than a node that is down.
             Err(status) if status.code() == Code::Unauthenticated => {

@@ -99,13 +99,14 @@ impl Client {
         let routing = match ask_first(&nodes, &connections, options.timeout).await? {
             Told::StandsAlone(name) if nodes.len() > 1 => return Err(EndpointsError::StandsAlone { name }.into()),
             Told::StandsAlone(_) => Routing::Alone(RequestIds::new(options.client_id)),
-            Told::Shards(told) => {
+            Told::Shards(told, node_zone) => {
                 let lines = nodes.iter().zip(&connections).map(|(node, one)| (node.kv.clone(), Arc::clone(&one.kv)));
                 let seeds = nodes.iter().map(|node| node.kv.clone()).collect();
                 Routing::Shards(Arc::new(ShardRouting::new(
                     seeds,
                     Lines::new(lines, &options, dialer.clone()),
                     told,
+                    node_zone,
                     &options,
                 )))
             }

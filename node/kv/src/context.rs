@@ -33,7 +33,7 @@ pub struct Context {
     pub is_forwarded: bool,
     /// Allows the keys of the meta shard.
     pub own_keys: bool,
-    /// The client's zone, for the shard's load statistics.
+    /// The zone that the request declares. See [`client_zone`](Self::client_zone).
     pub zone: Bytes,
     pub deadline: Option<Instant>,
 }
@@ -56,10 +56,16 @@ impl Context {
         self.shard.is_none() && !self.is_forwarded && !self.own_keys
     }
 
+    /// The client's zone, for the shard's load statistics. By default it is that of the node which the client connected to. A
+    /// client that routes connects to every leader, so its zone has no default.
+    pub const fn client_zone<'a>(&'a self, node_zone: &'a Bytes) -> &'a Bytes {
+        if self.zone.is_empty() && self.is_unrouted() { node_zone } else { &self.zone }
+    }
+
     /// The header for the node that the request is forwarded to.
-    pub fn forwarded_header(&self) -> v1::RequestHeader {
+    pub fn forwarded_header(&self, node_zone: &Bytes) -> v1::RequestHeader {
         let (shard, epoch) = self.shard.map_or((0, 0), |(shard, epoch)| (shard.0, epoch.0));
-        let (own_keys, zone) = (self.own_keys, self.zone.clone());
+        let (own_keys, zone) = (self.own_keys, self.client_zone(node_zone).clone());
         v1::RequestHeader { shard, epoch, forwarded: true, own_keys, zone, ..v1::RequestHeader::default() }
     }
 
@@ -67,5 +73,21 @@ impl Context {
     pub(crate) fn deadline_within(&self, timeout: Duration) -> Instant {
         let end = Instant::now() + timeout;
         self.deadline.map_or(end, |deadline| deadline.min(end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_without_a_zone_gets_that_of_the_node_that_routes_it() {
+        let zone_at_leader = |context: Context| {
+            let forwarded = Context::of_header(context.forwarded_header(&Bytes::from("entry")), None);
+            forwarded.client_zone(&Bytes::from("leader")).to_vec()
+        };
+        assert_eq!(zone_at_leader(Context::default()), b"entry");
+        assert_eq!(zone_at_leader(Context { zone: "own".into(), ..Context::default() }), b"own");
+        assert!(zone_at_leader(Context { shard: Some((ShardId(1), Epoch(1))), ..Context::default() }).is_empty());
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use thermocline_engine::Engine;
 use thermocline_proto::v1::ShardRoute;
@@ -99,5 +98,5 @@ pub trait Node: Send + Sync {
     fn count_spilled_read(&self);
 
     /// Adds a request to a shard's load statistics.
-    fn count(&self, shard: ShardId, writes: bool, zone: &Bytes, keys: &mut dyn Iterator<Item = &[u8]>);
+    fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>);
 }

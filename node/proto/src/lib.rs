@@ -85,6 +85,8 @@ pub const CLUSTER_METADATA: &str = "thermocline-cluster";
 pub const NODE_METADATA: &str = "thermocline-node";
 /// The metadata key of the [`v1::Misrouted`] detail.
 pub const MISROUTED_METADATA: &str = "thermocline-misrouted-bin";
+/// The metadata key of the node's zone in the response to a Route call.
+pub const ZONE_METADATA: &str = "thermocline-zone-bin";
 /// The metadata key with which a BatchGet call sets the size limit of its response, in bytes.
 pub const MAX_RESPONSE_METADATA: &str = "thermocline-max-response-bytes";
 /// The metadata key with which a BeginRestore call raises the versions of every shard above a decimal number.

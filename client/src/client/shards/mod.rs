@@ -55,8 +55,14 @@ pub(super) struct ShardRouting {
 }
 
 impl ShardRouting {
-    /// `told` is what a node said of the first shards.
-    pub(super) fn new(seeds: Vec<String>, lines: Lines, told: Vec<v1::ShardRoute>, options: &Options) -> Self {
+    /// `told` is what a node said of the first shards. That node's zone is the default for the client's.
+    pub(super) fn new(
+        seeds: Vec<String>,
+        lines: Lines,
+        told: Vec<v1::ShardRoute>,
+        node_zone: Bytes,
+        options: &Options,
+    ) -> Self {
         let routing = Self {
             routes: RwLock::default(),
             asking: Mutex::new(()),
@@ -68,7 +74,7 @@ impl ShardRouting {
             rounds: Rounds::default(),
             calls: AtomicU64::new(0),
             distances: Distances::default(),
-            zone: options.zone.clone().map(Bytes::from).unwrap_or_default(),
+            zone: options.zone.clone().map_or(node_zone, Bytes::from),
             options: options.clone(),
         };
         routing.learn(told, None);

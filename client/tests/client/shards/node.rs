@@ -17,7 +17,7 @@ use thermocline_proto::v1::{
 };
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_stream::{Stream, StreamExt, wrappers::TcpListenerStream};
-use tonic::{Code, Request, Response, Status, transport::Server};
+use tonic::{Code, Request, Response, Status, metadata::BinaryMetadataValue, transport::Server};
 
 use super::{
     cuttable::{Cut, Cuttable},
@@ -253,7 +253,13 @@ impl Kv for Service {
             return Err(Status::new(code, "scripted"));
         }
         let limit = if limit == 0 { 64 } else { limit as usize };
-        Ok(Response::new(v1::RouteResponse { shards: self.world.lock().unwrap().routes(&key, limit) }))
+        let world = self.world.lock().unwrap();
+        let mut response = Response::new(v1::RouteResponse { shards: world.routes(&key, limit) });
+        if let Some(zone) = world.zones.get(&self.number) {
+            let zone = BinaryMetadataValue::from_bytes(zone.as_bytes());
+            response.metadata_mut().insert_bin(thermocline_proto::ZONE_METADATA, zone);
+        }
+        Ok(response)
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {

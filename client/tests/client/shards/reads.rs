@@ -203,6 +203,14 @@ async fn a_replica_of_the_clients_zone_is_asked_and_another_one_where_it_refuses
 }
 
 #[tokio::test]
+async fn a_client_without_a_zone_declares_that_of_its_endpoint() {
+    let cluster = Cluster::start().await;
+    cluster.change(|world| world.zones = [(1, "entry".to_owned())].into());
+    cluster.client_with(options()).await.put("a", "value").await.unwrap();
+    assert_eq!(cluster.node(1).arrived()[0].header.zone, "entry");
+}
+
+#[tokio::test]
 async fn every_call_says_in_which_zone_its_client_is() {
     let cluster = Cluster::start().await;
     let client = cluster.client_with(Options { zone: Some("here".to_owned()), ..options() }).await;

@@ -98,6 +98,6 @@ impl Replicas {
 
     /// Adds a read to the shard's load statistics.
     pub fn count_read<'a>(&self, context: &Context, permit: &Permit, keys: impl IntoIterator<Item = &'a [u8]>) {
-        self.node.count(permit.resident.shard(), false, &context.zone, &mut keys.into_iter());
+        self.node.count(permit.resident.shard(), false, context, &mut keys.into_iter());
     }
 }

@@ -33,8 +33,7 @@ impl Replicas {
         let proposal = Operation { epoch: epoch.0, ..operation.clone() };
         let served = Box::pin(self.propose(context, &resident, keys.start(), proposal, put_bytes)).await?;
         if matches!(served, Served::Here(_)) && put_bytes.is_some() {
-            let count =
-                |keys: &mut dyn Iterator<Item = &[u8]>| self.node.count(resident.shard(), true, &context.zone, keys);
+            let count = |keys: &mut dyn Iterator<Item = &[u8]>| self.node.count(resident.shard(), true, context, keys);
             match &operation.kind {
                 Some(Kind::Update(update)) => count(&mut update.changes.iter().map(|change| change.key.as_ref())),
                 _ => count(&mut std::iter::once(keys.start())),

@@ -3,12 +3,11 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use thermocline_engine::{Engine, chain};
 use thermocline_kv::environment::{self, Node, Topology};
-use thermocline_kv::{ErrorKind, KvError, Result};
+use thermocline_kv::{Context, ErrorKind, KvError, Result};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::clock::Time;
 use thermocline_shard::evaluation::RecordReader;
@@ -114,8 +113,8 @@ impl Node for LocalNode {
         self.cluster.figures.count_spilled_read();
     }
 
-    fn count(&self, shard: ShardId, writes: bool, zone: &Bytes, keys: &mut dyn Iterator<Item = &[u8]>) {
+    fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>) {
         let figures = &self.cluster.figures;
-        figures.used(shard, writes, figures.name(keys, zone));
+        figures.used(shard, writes, figures.name(keys, context.client_zone(&self.cluster.zone_bytes)));
     }
 }

@@ -46,6 +46,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thermocline_engine::log::{LogError, LogOptions, LogStore, StorageFailure};
 use thermocline_engine::{Clock, Engine, KeyRange};
 use thermocline_node_config::MemoryBudget;
@@ -129,6 +130,8 @@ pub struct Cluster {
     pub id: String,
     /// Where the node is.
     pub zone: String,
+    /// The zone as requests carry it.
+    pub(crate) zone_bytes: Bytes,
     /// Its replicas.
     pub host: Arc<NodeHost>,
     /// Who is where.
@@ -221,6 +224,7 @@ impl Cluster {
         Ok(Arc::new(Self {
             id: settings.id.clone(),
             zone: settings.zone.clone(),
+            zone_bytes: settings.zone.clone().into(),
             host,
             book,
             lines,

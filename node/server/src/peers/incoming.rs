@@ -85,6 +85,9 @@ async fn serve(store: &Store, call: wire::ShardCall) -> Result<Outcome, KvError>
         0 => Context::unrouted().deadline,
         timeout_ms => Some(Instant::now() + Duration::from_millis(timeout_ms.into())),
     };
-    let context = call.header.map(|header| Context::of_header(header, None)).unwrap_or_default();
+    let context = match call.header {
+        Some(header) => Context::of_header(header, None),
+        None => Context { zone: call.zone, ..Context::default() },
+    };
     store.serve_peer(&Context { is_forwarded: true, own_keys: false, deadline, ..context }, &kind).await
 }

@@ -11,6 +11,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{Stream, stream};
 use thermocline_kv::environment::Peers;
@@ -63,13 +64,18 @@ impl Peers for PeerLinks {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Outcome>> {
         let (lines, timeout) = (&self.cluster.lines, deadline.saturating_duration_since(Instant::now()));
+        let node_zone = &self.cluster.zone_bytes;
         if self.needs_unary(context, call) {
-            return Box::pin(unary::forward(lines, node, context.forwarded_header(), call, timeout));
+            return Box::pin(unary::forward(lines, node, context.forwarded_header(node_zone), call, timeout));
         }
-        let header = (context.api == Api::Kv || !context.zone.is_empty()).then(|| context.forwarded_header());
+        let (header, zone) = match context.api {
+            Api::Kv => (Some(context.forwarded_header(node_zone)), Bytes::new()),
+            Api::Records => (None, context.client_zone(node_zone).clone()),
+        };
         let timeout = timeout.saturating_sub(DEADLINE_MARGIN.min(timeout / 10));
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
-        Box::pin(self.exchanges.call(lines, node, ShardCall { id: 0, kind: Some(call.clone()), header, timeout_ms }))
+        let call = ShardCall { id: 0, kind: Some(call.clone()), zone, header, timeout_ms };
+        Box::pin(self.exchanges.call(lines, node, call))
     }
 
     fn ping(&self, node: NodeId) -> BoxFuture<'_, bool> {

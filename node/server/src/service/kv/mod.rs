@@ -202,7 +202,7 @@ impl Kv for KvService {
             Plane::Alone(_) => Err(Status::unimplemented(
                 "this node is standalone and has no routes; its status reports its key range",
             )),
-            Plane::Shards(plane) => plane.route(request.into_inner()).await.map(Response::new),
+            Plane::Shards(plane) => plane.route(request.into_inner()).await,
         }
     }
 }

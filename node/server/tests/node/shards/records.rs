@@ -8,7 +8,7 @@ use thermocline_proto::v1::records_client::RecordsClient;
 use tonic::Code;
 
 use super::FIRST;
-use super::cluster::TestCluster;
+use super::cluster::{TestCluster, until};
 use crate::support::{batch, get, put_mutation};
 
 fn key(number: usize) -> Bytes {
@@ -54,5 +54,24 @@ async fn expired_records_are_hidden_and_do_not_count_towards_the_limit_of_a_scan
         let results = kv.batch_get(request).await.unwrap().into_inner().results;
         assert_eq!(results.iter().filter(|result| result.record.is_some()).count(), 5);
     }
+    cluster.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_request_without_a_zone_counts_in_that_of_its_first_node() {
+    let mut cluster = TestCluster::grown(&["a", "b", "c"]).await;
+    cluster.kill(2);
+    let config = cluster.folder(2).config();
+    let text = std::fs::read_to_string(&config).unwrap();
+    std::fs::write(config, text.replace("shards: {", "shards: {zone: west, ")).unwrap();
+    cluster.restart(2);
+    let [channel, _] = cluster.process(2).channels().await;
+    until("the leader counts the zone", async || {
+        RecordsClient::new(channel.clone()).inspect(get("key")).await.ok()?;
+        let shards = cluster.status(cluster.leader(FIRST).await).await.shards;
+        let shard = shards.into_iter().find(|shard| shard.shard == FIRST)?;
+        shard.clients.iter().any(|clients| clients.zone == "west").then_some(())
+    })
+    .await;
     cluster.stop();
 }

@@ -115,7 +115,7 @@ impl ShardPlane {
         let unknown = || ErrorKind::Unavailable.error(format!("the address of {node} is unknown")).without_effect();
         let lease = self.scan_connections.lease(&self.cluster, node).ok_or_else(unknown)?;
         let request = v1::ExportRequest {
-            header: Some(attempts.context.forwarded_header()),
+            header: Some(attempts.context.forwarded_header(&self.cluster.zone_bytes)),
             start: Bytes::copy_from_slice(keys.start()),
             end: Bytes::copy_from_slice(keys.end().unwrap_or_default()),
             omit_elements,

@@ -13,10 +13,11 @@ use std::sync::Arc;
 pub use get_many::ReadsService;
 use streams::ScanConnections;
 use thermocline_kv::{Context, Replicas, Router, Store};
-use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_proto::{FIRST_OWN_KEY, ZONE_METADATA, v1};
 use thermocline_shard::session::{ClientId, RequestId};
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::metadata::BinaryMetadataValue;
+use tonic::{Response, Status};
 pub(crate) use write::update_of;
 pub use write_many::Outcomes;
 
@@ -74,7 +75,7 @@ impl ShardPlane {
     }
 
     /// Which shards own the keys from one on.
-    pub(super) async fn route(&self, request: v1::RouteRequest) -> Result<v1::RouteResponse, Status> {
+    pub(super) async fn route(&self, request: v1::RouteRequest) -> Result<Response<v1::RouteResponse>, Status> {
         let limit = match request.limit {
             0 => 64,
             limit => limit.min(1000) as usize,
@@ -83,6 +84,8 @@ impl ShardPlane {
         let found = self.cluster.router.from(&request.key, limit).await;
         let mut shards = found.map_err(|error| Status::unavailable(chain(&error)))?;
         shards.truncate(message_size::fitting(&shards));
-        Ok(v1::RouteResponse { shards })
+        let mut response = Response::new(v1::RouteResponse { shards });
+        response.metadata_mut().insert_bin(ZONE_METADATA, BinaryMetadataValue::from_bytes(&self.cluster.zone_bytes));
+        Ok(response)
     }
 }

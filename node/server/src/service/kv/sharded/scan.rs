@@ -171,7 +171,8 @@ impl Call {
             ErrorKind::Unavailable.error(format!("the address of {node} is unknown")).without_effect()
         })?;
         let remainder = position.within(attempts.keys.clone());
-        let mut request = Request::new(remainder.request(self.context.forwarded_header(), self.read));
+        let header = self.context.forwarded_header(&plane.cluster.zone_bytes);
+        let mut request = Request::new(remainder.request(header, self.read));
         if let Some(deadline) = sink.deadline() {
             request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         }
