@@ -31,6 +31,9 @@ pub struct ClusterExtensions {
     /// Service `CLUSTER-external`, which exposes the client port and the Redis port outside Kubernetes. Default: no such Service. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_service: Option<ExternalService>,
+    /// Traffic distribution of the client Service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic_distribution: Option<TrafficDistribution>,
     /// Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreFrom>,
@@ -228,6 +231,15 @@ pub struct ExternalService {
     /// Annotations of the Service, for the cloud's load balancer controller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<BTreeMap<String, String>>,
+}
+
+/// Traffic distribution of the client Service. `PreferClose` connects a client to a node in its own zone, if one is ready.
+/// Default: any ready node. Needs Kubernetes 1.31 or later.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TrafficDistribution {
+    /// Prefers nodes in the client's zone.
+    PreferClose,
 }
 
 /// The type of an external Service.

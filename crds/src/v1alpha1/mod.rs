@@ -25,7 +25,7 @@ pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus};
 pub use cluster_extensions::{
     Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, ReadConfirmation,
-    RoleSecrets, ServiceType, Tls, TlsMode,
+    RoleSecrets, ServiceType, Tls, TlsMode, TrafficDistribution,
 };
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{

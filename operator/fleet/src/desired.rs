@@ -358,6 +358,7 @@ pub fn ignored(object: &Object) -> Vec<String> {
             let extensions = cluster.extensions();
             fields.extend(extensions.network_policy.map(|_| "spec.networkPolicy"));
             fields.extend(extensions.external_service.map(|_| "spec.externalService"));
+            fields.extend(extensions.traffic_distribution.map(|_| "spec.trafficDistribution"));
             fields.extend(image.is_some().then_some("spec.image"));
             fields.extend((*deletion_policy != DeletionPolicy::Retain).then_some("spec.deletionPolicy"));
         }

@@ -7,6 +7,7 @@ spec:
   tls: {mode: Generated, extraNames: [kv.example.com, "2001:db8::1"], certificateLifetime: 720h}
   auth: {required: true}
   networkPolicy: {clients: [{namespaceName: apps, podLabels: {app: shop}}, {cidr: 203.0.113.0/24}]}
+  trafficDistribution: PreferClose
   externalService: {type: LoadBalancer, loadBalancerSourceRanges: [203.0.113.0/24]}
 ---
 apiVersion: thermocline.dev/v1alpha1

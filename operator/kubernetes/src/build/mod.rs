@@ -20,7 +20,7 @@ pub use place::{dns_names, place, qualified};
 pub use pod::{CONTAINER, NodePod, User, pod};
 pub use pruning::missing_annotations;
 pub use quota::QuotaExceeded;
-pub use services::{budget, services, with_redis};
+pub use services::{budget, services, with_redis, with_traffic_distribution};
 pub use surroundings::Surroundings;
 pub use volumes::{ClaimNames, Fate, claims, fate, shortfall};
 

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use thermocline_crds::v1alpha1::TrafficDistribution;
 use thermocline_fleet::home::Protection;
 use thermocline_node_config::Listen;
 
@@ -45,6 +46,13 @@ pub fn with_redis(mut service: Service, port: Option<u16>) -> Service {
         ..ServicePort::default()
     });
     service.spec.get_or_insert_default().ports.get_or_insert_default().extend(port);
+    service
+}
+
+/// Sets which nodes a Service for clients prefers.
+pub fn with_traffic_distribution(mut service: Service, distribution: Option<TrafficDistribution>) -> Service {
+    service.spec.get_or_insert_default().traffic_distribution =
+        (distribution == Some(TrafficDistribution::PreferClose)).then(|| "PreferClose".to_owned());
     service
 }
 

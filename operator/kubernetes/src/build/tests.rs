@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use thermocline_crds::v1alpha1::ValidatedPool;
+use thermocline_crds::v1alpha1::{TrafficDistribution, ValidatedPool};
 use thermocline_fleet::desired::{desired, run_of};
 use thermocline_fleet::home::{Place, Placement};
 use thermocline_fleet::revision::Memory;
@@ -271,4 +271,12 @@ fn services_and_budgets_select_only_the_pods_of_their_layer() {
     assert!(
         pod_of("edge-3").spec.unwrap().volumes.unwrap().iter().all(|volume| volume.persistent_volume_claim.is_none())
     );
+}
+
+#[test]
+fn the_client_service_prefers_the_clients_zone_only_on_request() {
+    for (wanted, expected) in [(None, None), (Some(TrafficDistribution::PreferClose), Some("PreferClose"))] {
+        let [_, clients] = services(&owner(), &node().listen);
+        assert_eq!(with_traffic_distribution(clients, wanted).spec.unwrap().traffic_distribution.as_deref(), expected);
+    }
 }

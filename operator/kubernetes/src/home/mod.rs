@@ -28,8 +28,8 @@ use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use thermocline_crds::v1alpha1::{StorageCluster, StorageNode};
-use thermocline_crds::{Auxiliary, AuxiliaryKind, Kind, Object};
+use thermocline_crds::v1alpha1::{StorageCluster, StorageNode, TrafficDistribution};
+use thermocline_crds::{Auxiliary, AuxiliaryKind, Extensible, Kind, Object};
 use thermocline_fleet::desired::run_of;
 use thermocline_fleet::event::{Event, EventType as Told};
 use thermocline_fleet::home::{Change, Home, NodeRun, Observed, Protection};
@@ -74,6 +74,8 @@ pub struct KubernetesHome {
     sightings: Sightings,
     secrets: secrets::RecentSecrets,
     network: Mutex<network::NetworkState>,
+    /// As last applied to the client Service.
+    published_distribution: Mutex<Option<TrafficDistribution>>,
 }
 
 impl KubernetesHome {
@@ -89,7 +91,12 @@ impl KubernetesHome {
             sightings: Sightings::default(),
             secrets: secrets::RecentSecrets::default(),
             network: Mutex::default(),
+            published_distribution: Mutex::default(),
         }
+    }
+
+    fn traffic_distribution(&self) -> Option<TrafficDistribution> {
+        self.cache.clusters.get(&self.namespace, &self.cluster)?.extensions().traffic_distribution
     }
 
     /// Whether anything names the cluster.
@@ -404,11 +411,14 @@ impl Home for KubernetesHome {
     async fn publish(&self, runs: &[NodeRun]) -> Result<(), HomeError> {
         let Some(run) = runs.first() else { return Ok(()) };
         let [nodes, clients] = build::services(&self.owner(), &run.config.listen);
+        let distribution = self.traffic_distribution();
+        let clients = build::with_traffic_distribution(clients, distribution);
         for service in [nodes, build::with_redis(clients, run.redis().map(|address| address.port()))] {
             self.may_make(&service).await?;
             let written = self.put(&service).await?;
             self.cache.services.catch_up(&written.metadata.into_response_partial()).await;
         }
+        *self.published_distribution.lock() = distribution;
         Ok(())
     }
 
@@ -435,6 +445,7 @@ impl Home for KubernetesHome {
     fn is_published(&self) -> bool {
         let is_there = |name: &str| self.cache.services.get(&self.namespace, name).is_some();
         is_there(&self.cluster)
+            && self.traffic_distribution() == *self.published_distribution.lock()
             && is_there(&nodes_service(&self.cluster))
             && self.cache.budgets.get(&self.namespace, &self.cluster).is_some()
     }
