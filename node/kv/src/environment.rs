@@ -95,7 +95,7 @@ pub trait Node: Send + Sync {
     fn fail_over(&self, resident: &Resident<Engine>, cause: &KvError) -> bool;
 
     /// Counts a record that another replica has read for this leader.
-    fn count_spilled_read(&self);
+    fn count_spilled_read(&self, shard: ShardId);
 
     /// Adds a request to a shard's load statistics.
     fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>);

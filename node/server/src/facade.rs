@@ -114,7 +114,8 @@ impl Facade {
             let text = snapshot::render(&facade.metrics, &facts)? + &snapshot::render_budget(&budget)?;
             let text = text + &snapshot::render_single_copies(&shards)?;
             let text = text + &snapshot::render_queues(&facade.requests, &facts.stats.tiers)?;
-            let text = text + &snapshot::render_confirmations(facade.cluster.as_deref().map(Cluster::leases))?;
+            let spilled = facade.cluster.as_ref().map_or(0, |cluster| cluster.figures.spilled_reads());
+            let text = text + &snapshot::render_leader_reads(facade.cluster.as_deref().map(Cluster::leases), spilled)?;
             let client_writes = facade.client_writes(&facts.stats);
             let activity = snapshot::render_activity(&facade.metrics, client_writes, &storage.lsm)?;
             let activity = activity + &snapshot::render_fitness(facade.health.fitness())?;

@@ -187,6 +187,7 @@ definitions! {
     MEMORY = Gauge "thermocline_memory_bytes" [] "Resident memory of the node.";
     MEMORY_LIMIT = Gauge "thermocline_memory_limit_bytes" [] "Memory limit of the node.";
     MEMORY_BUDGET = Gauge "thermocline_memory_budget_bytes" ["part"] "Bytes of the memory limit that are budgeted for each part of the node.";
+    SPILLED_READS = Counter "thermocline_spilled_reads_total" [] "Records that other replicas read for this node's leaders.";
     READ_CONFIRMATIONS = Counter "thermocline_read_confirmations_total" ["by"] "Reads that this node's leaders confirmed, by `lease` or by `quorum`. A batch counts once for each shard.";
     FEATURE_ENABLED = Gauge "thermocline_feature_enabled" ["feature"] "1 if the cluster has enabled this feature of the node's build, and 0 while it waits for other nodes.";
     IO_USAGE = Gauge "thermocline_io_usage_ratio" [] "I/O utilization of the busiest device: the fraction of time that it was busy.";

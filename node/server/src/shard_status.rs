@@ -70,6 +70,7 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         lost_ranges,
         reads_per_second: tenths(reads),
         writes_per_second: tenths(writes),
+        spilled_reads_per_second: tenths(figures.spill_rate(resident.shard())),
         split_keys: size.split_keys.into_iter().map(split_key).collect(),
         frozen: view.jobs.frozen().is_some(),
         hot_keys: figures.hot_keys(resident.replica().id()),

@@ -25,6 +25,7 @@ fn without_figures(status: &v1::NodeStatus) -> v1::NodeStatus {
         load,
         prefetch,
         round_trips,
+        disk_latency_micros: 0,
         tiers: status.tiers.into_iter().map(tier).collect(),
         shards: status.shards.into_iter().map(shard).collect(),
         ..status
@@ -77,6 +78,7 @@ fn shard(shard: v1::ShardStatus) -> v1::ShardStatus {
         cold_keys,
         members: shard.members.into_iter().map(member).collect(),
         job: shard.job.map(|job| v1::ShardJob { copied_bytes: 0, copy_bytes: 0, ..job }),
+        spilled_reads_per_second: 0.0,
         ..shard
     }
 }

@@ -79,7 +79,7 @@ impl ReplicaSpill {
         let barrier = resident.begin_read_keys(std::slice::from_ref(miss.key), Consistency::Leader);
         timeout_at(end, barrier).await.ok()?.ok()?;
         in_flight.succeed();
-        stored(record).inspect(|_| self.node.count_spilled_read())
+        stored(record).inspect(|_| self.node.count_spilled_read(resident.shard()))
     }
 
     async fn follower_read(&self, node: NodeId, key: &Bytes, end: Instant) -> Option<v1::DetailedRecord> {

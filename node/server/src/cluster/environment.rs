@@ -109,8 +109,8 @@ impl Node for LocalNode {
         self.cluster.fails_over(resident, cause)
     }
 
-    fn count_spilled_read(&self) {
-        self.cluster.figures.count_spilled_read();
+    fn count_spilled_read(&self, shard: ShardId) {
+        self.cluster.figures.count_spilled_read(shard);
     }
 
     fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>) {

@@ -94,11 +94,12 @@ pub(crate) fn render_budget(budget: &MemoryBudget) -> Result<String, prometheus:
     TextEncoder::new().encode_to_string(&out.families)
 }
 
-/// The reads that leases and quorums have confirmed, in the same format.
-pub(crate) fn render_confirmations(leases: Option<&Leases>) -> Result<String, prometheus::Error> {
+/// The reads that leases and quorums have confirmed, and those that spilled, in the same format.
+pub(crate) fn render_leader_reads(leases: Option<&Leases>, spilled: u64) -> Result<String, prometheus::Error> {
     let mut out = Families::default();
     out.set(&table::READ_CONFIRMATIONS, &["lease"], leases.map_or(0, Leases::lease_reads) as f64);
     out.set(&table::READ_CONFIRMATIONS, &["quorum"], leases.map_or(0, Leases::quorum_reads) as f64);
+    out.set(&table::SPILLED_READS, &[], spilled as f64);
     TextEncoder::new().encode_to_string(&out.families)
 }
 

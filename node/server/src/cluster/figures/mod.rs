@@ -101,13 +101,18 @@ impl Figures {
         self.client_writes.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_spilled_read(&self) {
+    pub(super) fn count_spilled_read(&self, shard: ShardId) {
         self.spilled_reads.fetch_add(1, Ordering::Relaxed);
+        self.usage(shard).count_spilled_read();
+    }
+
+    /// A shard's spilled reads per second.
+    pub(crate) fn spill_rate(&self, shard: ShardId) -> f64 {
+        self.used.load().get(&shard).map(|usage| usage.spill_rate()).unwrap_or_default()
     }
 
     /// Records that other replicas have read for this node's leaders, since the node started.
-    #[doc(hidden)]
-    pub fn spilled_reads(&self) -> u64 {
+    pub(crate) fn spilled_reads(&self) -> u64 {
         self.spilled_reads.load(Ordering::Relaxed)
     }
 

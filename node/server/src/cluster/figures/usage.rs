@@ -27,6 +27,8 @@ pub(super) struct Usage {
     zones: Zones,
     samples: Mutex<Samples>,
     rates: Mutex<(Rate, Rate)>,
+    spilled_reads: AtomicU64,
+    spill_rate: Mutex<Rate>,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +83,16 @@ impl Usage {
         let (reads, writes) = &mut *self.rates.lock();
         reads.advance(self.reads.load(Ordering::Relaxed), since);
         writes.advance(self.writes.load(Ordering::Relaxed), since);
+        self.spill_rate.lock().advance(self.spilled_reads.load(Ordering::Relaxed), since);
         self.zones.advance(since);
+    }
+
+    pub(super) fn count_spilled_read(&self) {
+        self.spilled_reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn spill_rate(&self) -> f64 {
+        self.spill_rate.lock().per_second()
     }
 
     /// Reads and writes a second.
