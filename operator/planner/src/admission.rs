@@ -3,7 +3,7 @@
 use crate::{
     Change, Effect, Forecast, Priority, Proposal, Reason, Refusal,
     change::cannot_wait,
-    fleet::{Role, Shard},
+    fleet::{Node, Role, Shard},
     ledger::{Ledger, Resource, Shift},
     placement,
     plan::Precondition,
@@ -37,6 +37,15 @@ impl Candidate {
         cannot_wait(self.priority, self.reason)
     }
 
+    /// Whether residency, cooldown and balance do not hold it up, because its trigger has its own guard against oscillation.
+    fn is_undamped(&self, view: &View<'_>) -> bool {
+        match (self.reason, &self.change) {
+            (Reason::NodeOverload, change) => view.is_evacuation(change),
+            (Reason::HotDataReplication, Change::AddReplica { shard, .. }) => view.has_surge(*shard),
+            (reason, _) => self.priority.is_placement(reason),
+        }
+    }
+
     pub fn with(mut self, effect: Effect) -> Self {
         self.effects.push(effect);
         self
@@ -60,6 +69,7 @@ pub(crate) fn admit(view: &View<'_>, ledger: &mut Ledger, candidate: Candidate) 
     let gone = || Refusal::Gone { change: candidate.change.clone() };
     let shard = view.fleet.shard(candidate.change.shard()).ok_or_else(gone)?;
     let policy = view.policies.of(&shard.pool);
+    let is_undamped = candidate.is_undamped(view);
     for id in candidate.change.shards() {
         let shard = view.fleet.shard(id).ok_or_else(gone)?;
         if candidate.change.leaves_nothing() {
@@ -67,6 +77,9 @@ pub(crate) fn admit(view: &View<'_>, ledger: &mut Ledger, candidate: Candidate) 
             if !ledger.awaits_approval(id) {
                 shard_has_no_move(ledger, shard, candidate.priority)?;
             }
+        } else if is_undamped {
+            pool_is_open(view, policy, &shard.pool, candidate.priority, candidate.reason)?;
+            shard_has_no_move(ledger, shard, candidate.priority)?;
         } else {
             shard_is_free(view, ledger, shard, candidate.priority, candidate.reason)?;
         }
@@ -77,11 +90,11 @@ pub(crate) fn admit(view: &View<'_>, ledger: &mut Ledger, candidate: Candidate) 
     }
     within_budget(view, ledger, policy, &candidate)?;
     target_takes_it(view, ledger, shard, &candidate)?;
-    nobody_is_worse(view, ledger, policy, &candidate)?;
-    let waits = !candidate.change.leaves_nothing()
-        && candidate.priority != Priority::Critical
-        && !candidate.reason.is_declared();
-    let needs_approval = policy.mode == Mode::Propose && waits;
+    if !is_undamped {
+        nobody_is_worse(view, ledger, policy, &candidate)?;
+    }
+    let is_free = matches!(candidate.change, Change::SplitShard { .. } | Change::TransferLeader { .. });
+    let needs_approval = policy.mode == Mode::Propose && !is_free && candidate.priority.is_optional(candidate.reason);
     let forecast = Forecast::of(view, ledger, &candidate.change, candidate.effects);
     ledger.take(view, &candidate.change, candidate.priority, candidate.reason);
     Ok(Proposal {
@@ -140,10 +153,10 @@ pub(crate) fn pool_is_open(
     priority: Priority,
     reason: Reason,
 ) -> Result<(), Refusal> {
-    if policy.mode == Mode::Paused && priority != Priority::Critical {
+    if policy.mode == Mode::Paused && !priority.is_repair(reason) {
         return Err(Refusal::Paused { pool: pool.clone() });
     }
-    if policy.disabled.contains(&reason) && priority != Priority::Critical {
+    if policy.disabled.contains(&reason) && !priority.is_repair(reason) {
         return Err(Refusal::Disabled { pool: pool.clone(), reason });
     }
     if priority.waits_for_windows() && !policy.window_is_open(view.now) {
@@ -164,8 +177,13 @@ fn members_are_sound(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> R
         _ => None,
     };
     let reader_goes = matches!(candidate.change, Change::RemoveReplica { role: Role::Learner, .. });
-    let mut voters = shard.replicas.iter().filter(|replica| replica.votes() && !reader_goes);
-    let unsound = voters.find(|replica| Some(replica.id) != goes && !view.is_sound(replica));
+    let voters = || shard.replicas.iter().filter(|replica| replica.votes() && !reader_goes);
+    // A shard of five voters can lose two, and each repair would wait for the other.
+    let repairs_with_quorum = candidate.reason == Reason::NodeFailure
+        && voters().filter(|replica| view.is_sound(replica)).count() * 2 > voters().count();
+    let is_excused = |node| repairs_with_quorum && view.fleet.node(node).is_some_and(Node::is_silent);
+    let unsound =
+        voters().find(|replica| Some(replica.id) != goes && !view.is_sound(replica) && !is_excused(replica.node));
     if let Some(replica) = unsound {
         return Err(Refusal::ReplicaUnsound { shard: shard.id, replica: replica.id, node: replica.node });
     }
@@ -250,8 +268,11 @@ fn target_takes_it(view: &View<'_>, ledger: &Ledger, shard: &Shard, candidate: &
         if !follows {
             return Err(gone());
         }
-        placement::ready(view, place, shard, candidate.cannot_wait())?;
-        if !candidate.cannot_wait() {
+        // A busy follower is still a better leader than an impaired node.
+        let is_better = view.is_evacuation(&candidate.change) && !view.fleet.trends().impaired.contains(&to);
+        let is_urgent = candidate.cannot_wait() || is_better;
+        placement::ready(view, place, shard, is_urgent)?;
+        if !is_urgent {
             let cpu = shard.cpu_at(Role::Data, true) - shard.cpu_at(Role::Data, false);
             placement::under_triggers(view, ledger, place, cpu)?;
         }

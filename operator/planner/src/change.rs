@@ -208,7 +208,7 @@ impl fmt::Display for Change {
 /// How urgent a move is. The first is the most urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Priority {
-    /// Data has fewer copies than it should.
+    /// Data has fewer copies than it should, or a node will soon refuse writes.
     Critical,
     /// A node is about to fail its users.
     High,
@@ -261,6 +261,25 @@ impl Priority {
     #[must_use]
     pub const fn waits_for_windows(self) -> bool {
         matches!(self, Self::Normal | Self::Low)
+    }
+
+    /// Whether a move restores lost copies, which no policy stops.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_repair(self, reason: Reason) -> bool {
+        matches!(self, Self::Critical) && !matches!(reason, Reason::DiskFull)
+    }
+
+    /// Whether a move of data needs approval in mode `Propose`.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_optional(self, reason: Reason) -> bool {
+        !matches!(self, Self::Critical) && !self.is_placement(reason) && !reason.is_declared()
+    }
+
+    /// Whether a move places a new or small shard, or returns a leadership to a recovered node.
+    pub(crate) const fn is_placement(self, reason: Reason) -> bool {
+        matches!((self, reason), (Self::High, Reason::Rebalance))
     }
 }
 

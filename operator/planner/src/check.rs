@@ -1,10 +1,11 @@
 //! A proposal once more, at the moment it starts: time has passed since it was planned.
 
 use crate::{
-    Change, FleetState, Forecast, Moment, Policies, Proposal, Refusal,
+    Change, FleetState, Forecast, Moment, Policies, Priority, Proposal, Refusal,
     admission::{self, Candidate},
     fleet::OpenPhase,
     ledger::Ledger,
+    policy::Mode,
     trigger,
     view::View,
 };
@@ -50,13 +51,30 @@ pub fn forecast_again(
     }
     let view = View::new(fleet, policies, now);
     let mut ledger = Ledger::new(&view, |open| open.change != *change && open.phase == OpenPhase::Running);
-    let levels = trigger::still_needed(&view, &ledger, proposal)?;
+    readmit(&view, &mut ledger, proposal)
+}
+
+/// Drops the proposals that make sense only after a move that awaits approval. They would expire, and be proposed again at once.
+pub(crate) fn retain_independent(view: &View<'_>, proposals: &mut Vec<Proposal>) {
+    let ledger = Ledger::new(view, |open| open.phase == OpenPhase::Running);
+    proposals.retain(|proposal| match proposal.change {
+        _ if view.policies.of(&proposal.pool).mode != Mode::Propose => true,
+        Change::TransferLeader { .. } => readmit(view, &mut ledger.clone(), proposal).is_ok(),
+        _ if proposal.needs_approval && proposal.priority == Priority::High => {
+            trigger::still_needed(view, &ledger, proposal).is_ok()
+        }
+        _ => true,
+    });
+}
+
+fn readmit(view: &View<'_>, ledger: &mut Ledger, proposal: &Proposal) -> Result<Forecast, Refusal> {
+    let levels = trigger::still_needed(view, ledger, proposal)?;
     let candidate = Candidate {
-        change: change.clone(),
+        change: proposal.change.clone(),
         priority: proposal.priority,
         reason: proposal.reason,
         levels,
         effects: Vec::new(),
     };
-    admission::admit(&view, &mut ledger, candidate).map(|admitted| admitted.forecast)
+    admission::admit(view, ledger, candidate).map(|admitted| admitted.forecast)
 }

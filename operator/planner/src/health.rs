@@ -38,6 +38,8 @@ const MEMORY_SHARE: f64 = 0.9;
 const MEMORY_POINTS: f64 = 10.0;
 /// What a tier that fails costs, or several.
 const TIER_POINTS: u8 = 30;
+/// The penalty of an impaired node, which puts it under [`HealthScore::TARGET_FLOOR`].
+const IMPAIRED_POINTS: u8 = 60;
 
 /// A score of 0 (gone) to 100 (well), with what it lacks to 100.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +69,7 @@ impl HealthScore {
     #[must_use]
     pub fn of(node: &Node) -> Self {
         if node.is_silent() {
-            let silent = HealthPart { signal: "availability", points: 100, why: "it is silent".to_owned() };
+            let silent = HealthPart { signal: "availability", points: 100, why: "it is unreachable".to_owned() };
             return Self { points: 0, parts: vec![silent] };
         }
         let parts: Vec<HealthPart> = [
@@ -82,6 +84,28 @@ impl HealthScore {
         .collect();
         let lost: u8 = parts.iter().map(|part| part.points).sum();
         Self { points: 100_u8.saturating_sub(lost), parts }
+    }
+
+    /// The score of a node that is also much slower than its peers, or keeps restarting.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn points_if_impaired(&self) -> u8 {
+        self.points.saturating_sub(IMPAIRED_POINTS)
+    }
+
+    /// The largest penalty, as the reason in a StorageNode's status.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reason(&self) -> &'static str {
+        self.parts.iter().max_by_key(|part| part.points).map_or("Healthy", |part| match part.signal {
+            "availability" => "Unreachable",
+            "failures" => "RecentFailures",
+            "response time" => "SlowRequests",
+            "uptime" => "RecentlyStarted",
+            "memory" => "MemoryPressure",
+            "tiers" => "FailingTier",
+            signal => signal,
+        })
     }
 }
 
@@ -104,7 +128,7 @@ fn response_time(time: Duration) -> Option<HealthPart> {
 }
 
 fn uptime(uptime: Duration) -> Option<HealthPart> {
-    let why = || format!("it has been running for {} s only", uptime.as_secs());
+    let why = || format!("it started less than {} minutes ago", SETTLED.as_secs() / 60);
     (uptime < SETTLED).then(|| HealthPart { signal: "uptime", points: UNSETTLED_POINTS, why: why() })
 }
 

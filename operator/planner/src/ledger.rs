@@ -61,23 +61,31 @@ impl Ledger {
             open_bytes: 0,
             work: 0,
         };
+        ledger.add_open(view, counts);
+        ledger
+    }
+
+    /// Adds the open moves that `counts` selects, unless a change that was just planned supersedes them.
+    pub fn add_open(&mut self, view: &View<'_>, counts: impl Fn(&OpenMove) -> bool) {
         for open in view.fleet.open().iter().filter(|open| counts(open)) {
+            if open.change.shards().any(|shard| self.busy.contains_key(&shard)) {
+                continue;
+            }
             if !cannot_wait(open.priority, open.reason) {
-                ledger.open_bytes = ledger.open_bytes.saturating_add(open.bytes);
+                self.open_bytes = self.open_bytes.saturating_add(open.bytes);
             }
             // An archive that nobody approves must not use up the moves that a drain of its node needs.
             if !(open.phase == OpenPhase::Proposed && matches!(open.change, Change::ChangeTier { .. })) {
-                ledger.count(view, &open.change, open.priority);
+                self.count(view, &open.change, open.priority);
             }
             if open.phase != OpenPhase::Running {
-                ledger.busy.extend(open.change.shards().map(|shard| (shard, (open.phase, open.priority))));
+                self.busy.extend(open.change.shards().map(|shard| (shard, (open.phase, open.priority))));
             }
-            ledger.shift(view, &open.change);
+            self.shift(view, &open.change);
         }
         for pool in 0..view.pools.len() {
-            ledger.measure(view, pool);
+            self.measure(view, pool);
         }
-        ledger
     }
 
     /// Whether something else is done to a shard, or is to be that is as urgent: what only waits holds up nothing that

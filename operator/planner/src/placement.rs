@@ -47,7 +47,7 @@ pub(crate) fn ready(view: &View<'_>, place: usize, shard: &Shard, cannot_wait: b
     Ok(())
 }
 
-fn is_unwell(view: &View<'_>, place: usize) -> bool {
+pub(crate) fn is_unwell(view: &View<'_>, place: usize) -> bool {
     view.points(place) < HealthScore::TARGET_FLOOR
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn under_triggers(view: &View<'_>, ledger: &Ledger, place: usize, cpu
 }
 
 /// Whether the voters of a shard would be in fewer zones with one on `to` instead of on `leaving`.
-fn fewer_zones(view: &View<'_>, shard: &Shard, leaving: Option<NodeId>, to: NodeId) -> bool {
+pub(crate) fn fewer_zones(view: &View<'_>, shard: &Shard, leaving: Option<NodeId>, to: NodeId) -> bool {
     let zone = |node| view.fleet.node(node).map(|node| &node.zone);
     let staying = || shard.replicas.iter().filter(|replica| replica.votes() && Some(replica.node) != leaving);
     let now: BTreeSet<_> =

@@ -2,7 +2,8 @@
 
 use crate::{
     Change, ChangeKind, Deviation, Epoch, FleetState, Forecast, Imbalance, LogId, Moment, Policies, PoolName, Priority,
-    Reason, Refusals,
+    Reason, Refusal, Refusals,
+    fleet::OpenPhase,
     ledger::{Ledger, Resource},
     trigger,
     view::View,
@@ -67,17 +68,29 @@ pub(crate) struct Findings {
     pub refusals: Refusals,
 }
 
+impl Findings {
+    pub fn add(&mut self, outcome: Result<Proposal, Refusal>) {
+        match outcome {
+            Ok(proposal) => self.proposals.push(proposal),
+            Err(refusal) => self.refusals.add(refusal),
+        }
+    }
+}
+
 /// Plans for a fleet.
 #[must_use]
 pub fn plan(fleet: &FleetState, policies: &Policies, now: Moment) -> Plan {
     let view = View::new(fleet, policies, now);
-    let mut ledger = Ledger::new(&view, |_| true);
+    let mut ledger = Ledger::new(&view, |open| open.phase != OpenPhase::Proposed);
+    let unattended = trigger::UNATTENDED.map(|find| find(&view, &mut ledger));
+    ledger.add_open(&view, |open| open.phase == OpenPhase::Proposed);
+    let others = trigger::OTHERS.map(|find| find(&view, &mut ledger));
     let (mut proposals, mut refusals) = (Vec::new(), Refusals::default());
-    for find in trigger::IN_ORDER {
-        let found = find(&view, &mut ledger);
+    for found in unattended.into_iter().chain(others) {
         proposals.extend(found.proposals);
         refusals.merge(found.refusals);
     }
+    crate::check::retain_independent(&view, &mut proposals);
     // Stable: what was found first comes first among equals.
     proposals
         .sort_by_key(|proposal: &Proposal| (proposal.priority, proposal.change.kind() != ChangeKind::TransferLeader));

@@ -76,9 +76,9 @@ refusals! {
     /// Its leader has not said yet what the shard holds.
     NotMeasured { /** The shard. */ shard: ShardId }
         "the size of {shard} is not known yet";
-    /// More nodes are silent than one.
+    /// Most nodes, or most of a shard's voters, are silent.
     SeveralNodesLost { /** How many. */ silent: usize }
-        "{silent} nodes with replicas are unreachable; replicas are replaced automatically only when exactly one node is lost, so bring the nodes back or intervene manually";
+        "{silent} nodes with replicas are unreachable; a shard is repaired automatically only while a majority of its voters and half of the nodes are reachable, so bring the nodes back or intervene manually";
     /// A node is silent, but not for long.
     NotYetLost { /** The node. */ node: NodeId, /** How long it has. */ left: Duration }
         "{node} is unreachable; it counts as lost in {} s", left.as_secs();

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::{
-    ChangeKind, FleetState, HealthScore, Moment, NodeId, Policies, Policy, PoolName, Reason, ShardId,
-    fleet::{Replica, Role, Shard},
+    Change, ChangeKind, FleetState, HealthScore, Moment, NodeId, Policies, Policy, PoolName, Reason, ShardId,
+    fleet::{MoveRecord, Node, Replica, Role, Shard},
 };
 
 /// How long what was begun over a threshold is remembered: within it, relief goes on below the threshold.
@@ -16,6 +16,12 @@ const EPISODE: Duration = Duration::from_mins(30);
 const DAY: Duration = Duration::from_hours(24);
 /// What counts as a move of a shard: members that come or go are a matter of replication, a split is not one of place.
 const MOVES: [ChangeKind; 3] = [ChangeKind::TransferLeader, ChangeKind::MoveReplica, ChangeKind::ChangeTier];
+/// A smaller shard is not worth spreading, unless `shardSize` is tiny too.
+const NEGLIGIBLE_BYTES: u64 = 1 << 20;
+/// The longest time for which the controller does not repeat a failed or cancelled move.
+const FAILURE_COUNTS: Duration = Duration::from_hours(1);
+/// A transfer to a node this soon after its recovery is taken for a return.
+const RETURN_TAKES: Duration = Duration::from_mins(2);
 
 /// The input of a round.
 pub(crate) struct View<'a> {
@@ -38,6 +44,12 @@ pub(crate) struct View<'a> {
     last_load_move: Vec<Option<Moment>>,
     /// Nodes that something was done for within the last [`EPISODE`], and why.
     episodes: BTreeSet<(usize, Reason)>,
+    /// Shards that a user has moved within `minResidency`.
+    pinned: BTreeSet<ShardId>,
+    /// Shards with a move that recently failed or was cancelled.
+    pub failed: BTreeSet<ShardId>,
+    /// Of each pool, the number of shards that [hold data](Self::holds_data) or have not reported their size.
+    pub populated_shards: Vec<usize>,
 }
 
 impl<'a> View<'a> {
@@ -49,6 +61,10 @@ impl<'a> View<'a> {
         for (place, node) in fleet.nodes().iter().enumerate().filter(|(_, node)| node.stays()) {
             staying[pools.binary_search(&node.pool).unwrap_or_default()].push(place);
         }
+        let points = |node: &Node| {
+            let score = HealthScore::of(node);
+            if fleet.trends().impaired.contains(&node.id) { score.points_if_impaired() } else { score.points }
+        };
         let mut view = Self {
             fleet,
             policies,
@@ -56,12 +72,19 @@ impl<'a> View<'a> {
             pools,
             staying,
             pool_of,
-            points: fleet.nodes().iter().map(|node| HealthScore::of(node).points).collect(),
+            points: fleet.nodes().iter().map(points).collect(),
             moves: BTreeMap::new(),
             bytes_of_day: 0,
             last_load_move: vec![None; fleet.nodes().len()],
             episodes: BTreeSet::new(),
+            pinned: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            populated_shards: vec![0; pools.len()],
         };
+        for shard in fleet.shards() {
+            let pool = view.pool_of_shard(shard);
+            view.populated_shards[pool] += usize::from(shard.bytes.is_empty() || view.holds_data(shard));
+        }
         view.remember();
         view
     }
@@ -69,11 +92,21 @@ impl<'a> View<'a> {
     fn remember(&mut self) {
         let fleet = self.fleet;
         for record in fleet.history() {
+            if self.was_for_health(record) {
+                continue;
+            }
             let place = |node: Option<NodeId>| node.and_then(|node| fleet.place_of(node));
             let (from, to) = (place(record.change.from()), place(record.change.to()));
             let age = self.now.since(record.ended);
             if age < EPISODE {
                 self.episodes.extend(from.map(|from| (from, record.reason)));
+            }
+            if !record.completed && age < FAILURE_COUNTS {
+                self.failed.insert(record.change.shard());
+            }
+            let is_manual_move = record.reason == Reason::Manual && record.change.to().is_some();
+            if is_manual_move && age < self.policy_of_shard(record.change.shard()).min_residency {
+                self.pinned.insert(record.change.shard());
             }
             if age < DAY && !record.reason.must_happen() {
                 if MOVES.contains(&record.change.kind()) {
@@ -90,6 +123,17 @@ impl<'a> View<'a> {
         for open in fleet.open() {
             let from = open.change.from().and_then(|node| fleet.place_of(node));
             self.episodes.extend(from.map(|from| (from, open.reason)));
+        }
+    }
+
+    /// Whether a transfer followed a node's health. It then starts no episode of overload, and uses up none of the shard's moves.
+    fn was_for_health(&self, record: &MoveRecord) -> bool {
+        let Change::TransferLeader { from, to, .. } = record.change else { return false };
+        let recovery = |node| self.fleet.trends().recoveries.get(&node).copied();
+        match record.reason {
+            Reason::NodeOverload => self.is_evacuation(&record.change) || recovery(from) >= Some(record.ended),
+            Reason::Rebalance => recovery(to) >= Some(record.ended - RETURN_TAKES),
+            _ => false,
         }
     }
 
@@ -134,6 +178,26 @@ impl<'a> View<'a> {
     pub fn silent_data_replica<'s>(&self, shard: &'s Shard) -> Option<&'s Replica> {
         let is_silent = |replica: &&Replica| self.fleet.node(replica.node).is_some_and(|node| node.is_silent());
         shard.members(Role::Data).find(is_silent)
+    }
+
+    /// Whether a user has recently chosen where a shard is.
+    pub fn is_pinned(&self, shard: ShardId) -> bool {
+        self.pinned.contains(&shard)
+    }
+
+    /// Whether a shard's size is more than negligible.
+    pub fn holds_data(&self, shard: &Shard) -> bool {
+        shard.size() > NEGLIGIBLE_BYTES.min(self.policies.of(&shard.pool).shard_sizes.target / 4)
+    }
+
+    /// Whether a shard's leader keeps spilling reads.
+    pub fn has_surge(&self, shard: ShardId) -> bool {
+        self.fleet.trends().surges.contains(&shard)
+    }
+
+    /// Whether a change takes a leadership from an impaired node.
+    pub fn is_evacuation(&self, change: &Change) -> bool {
+        matches!(change, Change::TransferLeader { from, .. } if self.fleet.trends().impaired.contains(from))
     }
 
     /// Moves of a shard within a day, without those that must happen.

@@ -75,13 +75,15 @@ impl Item {
     /// Whether a person has to approve it before it begins.
     #[must_use]
     pub fn needs_approval(&self, mode: Mode) -> bool {
-        self.can_wait() && !self.valid.approved && mode == Mode::Propose
+        let copies_data = !matches!(self.valid.what, Move::TransferLeader { .. });
+        let is_optional = self.obeys_policy() && copies_data && self.priority().is_optional(self.reason());
+        is_optional && !self.valid.approved && mode == Mode::Propose
     }
 
     /// Why its policy does not want it any more, where that is so: it was paused since, or has disabled the reason.
     #[must_use]
     pub fn unwanted(&self, mode: Mode, disabled: &BTreeSet<Reason>) -> Option<&'static str> {
-        if !self.can_wait() || self.valid.approved {
+        if !self.obeys_policy() || self.valid.approved {
             return None;
         }
         let paused = (mode == Mode::Paused).then_some("the pool's MigrationPolicy is paused");
@@ -90,12 +92,11 @@ impl Item {
         })
     }
 
-    /// Whether it hangs on the policy's mode: not what a person asks for, a drain among it, not what restores copies, and not a
-    /// split or a merge, which move nothing.
-    fn can_wait(&self) -> bool {
+    /// Whether the policy can stop it. It cannot stop users' Migrations, drains, repairs, splits and merges.
+    fn obeys_policy(&self) -> bool {
         let splits = matches!(self.valid.what, Move::SplitShard { .. } | Move::MergeShards { .. });
         let declared = !self.planner_made || self.reason().is_declared();
-        !declared && self.valid.priority != MigrationPriority::Critical && !splits
+        !declared && !self.priority().is_repair(self.reason()) && !splits
     }
 
     /// The number of its job.

@@ -21,7 +21,7 @@ use crate::rebalance::{Known, led};
 const CANCELLED: Duration = Duration::from_secs(3600);
 /// What failed is not tried again for so long ...
 const FAILED: Duration = Duration::from_secs(300);
-/// ... nor, where copies are missing, for so long.
+/// ... nor, if it is Critical or an urgent leadership transfer, for so long.
 const FAILED_CRITICAL: Duration = Duration::from_secs(30);
 
 /// What becomes of the planner's proposals.
@@ -170,7 +170,8 @@ fn rests(item: &Item, base: &str, priority: Priority, now: Timestamp) -> bool {
     if !item.planner_made || numbered(&item.name, base).is_none() {
         return false;
     }
-    let failed = if priority == Priority::Critical { FAILED_CRITICAL } else { FAILED };
+    let is_urgent_transfer = priority == Priority::High && matches!(item.valid.what, Move::TransferLeader { .. });
+    let failed = if priority == Priority::Critical || is_urgent_transfer { FAILED_CRITICAL } else { FAILED };
     let rest = match item.status.phase {
         MigrationPhase::Cancelled => CANCELLED,
         MigrationPhase::Failed => failed,

@@ -4,11 +4,14 @@ mod apply;
 mod node;
 mod open_move;
 mod shard;
+mod trends;
 mod validate;
 
 pub use node::{Availability, Node, NodeLoad, Tier};
 pub use open_move::{HISTORY_LIMIT, MoveRecord, OpenMove, OpenPhase};
 pub use shard::{Replica, Role, Shard, ShardLoad, ShardTimes, SplitKey};
+#[doc(hidden)]
+pub use trends::Trends;
 pub use validate::FleetError;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +49,7 @@ pub struct FleetState {
     follower_read_shares: BTreeMap<ShardId, f64>,
     /// See [`Self::with_conversions`].
     converts: bool,
+    trends: Trends,
 }
 
 /// A replica, by its place.
@@ -96,6 +100,7 @@ impl FleetState {
             cold_shards: None,
             follower_read_shares: BTreeMap::new(),
             converts: true,
+            trends: Trends::default(),
         })
     }
 
@@ -140,6 +145,18 @@ impl FleetState {
     pub fn with_conversions(mut self, converts: bool) -> Self {
         self.converts = converts;
         self
+    }
+
+    /// The same, with what was observed over time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trends(mut self, trends: Trends) -> Self {
+        self.trends = trends;
+        self
+    }
+
+    pub(crate) const fn trends(&self) -> &Trends {
+        &self.trends
     }
 
     /// See [`Self::with_conversions`].

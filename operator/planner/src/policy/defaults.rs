@@ -64,3 +64,5 @@ pub const MERGE_AFTER: Duration = Duration::from_hours(1);
 pub const REPLICAS_PER_NODE: u32 = 1_000;
 /// Read replicas of one shard.
 pub const READ_REPLICAS: u32 = 2;
+/// A shard up to this size moves in two seconds at the default rate. Early splits make no shard of less than half of it.
+pub(crate) const SMALL_SHARD: u64 = 64 << 20;

@@ -25,7 +25,7 @@ use crate::{Moment, PoolName, Reason};
 pub enum Mode {
     /// The planner.
     Auto,
-    /// A person, for each move but those that restore lost copies or empty a node, and splits: what a pool without a policy has.
+    /// A person, for each optional move of existing data. This is the mode of a pool without a policy.
     #[default]
     Propose,
     /// Nobody: nothing is planned but what restores lost copies or empties a node, and splits.

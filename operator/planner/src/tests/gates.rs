@@ -73,9 +73,12 @@ fn nothing_that_can_wait_is_planned_with_a_shard_of_which_it_is_not_known_what_i
 }
 
 #[test]
-fn a_pool_without_a_policy_only_proposes() {
+fn a_pool_without_a_policy_moves_leaders_and_only_proposes_to_move_data() {
     let plan = planned(overloaded(), &Policies::default());
-    assert!(!plan.proposals.is_empty() && plan.proposals.iter().all(|proposal| proposal.needs_approval));
+    let mut approvals: Vec<_> = plan.proposals.iter().map(|one| (one.change.kind(), one.needs_approval)).collect();
+    approvals.sort_unstable();
+    approvals.dedup();
+    assert_eq!(approvals, [(ChangeKind::TransferLeader, false), (ChangeKind::MoveReplica, true)]);
     assert!(planned(overloaded(), &auto()).proposals.iter().all(|proposal| !proposal.needs_approval));
     let lost = planned(failed(), &Policies::default());
     let restores = by(&lost, Reason::NodeFailure);
@@ -334,9 +337,9 @@ fn a_node_is_not_lost_before_its_time() {
 }
 
 #[test]
-fn two_silent_nodes_are_not_replaced_even_if_one_has_only_begun_to_be() {
+fn nothing_is_replaced_while_most_nodes_are_silent_even_if_they_have_only_begun_to_be() {
     let mut parts = failed();
-    parts.nodes[3].availability = Availability::Silent { since: NOW };
+    parts.nodes[2..].iter_mut().for_each(|node| node.availability = Availability::Silent { since: NOW });
     parts.shards.push(shard(9, &[2, 4, 3]));
     assert_refused(&planned(parts, &auto()), RefusalKind::SeveralNodesLost);
 }

@@ -7,6 +7,7 @@ mod promotion;
 mod properties;
 mod recheck;
 mod triggers;
+mod unattended;
 
 use crate::{
     Change, ChangeKind, FleetParts, Plan, Policies, Proposal, Reason, RefusalKind,

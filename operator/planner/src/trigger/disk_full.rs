@@ -1,6 +1,7 @@
 //! DiskFull: a tier over its trigger is relieved down to its low watermark, by what costs least for each byte that leaves
 //! it: to a slower medium of the same nodes, or to another node.
 
+use super::relief::move_to;
 use crate::{
     Change, Priority, Reason, Refusal,
     admission::{self, Candidate, pool_is_open},
@@ -130,18 +131,12 @@ fn cheapest(
     let source = percent(ledger, place, number, 0);
     for target in emptiest(view, ledger, place) {
         let to = view.fleet.nodes()[target].id;
-        let exchange = match shard.replica_on(to) {
-            None => None,
-            Some(other) if other.role == Role::Witness && replica.role == Role::Data => Some(other.id),
-            Some(_) => continue,
-        };
+        let Some(change) = move_to(shard, replica, to) else { continue };
         // A target must not be fuller after the move than the tier that it helps was before.
         let fits = ledger.fit(view, target, shard);
         if fits.is_none_or(|fits| fits.iter().any(|(tier, more)| percent(ledger, target, *tier, *more) >= source)) {
             continue;
         }
-        let Replica { id, role, node: from, .. } = *replica;
-        let change = Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange };
         match admission::admit(view, ledger, Candidate::new(change, Priority::High, Reason::DiskFull)) {
             Ok(proposal) => return Ok(proposal),
             Err(error @ Refusal::ClusterBudget { .. }) => return Err(error),

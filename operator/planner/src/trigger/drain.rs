@@ -1,5 +1,6 @@
 //! Drain: a node that is being emptied gives its leaders away, then its members.
 
+use super::leaders::transfer;
 use crate::{
     Change, Priority, Proposal, Reason, Refusal,
     admission::{self, Candidate},
@@ -20,7 +21,7 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
         // The busiest leaders first: their users notice a stop most. Learners last: they are only let go.
         leading.sort_by(|a, b| b.0.operations().total_cmp(&a.0.operations()).then(a.0.id.cmp(&b.0.id)));
         following.sort_by_key(|(shard, replica)| (replica.role, shard.id));
-        empty(&mut findings, leading, |(shard, replica)| transfer(view, ledger, shard, replica));
+        empty(&mut findings, leading, |(shard, replica)| transfer(view, ledger, shard, replica.node, Reason::Drain));
         empty(&mut findings, following, |(shard, replica)| send_away(view, ledger, shard, replica));
     }
     findings
@@ -51,21 +52,6 @@ fn empty<'a>(
 
 fn has_successor(shard: &Shard, leader: &Replica) -> bool {
     shard.members(Role::Data).any(|other| other.id != leader.id)
-}
-
-fn transfer(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, leader: &Replica) -> Result<Proposal, Refusal> {
-    let places = shard.members(Role::Data).filter(|other| other.id != leader.id && view.is_sound(other));
-    let mut places: Vec<usize> = places.filter_map(|other| view.fleet.place_of(other.node)).collect();
-    places.sort_by(|a, b| ledger.fullness(view, *a).total_cmp(&ledger.fullness(view, *b)).then(a.cmp(b)));
-    let mut refusal = Refusal::NoTarget { shard: shard.id, because: None };
-    for place in places {
-        let change = Change::TransferLeader { shard: shard.id, from: leader.node, to: view.fleet.nodes()[place].id };
-        match admission::admit(view, ledger, Candidate::new(change, Priority::High, Reason::Drain)) {
-            Ok(proposal) => return Ok(proposal),
-            Err(error) => refusal = error,
-        }
-    }
-    Err(refusal)
 }
 
 fn send_away(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replica) -> Result<Proposal, Refusal> {

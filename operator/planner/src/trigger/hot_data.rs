@@ -1,7 +1,8 @@
 //! HotDataReplication: a shard with many hot keys that carries more than its share of its leader's node gets read
 //! replicas, and loses them when it has cooled down.
 //!
-//! Only follower and stale reads use a read replica. A shard whose clients read from the leader, as they do by default, gets none.
+//! Default reads use a read replica only when they spill from the leader's device. Such a surge counts whatever the keys' heat,
+//! because the caches serve the hot ones.
 
 use crate::{
     Change, Effect, Figure, Priority, Reason, Refusal,
@@ -48,10 +49,14 @@ pub(super) fn is_hot(view: &View<'_>, ledger: &Ledger, shard: &Shard) -> bool {
     let (load, readers) = (&shard.load, shard.members(Role::Learner).count());
     // Where every node has a member there is no place for another one, however hot the shard is.
     let is_everywhere = view.staying[view.pool_of_shard(shard)].len() <= shard.replicas.len();
-    if load.hot_keys < policy.triggers.hot_keys || load.reads <= load.writes || is_everywhere {
+    if readers >= policy.budget.read_replicas as usize || load.reads <= load.writes || is_everywhere {
         return false;
     }
-    if view.fleet.follower_read_share(shard.id).is_some_and(|share| share < MIN_FOLLOWER_SHARE) {
+    if view.has_surge(shard.id) {
+        return true;
+    }
+    let is_unused = view.fleet.follower_read_share(shard.id).is_some_and(|share| share < MIN_FOLLOWER_SHARE);
+    if load.hot_keys < policy.triggers.hot_keys || is_unused {
         return false;
     }
     let Some(place) = shard.leader().and_then(|leader| view.fleet.place_of(leader.node)) else {
@@ -59,7 +64,7 @@ pub(super) fn is_hot(view: &View<'_>, ledger: &Ledger, shard: &Shard) -> bool {
     };
     let node = ledger.share(view, place, Resource::Load) * view.fleet.nodes()[place].load.cpu_cores;
     let fair = node / view.fleet.held_count(place).max(1) as f64;
-    readers < policy.budget.read_replicas as usize && load.cpu > fair * policy.hysteresis
+    load.cpu > fair * policy.hysteresis
 }
 
 /// Whether a shard has read replicas that it no longer needs.
@@ -69,11 +74,12 @@ pub(super) fn has_spare_reader(view: &View<'_>, shard: &Shard) -> bool {
     // With a single data replica, only a read replica reveals follower reads. An unused one stays, or it would be added again.
     let unused = shard.members(Role::Data).count() > 1
         && view.fleet.follower_read_share(shard.id).is_some_and(|share| share < MIN_FOLLOWER_SHARE / policy.hysteresis);
-    (cool || unused) && shard.members(Role::Learner).next().is_some()
+    (cool || unused) && !view.has_surge(shard.id) && shard.members(Role::Learner).next().is_some()
 }
 
 fn replicate(view: &View<'_>, ledger: &mut Ledger, shard: &Shard) -> Result<crate::Proposal, Refusal> {
-    admission::shard_is_free(view, ledger, shard, Priority::Normal, Reason::HotDataReplication)?;
+    let policy = view.policies.of(&shard.pool);
+    admission::pool_is_open(view, policy, &shard.pool, Priority::Normal, Reason::HotDataReplication)?;
     let arrival = Arrival { shard, role: Role::Learner, leaving: None, exchange: false, cannot_wait: false };
     let to = placement::choose(view, ledger, &arrival)?;
     let before = shard.members(Role::Learner).count() as f64;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::split;
 use crate::{
     Change, Effect, Figure, Priority, Reason, Refusal, RefusalKind,
     admission::{self, Candidate},
@@ -43,6 +44,9 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
 pub(super) fn may_merge(view: &View<'_>, left: &Shard, right: &Shard) -> Option<Result<(), Refusal>> {
     let neighbours = left.end.as_ref() == Some(&right.start) && left.pool == right.pool;
     if !neighbours || !is_small_and_idle(view, left) || !is_small_and_idle(view, right) {
+        return None;
+    }
+    if split::is_too_coarse(view, left, left.size() + right.size(), 1) {
         return None;
     }
     let after = view.policies.of(&left.pool).shard_sizes.merge_after;

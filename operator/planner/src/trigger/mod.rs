@@ -5,6 +5,7 @@ mod cold_data;
 mod disk_full;
 mod drain;
 mod hot_data;
+mod leaders;
 mod merge;
 mod network;
 mod node_failure;
@@ -13,6 +14,7 @@ mod rebalance;
 mod relief;
 mod replication;
 mod split;
+mod spread;
 
 pub(crate) use network::majority_zone;
 
@@ -27,11 +29,18 @@ use crate::{
 /// A trigger.
 type Find = fn(&View<'_>, &mut Ledger) -> Findings;
 
-/// All of them, the most urgent first: what comes later gets what budgets and room the ones before have left.
-pub(crate) const IN_ORDER: [Find; 13] = [
+/// The triggers that run first. They ignore the moves that await approval, which may never come.
+pub(crate) const UNATTENDED: [Find; 6] = [
     replication::make_room,
     node_failure::find,
     replication::missing,
+    leaders::evacuate,
+    spread::find,
+    leaders::give_back,
+];
+
+/// The other triggers, the most urgent first. Each gets the budgets and the room that the earlier ones have left.
+pub(crate) const OTHERS: [Find; 10] = [
     disk_full::find,
     drain::find,
     node_overload::find,
@@ -59,9 +68,17 @@ pub(crate) fn still_needed(view: &View<'_>, ledger: &Ledger, proposal: &Proposal
         (Reason::NodeFailure, _) => {
             let lost = change.from().map_or_else(|| view.silent_data_replica(shard), |node| shard.replica_on(node));
             let verdict = lost.and_then(|replica| node_failure::is_replica_lost(view, shard, replica));
-            verdict.ok_or_else(not_needed)?.map(|()| None)
+            verdict.ok_or_else(not_needed)??;
+            node_failure::check_quorum(view, shard).map(|()| None)
         }
         (Reason::Drain, _) => only_if(from.is_some_and(|place| view.fleet.nodes()[place].is_draining())),
+        (Reason::NodeOverload, _) if view.is_evacuation(change) => Ok(None),
+        (Reason::Rebalance, _) if leaders::is_return(view, change) => Ok(None),
+        (Reason::DiskFull | Reason::Rebalance, Change::MoveReplica { .. })
+            if !proposal.priority.is_optional(proposal.reason) && spread::still_levels(view, shard, change) =>
+        {
+            Ok(None)
+        }
         (Reason::NodeOverload, _) => {
             let place = from.ok_or_else(not_needed)?;
             node_overload::still_over(view, ledger, place).map(Some).ok_or_else(not_needed)

@@ -1,5 +1,5 @@
 //! NodeFailure: the members of a node that is lost are made anew elsewhere, those of the busiest shards first. It acts
-//! only where exactly one node looks lost, and all other members of the shard are sound and a majority: automation that is
+//! only while at most half of the nodes are silent, and the reachable voters are sound and a majority: automation that is
 //! too eager has lost more data than it has saved. A drain does not hold it up, for it waits itself until all members are
 //! sound; a node that is being drained is given nothing.
 //!
@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::{
     Change, Effect, Figure, Priority, Reason, Refusal, RefusalKind,
     admission::{self, Candidate, pool_is_open},
-    fleet::{Availability, Replica, Role, Shard},
+    fleet::{Availability, Node, Replica, Role, Shard},
     ledger::Ledger,
     placement::{self, Arrival},
     plan::Findings,
@@ -59,12 +59,29 @@ fn is_lost_after(view: &View<'_>, place: usize, after: Duration) -> Option<Resul
     if let Some(left) = view.now.left_of(after, Some(since)) {
         return Some(Err(Refusal::NotYetLost { node: node.id, left }));
     }
-    let nodes = view.fleet.nodes().iter().enumerate();
-    let silent = nodes.filter(|(place, node)| node.is_silent() && view.fleet.held_count(*place) > 0).count();
-    if silent > 1 {
+    let silent = silent_nodes(view);
+    let reachable = view.fleet.nodes().iter().filter(|node| !node.is_silent()).count();
+    // Then the controller is more likely cut off than the nodes lost.
+    if silent > reachable.max(1) {
         return Some(Err(Refusal::SeveralNodesLost { silent }));
     }
     Some(pool_is_open(view, policy, &node.pool, Priority::Critical, Reason::NodeFailure))
+}
+
+/// The number of silent nodes that have replicas.
+fn silent_nodes(view: &View<'_>) -> usize {
+    let nodes = view.fleet.nodes().iter().enumerate();
+    nodes.filter(|(place, node)| node.is_silent() && view.fleet.held_count(*place) > 0).count()
+}
+
+/// Refuses the repair of a shard that has lost its quorum to several silent nodes.
+pub(super) fn check_quorum(view: &View<'_>, shard: &Shard) -> Result<(), Refusal> {
+    let voters = || shard.replicas.iter().filter(|replica| replica.votes());
+    let lost = voters().filter(|replica| view.fleet.node(replica.node).is_some_and(Node::is_silent)).count();
+    if lost > 1 && lost * 2 >= voters().count() {
+        return Err(Refusal::SeveralNodesLost { silent: silent_nodes(view) });
+    }
+    Ok(())
 }
 
 fn replace_all(view: &View<'_>, ledger: &mut Ledger, findings: &mut Findings, place: usize) {
@@ -88,6 +105,7 @@ fn replace_all(view: &View<'_>, ledger: &mut Ledger, findings: &mut Findings, pl
 
 fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replica) -> Result<crate::Proposal, Refusal> {
     admission::shard_is_free(view, ledger, shard, Priority::Critical, Reason::NodeFailure)?;
+    check_quorum(view, shard)?;
     let (from, id, role) = (replica.node, replica.id, replica.role);
     let voters = shard.replicas.iter().filter(|member| member.votes()).count();
     let others = shard.replicas.iter().filter(|member| member.votes() && member.id != id).count();

@@ -61,23 +61,27 @@ impl Burden<'_> {
     /// The change that brings it to a node, where there is one: leadership goes only to followers, a member only to nodes
     /// without one, or in exchange for the witness.
     fn to(&self, to: NodeId) -> Option<Change> {
-        let Replica { id, node: from, role, leader, .. } = *self.replica;
+        let Replica { id, node: from, leader, .. } = *self.replica;
         let (shard, there) = (self.shard.id, self.shard.replica_on(to));
         match self.way {
             Way::Leader => {
                 let follows = leader && there.is_some_and(|other| other.role == Role::Data && other.id != id);
                 follows.then_some(Change::TransferLeader { shard, from, to })
             }
-            Way::Replica => {
-                let exchange = match there {
-                    None => None,
-                    Some(other) if other.role == Role::Witness => Some(other.id),
-                    Some(_) => return None,
-                };
-                Some(Change::MoveReplica { shard, replica: id, role, from, to, exchange })
-            }
+            Way::Replica => move_to(self.shard, self.replica, to),
         }
     }
+}
+
+/// The move of a data replica to a node that has no replica of the shard, or in exchange for the witness.
+pub(super) fn move_to(shard: &Shard, replica: &Replica, to: NodeId) -> Option<Change> {
+    let exchange = match shard.replica_on(to) {
+        None => None,
+        Some(other) if other.role == Role::Witness => Some(other.id),
+        Some(_) => return None,
+    };
+    let Replica { id, role, node: from, .. } = *replica;
+    Some(Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange })
 }
 
 /// Plans what brings the node down, and says how many changes that takes.
@@ -198,8 +202,7 @@ fn find_place(
 ) -> Result<crate::Proposal, Refusal> {
     let mut last = Refusal::NoTarget { shard: burden.shard.id, because: None };
     let ways = targets.iter().filter_map(|place| burden.to(view.fleet.nodes()[*place].id));
-    let thrashes = |change: &Change| goes_back(view, change) || network::takes_leader_away(view, burden.shard, change);
-    let ways = ways.filter(|change| relief.reason != Reason::Rebalance || !thrashes(change));
+    let ways = ways.filter(|change| relief.reason != Reason::Rebalance || !thrashes(view, burden.shard, change));
     for change in ways.take(TARGETS_TRIED) {
         let candidate = Candidate::new(change, relief.priority, relief.reason).levelling(relief.resource);
         match admission::admit(view, ledger, candidate) {
@@ -211,6 +214,11 @@ fn find_place(
         }
     }
     Err(last)
+}
+
+/// Whether a change undoes a recent move, or would be undone by NetworkOptimization.
+pub(super) fn thrashes(view: &View<'_>, shard: &Shard, change: &Change) -> bool {
+    goes_back(view, change) || network::takes_leader_away(view, shard, change)
 }
 
 /// Whether a change would undo a recent move of a replica.

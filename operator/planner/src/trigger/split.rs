@@ -3,12 +3,17 @@
 use crate::{
     Change, Effect, Figure, Priority, Reason, Refusal,
     admission::{self, Candidate},
-    fleet::{Shard, SplitKey},
+    fleet::{Role, Shard, SplitKey},
     ledger::Ledger,
     plan::Findings,
     policy::defaults,
     view::View,
 };
+
+/// A growing cluster splits early until it has so many shards for each node.
+const SHARDS_PER_NODE: usize = 2;
+/// It also splits a shard that takes more than this part of a node, so that relief has something to move.
+const PARTS_OF_A_NODE: u64 = 8;
 
 /// Why a shard is to be split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,11 +39,27 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
 /// Whether a shard is too large, or has been too busy for long enough.
 pub(super) fn is_wanted(view: &View<'_>, shard: &Shard) -> Option<Excess> {
     let sizes = &view.policies.of(&shard.pool).shard_sizes;
-    if sizes.is_large(shard.size()) {
+    if sizes.is_large(shard.size()) || is_too_coarse(view, shard, shard.size(), 0) {
         return Some(Excess::Size);
     }
     let long_enough = shard.load.busy_since.is_some_and(|since| view.now.since(since) >= sizes.split_after);
     (sizes.is_busy(shard) && long_enough).then_some(Excess::Load)
+}
+
+/// Whether a shard of `bytes` is too large for a growing cluster to spread its data, after so many `merges` in its pool.
+pub(super) fn is_too_coarse(view: &View<'_>, shard: &Shard, bytes: u64, merges: usize) -> bool {
+    let replicas = || shard.members(Role::Data);
+    let grows = replicas().any(|replica| view.fleet.trends().growth.contains_key(&replica.node));
+    if !grows || bytes <= defaults::SMALL_SHARD {
+        return false;
+    }
+    let (pool, policy) = (view.pool_of_shard(shard), view.policies.of(&shard.pool));
+    let nodes = view.staying[pool].len();
+    let mut holders = replicas().filter_map(|replica| view.fleet.node(replica.node));
+    let fills_a_node = holders.any(|node| bytes > node.capacity() / PARTS_OF_A_NODE);
+    nodes > replicas().count()
+        && (fills_a_node || view.populated_shards[pool] < SHARDS_PER_NODE * nodes + merges)
+        && admission::pool_is_open(view, policy, &shard.pool, Priority::High, Reason::Rebalance).is_ok()
 }
 
 fn split(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, excess: Excess) -> Result<crate::Proposal, Refusal> {

@@ -47,7 +47,7 @@ async fn until_told(fleet: &Fleet, object: &[&str], words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_nodes_that_fail_at_once_are_not_replaced_and_why_is_told() {
+async fn a_shard_that_loses_its_quorum_is_not_repaired_and_why_is_told() {
     let fleet = Fleet::new();
     replicated(&fleet, 4);
     let client = ready(&fleet).await;
@@ -55,7 +55,10 @@ async fn two_nodes_that_fail_at_once_are_not_replaced_and_why_is_told() {
     let moved = moves(&fleet);
     let frozen = [Frozen::node(&fleet, &before[1]), Frozen::node(&fleet, &before[2])];
     until_told(&fleet, &["tcp", "main"], "2 nodes with replicas are unreachable").await;
-    assert_eq!(moves(&fleet), moved, "nothing is moved");
+    // The meta shard has other members, and may still have a quorum.
+    let mut new = moves(&fleet);
+    new.retain(|name| !moved.contains(name) && fleet.get(&["tcm", name])["spec"]["shard"] != 0);
+    assert!(new.is_empty(), "{new:?}");
     drop(frozen);
     for shard in [0, FIRST] {
         whole(&fleet, shard).await;

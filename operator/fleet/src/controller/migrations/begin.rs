@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use thermocline_crds::Kind;
 use thermocline_crds::v1alpha1::{MigrationPhase, MigrationStatus, Move, Planned};
 use thermocline_planner::fleet::OpenPhase;
-use thermocline_planner::{Change, Forecast, RefusalKind, forecast_again};
+use thermocline_planner::{Change, Forecast, Priority, RefusalKind, forecast_again};
 
 use super::{Controller, Scene};
 use crate::chain::chain;
@@ -30,13 +30,20 @@ impl<H: Home> Controller<H> {
         for place in waiting {
             let item = scene.items[place].clone();
             let mut forecast = None;
-            let verdict = scene.waiting(&item).next(|| {
+            let mut verdict = scene.waiting(&item).next(|| {
                 if begun >= AT_ONCE {
                     return Err(Held::ForNow("waiting for other Migrations to start first".to_owned()));
                 }
                 forecast = Some(scene.check(&item)?);
                 Ok(())
             });
+            // An urgent proposal raises an alert, so it must not outlive its cause.
+            if matches!(verdict, Verdict::Propose(_))
+                && item.priority() == Priority::High
+                && let Err(Held::ForGood(why)) = scene.check(&item)
+            {
+                verdict = Verdict::Expire(why);
+            }
             let status = scene.told_of_waiting(&item, &verdict, forecast);
             if verdict == Verdict::Begin {
                 begun += 1;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thermocline_crds::Kind;
 use thermocline_crds::v1alpha1::{MigrationPhase, MigrationResult, MigrationStatus};
-use thermocline_planner::{Epoch, Forecast, LogId, PoolName, Precondition, Priority, Proposal};
+use thermocline_planner::{Epoch, Forecast, LogId, PoolName, Precondition, Proposal};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change as Ask;
 
@@ -41,7 +41,7 @@ impl<H: Home> Controller<H> {
             change: &change,
             desired: item.valid.desired,
             bytes_per_second: item.pace(policy.budget.bytes_per_second),
-            is_critical: item.priority() == Priority::Critical,
+            is_critical: item.priority().is_repair(item.reason()),
             job: item.job(),
             age: scene.age(item),
             epoch: planned.map_or(0, |planned| planned.epoch.unsigned_abs()),

@@ -1,0 +1,23 @@
+//! What the controller learns by watching a cluster over time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{Moment, NodeId, ShardId};
+
+/// Planner inputs that no single status report shows. Internal to the controller.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Trends {
+    /// Nodes that are much slower than their peers, or keep restarting.
+    pub impaired: BTreeSet<NodeId>,
+    /// When nodes last recovered from an impairment.
+    pub recoveries: BTreeMap<NodeId, Moment>,
+    /// Shards whose former leader has recovered, with that node.
+    pub returning_leaders: BTreeMap<ShardId, NodeId>,
+    /// Both halves of recent splits.
+    pub new_shards: BTreeSet<ShardId>,
+    /// The bytes per second that clients add to each growing node.
+    pub growth: BTreeMap<NodeId, f64>,
+    /// Shards whose leader keeps spilling reads to other replicas.
+    pub surges: BTreeSet<ShardId>,
+}
