@@ -30,10 +30,15 @@ impl Failures {
         }
     }
 
+    /// When a node failed in the last hour, oldest first.
+    pub(super) fn times(&self, node: &str) -> &[Moment] {
+        self.ends.get(node).map_or(&[], |(_, moments)| moments)
+    }
+
     /// Says of each node how often it failed.
     pub fn tell(&self, nodes: &mut [Node]) {
         for node in nodes {
-            node.signals.failures = self.ends.get(&node.name).map_or(0, |(_, moments)| moments.len() as u64);
+            node.signals.failures = self.times(&node.name).len() as u64;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The share of each shard's reads that replicas other than its leader serve.
 //!
-//! Only follower and stale reads reach those replicas, so the share shows whether a read replica would be used.
+//! Only follower, stale and spilled reads reach those replicas, so the share shows whether a read replica would be used.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

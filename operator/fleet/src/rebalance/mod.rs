@@ -7,11 +7,15 @@ mod busy;
 mod cold;
 mod failures;
 mod follower_reads;
+mod growth;
+mod health;
 mod imbalance;
+mod impairment;
 mod level;
 mod news;
 mod policies;
 mod state;
+mod surges;
 #[cfg(test)]
 mod test_fleet;
 mod troughs;
@@ -22,6 +26,8 @@ pub use busy::BusyShards;
 pub(crate) use cold::{ColdRule, ColdShards};
 pub use failures::Failures;
 pub(crate) use follower_reads::FollowerReads;
+pub(crate) use growth::Growth;
+pub(crate) use health::{HealthReport, NodeHealths};
 pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;
 pub use news::RefusalNews;
@@ -31,3 +37,4 @@ pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, involved, is_absorbed, is_counted_on, is_empty, is_lost, led, named,
     one_a_shard, strangers, was_away,
 };
+pub(crate) use surges::Surges;

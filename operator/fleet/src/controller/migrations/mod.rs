@@ -17,6 +17,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{MigrationStatus, Mode};
 use thermocline_crds::{Kind, Object};
+use thermocline_planner::fleet::Trends;
 use thermocline_planner::{FleetError, FleetParts, FleetState, Moment, Policy, RefusalKind, ShardId};
 use thermocline_proto::v1;
 use tokio::time::Instant;
@@ -24,11 +25,11 @@ use tokio::time::Instant;
 use super::Controller;
 use crate::chain::chain;
 use crate::desired::Desired;
-use crate::home::Home;
+use crate::home::{Home, Observed};
 use crate::migrations::{self, Item};
 use crate::rebalance::{
-    self, Balance, BusyShards, ColdRule, ColdShards, Failures, FollowerReads, Heard, Known, LoadAverage, Moves,
-    NodeBandwidths,
+    self, Balance, BusyShards, ColdRule, ColdShards, Failures, FollowerReads, Growth, Heard, Known, LoadAverage, Moves,
+    NodeBandwidths, NodeHealths, Surges,
 };
 use crate::roster;
 use asking::Asking;
@@ -50,6 +51,9 @@ pub(super) struct Migrations {
     cold: ColdShards,
     failures: Failures,
     follower_reads: FollowerReads,
+    growth: Growth,
+    surges: Surges,
+    pub(super) health: NodeHealths,
     level: rebalance::LevelDisks,
     asking: Asking,
     news: rebalance::RefusalNews,
@@ -69,6 +73,7 @@ struct Scene<'a> {
     failures: Failures,
     follower_read_shares: BTreeMap<ShardId, f64>,
     bandwidths: NodeBandwidths,
+    trends: Trends,
     now: Timestamp,
 }
 
@@ -93,6 +98,30 @@ impl Migrations {
         self.heard.retain(|node, (_, _, at)| involved.contains(node) || at.elapsed() < FORGOTTEN);
         self.averages.retain(|node, _| self.heard.contains_key(node));
         self.away.retain(|node, _| self.heard.contains_key(node));
+    }
+
+    /// Updates everything that is tracked over time, and completes the scene with it.
+    fn observe(&mut self, scene: &mut Scene<'_>, processes: &BTreeMap<String, Observed>) {
+        let now = scene.moment();
+        self.failures.observe(processes, now);
+        scene.failures = self.failures.clone();
+        let parts = scene.parts();
+        self.busy.observe(&parts.shards, &rebalance::policies(scene.desired), now);
+        scene.busy = self.busy.clone();
+        self.cold.observe(&parts.shards, &scene.known, ColdRule::of(scene.desired), now);
+        scene.cold = self.cold.clone();
+        self.follower_reads.observe(&scene.known, now);
+        scene.follower_read_shares = self.follower_reads.shares();
+        self.growth.observe(&parts.shards, now);
+        self.health.observe(&parts, &scene.known, &self.failures, now);
+        scene.trends = Trends {
+            impaired: self.health.impaired(),
+            recoveries: self.health.recoveries(),
+            returning_leaders: self.health.returning_leaders(),
+            new_shards: self.growth.new_shards(now),
+            growth: self.growth.rates(),
+            surges: self.surges.observe(&scene.known, now),
+        };
     }
 
     fn average(&mut self, status: &v1::NodeStatus, at: Instant) {
@@ -185,7 +214,7 @@ impl Scene<'_> {
         // A new operator also runs nodes of earlier releases.
         let mut running = self.known.values().filter(|heard| heard.is_fresh() && !heard.status.tiers.is_empty());
         let converts = running.all(|heard| heard.status.converts_replicas);
-        let fleet = FleetState::new(parts)?.with_conversions(converts);
+        let fleet = FleetState::new(parts)?.with_conversions(converts).with_trends(self.trends.clone());
         Ok(fleet.with_follower_read_shares(self.follower_read_shares.clone()))
     }
 
@@ -220,17 +249,10 @@ impl<H: Home> Controller<H> {
             failures,
             follower_read_shares,
             bandwidths,
+            trends: Trends::default(),
             now: (self.clock)(),
         };
-        let shards = scene.parts().shards;
-        self.migrations.busy.observe(&shards, &rebalance::policies(desired), scene.moment());
-        scene.busy = self.migrations.busy.clone();
-        self.migrations.cold.observe(&shards, &scene.known, ColdRule::of(desired), scene.moment());
-        scene.cold = self.migrations.cold.clone();
-        self.migrations.failures.observe(&self.seen, scene.moment());
-        scene.failures = self.migrations.failures.clone();
-        self.migrations.follower_reads.observe(&scene.known, scene.moment());
-        scene.follower_read_shares = self.migrations.follower_reads.shares();
+        self.migrations.observe(&mut scene, &self.seen);
         self.take_answers(&scene).await;
         self.end_left_jobs(&scene);
         let mut told = BTreeMap::new();
