@@ -24,8 +24,8 @@ documented! {
         Refused,
         /// A node's process cannot be started. The message gives the cause.
         CannotStart,
-        /// A device has less free space than its reserve. Reads continue, and writes are rejected until space is freed.
-        /// The message says where to free it.
+        /// A device has less free space than its reserve, or a node's tiers are full. Reads continue, and writes are
+        /// rejected until space is freed. The message names the remedy.
         OutOfSpace,
         /// The fastest tier is full because corrupt files block its compaction. Reads continue, and writes are
         /// rejected. The message is the node's own error and names the tier.

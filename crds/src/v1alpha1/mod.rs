@@ -42,6 +42,7 @@ pub(crate) use pool_extensions::pool_definition;
 pub use pool_extensions::{Archive, Layer, PoolExtensions};
 pub use storage_cluster::{
     DeletionPolicy, Durability, Listeners, StorageCluster, StorageClusterSpec, StorageClusterStatus, ValidatedCluster,
+    WaitingProposals,
 };
 pub use storage_node::{
     NodeHealthStatus, NodeState, NodeTierStatus, NodeUnfitness, StorageNode, StorageNodeSpec, StorageNodeStatus,

@@ -177,10 +177,28 @@ pub struct StorageClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub moves_back: Option<i64>,
+    /// Migrations that wait for approval. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposals: Option<WaitingProposals>,
     /// Conditions of the cluster: Ready, Available, Progressing, Degraded, Encrypted, Authenticated and RolesSeparated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+/// Summary of the Migrations in phase Proposed.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct WaitingProposals {
+    /// Number of Migrations that wait for approval.
+    #[schemars(schema_with = "count")]
+    pub waiting: i64,
+    /// Number of those with priority High or Critical.
+    #[schemars(schema_with = "count")]
+    pub urgent: i64,
+    /// Action that starts the waiting Migrations.
+    pub message: String,
 }
 
 /// A [`StorageClusterSpec`] that can be followed.

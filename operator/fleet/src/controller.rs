@@ -4,6 +4,7 @@
 //! in the next round; only the home itself failing ends a round.
 
 mod addresses;
+mod advice;
 mod again;
 mod back_up;
 mod begin;
@@ -69,6 +70,7 @@ pub struct Controller<H> {
     clock: fn() -> Timestamp,
     watches: Watches,
     addresses: addresses::Addresses,
+    advice: advice::Advice,
     moves: Moves,
     memory: Memory,
     /// The memory as the home has it.
@@ -111,6 +113,7 @@ impl<H: Home> Controller<H> {
             clock,
             watches: Watches::dialling_with(security.dialer.clone()),
             addresses: addresses::Addresses::default(),
+            advice: advice::Advice::new(),
             moves: Moves::taken_up(&memory.moves).dialling_with(security.dialer.clone()),
             remembered: memory.clone(),
             memory,
@@ -212,6 +215,7 @@ impl<H: Home> Controller<H> {
                 // The object says something that this round has not read.
                 return Ok(Round { wanted: desired.nodes.len(), ..Round::default() });
             }
+            self.advise_filling_nodes(&objects, &desired, &statuses);
             shard_moves = self.move_shards(&objects, &desired).await;
             steps = self.migrate(&objects, &desired, &observed).await;
             self.remember_ended(&objects, &steps, &shard_moves);
@@ -376,7 +380,7 @@ impl<H: Home> Controller<H> {
         self.figures_written.retain(|_, at| at.elapsed() < FIGURES);
         let mut outcome = Ok(());
         let outage = self.outage(view.desired, view.statuses);
-        let mut told = status::told_with_outage(objects, view, outage.as_deref());
+        let mut told = status::told_with(objects, view, outage.as_deref(), self.migrations.health.reports());
         if let Some(stored) = secure::cluster(objects) {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);

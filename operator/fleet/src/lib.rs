@@ -9,6 +9,7 @@
 //!   has), [`reconcile`] (desired and observed -> actions), [`restart`] (whether a node can be spared), [`migration`] (how far a move
 //!   is and what to do next), [`held_tiers`] (which tiers may not be taken away), [`status`] (what is told in the objects).
 //! - `last_copy`: whether the shards can do without a node, and which nodes the unavailable ones need. Pure.
+//! - `capacity`: whether a filling node is being relieved, and what else would give it room. Pure.
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
@@ -20,6 +21,7 @@
 
 mod backups;
 mod begin;
+mod capacity;
 mod chain;
 pub mod controller;
 mod copies;

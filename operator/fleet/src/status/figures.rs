@@ -1,7 +1,7 @@
 //! What of a status is a figure, and when a status is worth writing.
 
 use thermocline_crds::Object;
-use thermocline_crds::v1alpha1::TierInPool;
+use thermocline_crds::v1alpha1::{NodeHealthStatus, TierInPool};
 use thermocline_planner::policy::defaults::{HYSTERESIS, IMBALANCE_PERCENT};
 
 /// Down to this nodes are levelled. Under it their imbalance changes all the time, and asks for nothing.
@@ -28,6 +28,7 @@ fn figures(object: &Object) -> Vec<f64> {
             .iter()
             .flat_map(|status| &status.tiers)
             .flat_map(|tier| [count(tier.capacity_bytes), count(tier.used_bytes), count(tier.keys)])
+            .chain(node.status.iter().filter_map(|status| status.health.as_ref()).flat_map(health_figures))
             .collect(),
         Object::StorageTier(tier) => tier
             .status
@@ -55,6 +56,11 @@ fn figures(object: &Object) -> Vec<f64> {
     }
 }
 
+/// The details quote measurements, so only their number counts.
+fn health_figures(health: &NodeHealthStatus) -> [f64; 2] {
+    [health.score.map_or(0.0, f64::from), health.details.len() as f64]
+}
+
 fn without_figures(object: &Object) -> Object {
     let mut object = object.clone();
     match &mut object {
@@ -62,6 +68,9 @@ fn without_figures(object: &Object) -> Object {
             for tier in node.status.iter_mut().flat_map(|status| &mut status.tiers) {
                 // Whether a tier holds anything is more than a figure: one that does cannot be taken away.
                 (tier.capacity_bytes, tier.used_bytes, tier.keys) = (0, 0, tier.keys.min(1));
+            }
+            if let Some(health) = node.status.as_mut().and_then(|status| status.health.as_mut()) {
+                (health.score, health.details) = (None, Vec::new());
             }
         }
         Object::StorageTier(tier) => {

@@ -3,6 +3,7 @@
 mod figures;
 mod moves;
 mod node;
+mod proposals;
 mod tier;
 mod trouble;
 mod unfollowed;
@@ -27,7 +28,7 @@ use crate::desired::{Desired, DesiredNode};
 use crate::home::{Observed, Presence};
 use crate::layers::nodes::QUORUM;
 use crate::migration::Step;
-use crate::rebalance::Balance;
+use crate::rebalance::{Balance, HealthReport};
 use crate::reconcile::{Plan, serves};
 
 pub use figures::{is_material, is_urgent};
@@ -64,11 +65,16 @@ pub struct View<'a> {
 /// The objects with the status they should have, those that differ alone; StorageNodes that are missing are made.
 #[must_use]
 pub fn told(objects: &[Object], view: View<'_>) -> Vec<Object> {
-    told_with_outage(objects, view, None)
+    told_with(objects, view, None, &BTreeMap::new())
 }
 
-/// As [`told`], where `outage` names the unavailable shards and the nodes that they need.
-pub(crate) fn told_with_outage(objects: &[Object], view: View<'_>, outage: Option<&str>) -> Vec<Object> {
+/// As [`told`], where `outage` names the unavailable shards and the nodes that they need, and `reports` has each node's health.
+pub(crate) fn told_with(
+    objects: &[Object],
+    view: View<'_>,
+    outage: Option<&str>,
+    reports: &BTreeMap<String, HealthReport>,
+) -> Vec<Object> {
     let mut changed = Vec::new();
     for object in objects {
         let mut new = object.clone();
@@ -76,7 +82,7 @@ pub(crate) fn told_with_outage(objects: &[Object], view: View<'_>, outage: Optio
             Object::StorageCluster(cluster) => view.cluster(cluster, objects, outage),
             Object::StorageTier(tier) => view.tier(tier),
             Object::StoragePool(pool) => view.pool(pool, outage),
-            Object::StorageNode(node) => view.node(node),
+            Object::StorageNode(node) => view.node(node, reports),
             Object::MigrationPolicy(policy) => view.policy(policy),
             Object::Migration(migration) => view.migration(migration),
         }
@@ -88,7 +94,7 @@ pub(crate) fn told_with_outage(objects: &[Object], view: View<'_>, outage: Optio
         let exists = objects.iter().any(|object| object.kind() == Kind::StorageNode && object.name() == name);
         if !exists {
             let mut new = new_node(name, node);
-            view.node(&mut new);
+            view.node(&mut new, reports);
             changed.push(Object::StorageNode(new));
         }
     }
@@ -183,7 +189,13 @@ impl View<'_> {
         let mut troubles: Vec<String> =
             nodes.iter().filter_map(|(name, _)| Some(format!("{name}: {}", self.trouble(name)?.1))).collect();
         troubles.extend(outage.filter(|_| !up.is_empty()).map(str::to_owned));
-        let reason = if troubles.is_empty() { Reason::NotAsDeclared } else { Reason::NodesNotReady };
+        let reason = if troubles.is_empty() {
+            Reason::NotAsDeclared
+        } else if up.iter().any(|name| self.tiers_full(name).is_some()) {
+            Reason::OutOfSpace
+        } else {
+            Reason::NodesNotReady
+        };
         troubles.extend(extra.into_iter().chain(self.concerns.iter().cloned()));
         let degraded = if troubles.is_empty() {
             said(false, Reason::AsDeclared, "nothing needs attention")
@@ -270,6 +282,7 @@ impl View<'_> {
         let reached = active.map(|(name, node)| node.run_as_seen(self.observed.get(*name)).reach().kv);
         status.endpoints = reached.collect();
         status.pools = Some(count(pools.len() as u64));
+        status.proposals = proposals::waiting(objects);
         if let Some(balance) = self.balance {
             // Rounded up: what is over a bound must not look as if it kept to it.
             status.imbalance_percent = Some(balance.imbalance_percent.ceil() as i64);

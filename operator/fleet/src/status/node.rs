@@ -1,5 +1,7 @@
 //! What is told of one node.
 
+use std::collections::BTreeMap;
+
 use thermocline_crds::condition::ConditionType;
 use thermocline_crds::reasons::Reason;
 use thermocline_crds::v1alpha1::{NodeHealthStatus, NodeState, NodeTierStatus, NodeUnfitness, StorageNode};
@@ -7,10 +9,11 @@ use thermocline_proto::v1;
 
 use super::{Said, View, count, said};
 use crate::home::{Presence, Reach};
+use crate::rebalance::HealthReport;
 use crate::reconcile::serves;
 
 impl View<'_> {
-    pub(super) fn node(&self, node: &mut StorageNode) {
+    pub(super) fn node(&self, node: &mut StorageNode, reports: &BTreeMap<String, HealthReport>) {
         let name = node.metadata.name.clone().unwrap_or_default();
         let generation = node.metadata.generation;
         let (desired, observed, said_by_node) =
@@ -38,7 +41,7 @@ impl View<'_> {
             let Reach { kv, admin, http } = desired.run_as_seen(observed).reach();
             (status.kv_address, status.admin_address, status.http_address) = (Some(kv), Some(admin), Some(http));
         }
-        status.health = said_by_node.and_then(node_health);
+        status.health = scored(said_by_node.and_then(node_health), reports.get(&name));
         status.restarts = observed.map(|seen| i64::from(seen.restarts));
         if let Some(said_by_node) = said_by_node {
             status.version = Some(said_by_node.version.clone());
@@ -110,6 +113,18 @@ fn given_away(told: Option<&v1::NodeStatus>) -> String {
 /// Whether it takes writes too.
 pub(crate) fn serves_whole(told: &v1::NodeStatus) -> bool {
     told.health() == v1::Health::Serving
+}
+
+/// Adds the controller's score to the health that a node reports, if it is reachable.
+fn scored(own: Option<NodeHealthStatus>, report: Option<&HealthReport>) -> Option<NodeHealthStatus> {
+    let Some(report) = report else { return own };
+    let mut health = own.unwrap_or_default();
+    if health.state.is_empty() {
+        health.state = "Unreachable".to_owned();
+    }
+    (health.score, health.reason) = (Some(report.score.into()), Some(report.reason.to_owned()));
+    health.details.clone_from(&report.details);
+    Some(health)
 }
 
 fn node_health(told: &v1::NodeStatus) -> Option<NodeHealthStatus> {

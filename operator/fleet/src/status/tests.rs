@@ -7,6 +7,7 @@ use crate::local::OneMachine;
 use crate::revision::Memory;
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use thermocline_crds::v1alpha1::MigrationPhase;
 use thermocline_crds::validate;
 
 const MANIFEST: &str = "
@@ -327,4 +328,56 @@ fn an_object_that_nobody_follows_says_so_once() {
         };
         assert_eq!(tell(tell(object, 1).unwrap(), 2), None);
     }
+}
+
+#[test]
+fn full_tiers_degrade_the_node_its_pool_and_the_cluster_with_the_error_of_the_node() {
+    let mut scene = scene("0.1.0");
+    scene.statuses.get_mut("main-0").unwrap().tiers_full = "writes are refused; approve the moves".into();
+    let told = scene.told(1);
+    for kind in [Kind::StorageCluster, Kind::StoragePool, Kind::StorageNode] {
+        assert_eq!(conditions(&told, kind)[0].1, "True", "{kind} stays ready");
+        let object = told.iter().find(|object| object.kind() == kind).unwrap().to_json().unwrap();
+        let all = object["status"]["conditions"].as_array().unwrap();
+        let degraded = all.iter().find(|one| one["type"] == "Degraded").unwrap();
+        assert!(degraded["status"] == "True" && degraded["reason"] == "OutOfSpace", "{degraded}");
+        assert!(degraded["message"].as_str().unwrap().ends_with("approve the moves"), "{degraded}");
+    }
+}
+
+#[test]
+fn the_cluster_counts_the_proposals_that_wait_and_the_urgent_ones() {
+    let mut scene = scene("0.1.0");
+    for (priority, phase, expected) in [
+        ("Critical", MigrationPhase::Running, None),
+        ("Normal", MigrationPhase::Proposed, Some((1, 0))),
+        ("High", MigrationPhase::Proposed, Some((2, 1))),
+    ] {
+        let manifest = format!(
+            "{{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {{name: m}}, \
+             spec: {{cluster: demo, kind: RemoveReplica, shard: 1, from: main-0, priority: {priority}}}}}"
+        );
+        let object = validate::manifest(&manifest).unwrap().remove(0).object;
+        let Object::Migration(mut migration) = object else { panic!("not a Migration") };
+        migration.status.get_or_insert_default().phase = phase;
+        scene.objects.push(Object::Migration(migration));
+        let Object::StorageCluster(cluster) = scene.told(1).remove(0) else { panic!("not the cluster") };
+        assert_eq!(cluster.status.unwrap().proposals.map(|found| (found.waiting, found.urgent)), expected);
+    }
+}
+
+#[test]
+fn a_health_score_is_a_figure_and_its_reason_is_written_at_once() {
+    let scene = scene("0.1.0");
+    let with_health = |score: i32, reason: &str| {
+        let mut node = new_node("main-0", &scene.desired.nodes["main-0"]);
+        let health = node.status.get_or_insert_default().health.get_or_insert_default();
+        (health.score, health.reason) = (Some(score), Some(reason.to_owned()));
+        health.details = vec![format!("a penalty of {}", 100 - score)];
+        Object::StorageNode(node)
+    };
+    let [old, little, much] = [90, 89, 70].map(|score| with_health(score, "Healthy"));
+    assert!(!is_urgent(&old, &little) && !is_material(&old, &little));
+    assert!(!is_urgent(&old, &much) && is_material(&old, &much));
+    assert!(is_urgent(&old, &with_health(90, "SlowDisk")));
 }

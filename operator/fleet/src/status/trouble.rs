@@ -20,7 +20,9 @@ impl View<'_> {
                     Some((Reason::NodesNotReady, format!("{}; {advice}", status.state_damage)))
                 }
                 // It serves, but not as declared.
-                v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => unstarted(),
+                v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => {
+                    self.tiers_full(name).or_else(unstarted)
+                }
                 v1::Health::ReadOnly => self.refusing_writes(name),
                 v1::Health::NotServing => Some((Reason::NodesNotReady, status.health_reason.clone())),
             };
@@ -37,6 +39,12 @@ impl View<'_> {
             }
             _ => None,
         }
+    }
+
+    /// The error that a node with full tiers gives its clients. It stays ready, because it serves reads and deletes.
+    pub(super) fn tiers_full(&self, name: &str) -> Option<(Reason, String)> {
+        let status = self.statuses.get(name).filter(|status| !status.tiers_full.is_empty())?;
+        Some((Reason::OutOfSpace, status.tiers_full.clone()))
     }
 
     /// Why a node that reads refuses writes, and for want of space where to free some; `None` for one that does not.

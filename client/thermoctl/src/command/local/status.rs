@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use thermocline_crds::{Object, condition, v1alpha1::StorageNodeStatus};
+use thermocline_crds::v1alpha1::{StorageClusterStatus, StorageNodeStatus};
+use thermocline_crds::{Object, condition, reasons::Reason};
 use thermocline_fleet::local::{Layout, NodeProcess, SupervisorRecord, last_words};
 
 use crate::{
@@ -55,9 +56,11 @@ pub(super) async fn status(context: &Context) -> Ended {
         reasons.extend(reason.map(|reason| format!("{}: {reason}\n", object.name())));
     }
     // Of a fleet that nobody supervises it is old.
-    let balance = supervisor.and_then(|_| balance(&objects));
+    let cluster = supervisor.and_then(|_| cluster_status(&objects));
+    let balance = cluster.and_then(|cluster| cluster.imbalance_percent.zip(cluster.moves_back));
+    let proposals = cluster.and_then(|cluster| cluster.proposals.as_ref());
     let answer = serde_json::json!({
-        "home": layout.root(), "supervisor": supervisor, "nodes": nodes,
+        "home": layout.root(), "supervisor": supervisor, "nodes": nodes, "proposals": proposals,
         "imbalancePercent": balance.map(|(imbalance, _)| imbalance), "movesBack": balance.map(|(_, back)| back),
     });
     context.printer.print(&answer, |_| {
@@ -68,8 +71,11 @@ pub(super) async fn status(context: &Context) -> Ended {
         let balance = balance.map_or_else(String::new, |(imbalance, back)| {
             format!("imbalance: {imbalance} %; shard moves reversed within a day: {back}\n")
         });
+        let proposals = proposals.map_or_else(String::new, |found| {
+            format!("proposals waiting for approval: {} ({} urgent); {}\n", found.waiting, found.urgent, found.message)
+        });
         let table = context.printer.table(&["NODE", "STATE", "PROCESS", "KV", "RESTARTS", "TIERS"], rows);
-        format!("{who}\nstate: {}\n{balance}{table}{}", layout.root().display(), reasons.concat())
+        format!("{who}\nstate: {}\n{balance}{proposals}{table}{}", layout.root().display(), reasons.concat())
     })?;
     if let Some(free) = free(layout.root()).filter(|free| *free < LEAST_FREE) {
         context.printer.remark(&format!(
@@ -81,13 +87,9 @@ pub(super) async fn status(context: &Context) -> Ended {
     Ok(ExitCode::Success)
 }
 
-/// The imbalance in percent, and how many moves went back, as the cluster's object says.
-fn balance(objects: &[Object]) -> Option<(i64, i64)> {
+fn cluster_status(objects: &[Object]) -> Option<&StorageClusterStatus> {
     objects.iter().find_map(|object| match object {
-        Object::StorageCluster(cluster) => {
-            let told = cluster.status.as_ref()?;
-            Some((told.imbalance_percent?, told.moves_back?))
-        }
+        Object::StorageCluster(cluster) => cluster.status.as_ref(),
         _ => None,
     })
 }
@@ -97,7 +99,9 @@ fn why(layout: &Layout, name: &str, told: &StorageNodeStatus, runs: bool) -> Opt
     let ready = condition::get(&told.conditions, condition::ConditionType::Ready);
     match ready.filter(|ready| ready.status != "True") {
         Some(ready) => Some(ready.message.clone()),
-        None if runs => None,
+        None if runs => condition::get(&told.conditions, condition::ConditionType::Degraded)
+            .filter(|degraded| degraded.reason == Reason::OutOfSpace.as_str())
+            .map(|degraded| degraded.message.clone()),
         // It could not be told in the object, such as on a full device: its log is what is left to ask.
         None => last_words(&layout.node_log(name)).map(|words| format!("not running; its log ends with: {words}")),
     }

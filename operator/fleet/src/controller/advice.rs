@@ -1,0 +1,55 @@
+//! Sends filling nodes what [`crate::capacity`] has decided, in the background.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use thermocline_crds::Object;
+use thermocline_proto::v1;
+use thermocline_proto::v1::capacity_client::CapacityClient;
+use thermocline_security::Dialer;
+
+use super::Controller;
+use crate::capacity::{self, Remedy};
+use crate::desired::Desired;
+use crate::home::Home;
+use crate::layers::periodic::Periodic;
+use crate::watch;
+
+/// A node stops expecting relief after this long without a renewal. It spans several of the slowest rounds.
+const RELIEF_MS: u32 = 20_000;
+/// Unchanged advice is repeated at this interval during relief or refusals ...
+const URGENT_INTERVAL: Duration = Duration::from_secs(2);
+/// ... and at this one otherwise.
+const INTERVAL: Duration = Duration::from_secs(300);
+
+/// The last advice to each node, and its delivery.
+pub(super) type Advice = BTreeMap<String, (Remedy, Periodic<()>)>;
+
+impl<H: Home> Controller<H> {
+    pub(super) fn advise_filling_nodes(
+        &mut self,
+        objects: &[Object],
+        desired: &Desired,
+        statuses: &BTreeMap<String, v1::NodeStatus>,
+    ) {
+        let remedies = capacity::remedies(objects, desired, statuses, (self.clock)());
+        self.advice.retain(|node, (sent, _)| remedies.get(node).copied() == Some(*sent));
+        for (node, remedy) in remedies {
+            let Some(uri) = self.watches.heard_at(&node) else { continue };
+            let is_full = statuses.get(&node).is_some_and(|status| !status.tiers_full.is_empty());
+            let interval = if is_full || remedy == Remedy::AwaitRelief { URGENT_INTERVAL } else { INTERVAL };
+            let (_, delivery) = self.advice.entry(node).or_insert_with(|| (remedy, Periodic::default()));
+            delivery.poll(interval, send(self.security.dialer.clone(), uri, remedy));
+        }
+    }
+}
+
+async fn send(dialer: Dialer, uri: String, remedy: Remedy) {
+    let relief_ms = if remedy == Remedy::AwaitRelief { RELIEF_MS } else { 0 };
+    let request = v1::AdviseRequest { relief_ms, remedy: remedy.message().to_owned() };
+    let call = watch::call(&dialer, &uri, |channel| async move { CapacityClient::new(channel).advise(request).await });
+    // Nodes of earlier releases lack the service.
+    if let Err(reason) = Box::pin(call).await {
+        tracing::debug!(uri, reason, "cannot advise a node on its capacity");
+    }
+}
