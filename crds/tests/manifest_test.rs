@@ -72,7 +72,7 @@ fn defaults_are_filled_in_at_every_depth() {
 }
 
 #[test]
-fn the_policy_of_the_quickstart_says_the_defaults() {
+fn the_policy_of_the_quickstart_says_the_defaults_in_mode_auto() {
     let spec = |text: &str| match validate::manifest(text).unwrap().remove(0).object {
         Object::MigrationPolicy(policy) => policy.spec,
         other => panic!("not a policy: {other:?}"),
@@ -80,7 +80,7 @@ fn the_policy_of_the_quickstart_says_the_defaults() {
     let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/quickstart/policy.yaml");
     let written = spec(&std::fs::read_to_string(file).unwrap());
     let mut defaults = spec(
-        "{apiVersion: thermocline.dev/v1alpha1, kind: MigrationPolicy, metadata: {name: p}, spec: {cluster: demo}}",
+        "{apiVersion: thermocline.dev/v1alpha1, kind: MigrationPolicy, metadata: {name: p}, spec: {cluster: demo, mode: Auto}}",
     );
     // Those of the temperatures are the nodes'.
     defaults.temperatures.clone_from(&written.temperatures);

@@ -6,6 +6,7 @@ metadata:
   name: by-heat
 spec:
   cluster: demo
+  mode: Auto
   tiering: Auto
   temperatures:
     hot:

@@ -1,4 +1,4 @@
-# The rules for tier moves and shard moves. All values shown are the defaults.
+# The rules for tier moves and shard moves. All values shown are the defaults, except for the mode.
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:
@@ -18,8 +18,8 @@ spec:
   evaluationInterval: 1h
   hysteresis: 2
   minResidency: 10m
-  # Non-urgent shard moves are proposed and wait for approval. With `Auto`, they start without approval.
-  mode: Propose
+  # Shard moves start without approval. With the default, `Propose`, optional moves of existing data wait for it.
+  mode: Auto
   triggers:
     diskUsagePercent: 85
     cpuPercent: 80
