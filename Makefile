@@ -159,8 +159,9 @@ fuzz: ## Fuzz the parsers with libFuzzer (SECONDS=60 for each target, TARGETS="r
 	@scripts/bootstrap
 	@FUZZ_SECONDS=$(SECONDS) FUZZ_JOBS=$(JOBS) scripts/fuzz $(TARGETS)
 
-balance: ## A local cluster relieves full and overloaded nodes, and moves nothing under a steady load (BALANCE_QUIET_SECONDS=600)
+balance: ## Each trigger on real nodes: growth, health, repair, surges, zones, overload, and a steady load (BALANCE_QUIET_SECONDS=600)
 	@scripts/build
+	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture --test-threads 3 balance::
 	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} $(CARGO) test --locked --workspace --test thermoctl -- \
 		--ignored --nocapture --test-threads 1 local_fleet::balance local_fleet::effects
 

@@ -5,6 +5,7 @@
 mod archive;
 #[cfg(feature = "authority")]
 mod authority;
+mod balance;
 mod batch_get;
 mod clocks;
 mod contents;

@@ -64,6 +64,8 @@ pub enum Fault {
     Full,
     /// A write and its sync take a quarter of a second.
     Saturated,
+    /// A sync, or a read or write of 4 KiB, takes 150 ms.
+    Slow,
 }
 
 pub fn seed(prefix: &str, number: usize) -> (String, String) {
@@ -84,6 +86,13 @@ pub async fn move_seeds(cluster: &Cluster, prefix: &str, tier: &str) -> Result<(
         ensure!(state == "completed", "the move on {node} is {state}");
     }
     Ok(())
+}
+
+pub async fn node_status(cluster: &Cluster, node: &str) -> Result<v1::NodeStatus> {
+    let mut admin = AdminClient::new(cluster.channel(cluster.admin(node)?)?);
+    let first =
+        async { admin.status(v1::StatusRequest { interval_ms: 0, once: true }).await?.into_inner().message().await };
+    tokio::time::timeout(super::CALL_TIMEOUT, first).await??.context("the status stream is empty")
 }
 
 /// Writes a script that runs the node with the faults. The supervisor would drop their variables from its own environment.
@@ -152,6 +161,7 @@ impl Fixture {
                 Fault::Eio => self.faults.0.fail(&prefix, is_on)?,
                 Fault::Full => self.faults.0.fill_up(&prefix, is_on)?,
                 Fault::Saturated => self.faults.0.throttle(&prefix, is_on.then_some(32 << 10))?,
+                Fault::Slow => self.faults.0.throttle(&prefix, is_on.then_some(4096 * 1000 / 150))?,
             }
         }
         Ok(())
@@ -164,11 +174,7 @@ impl Fixture {
     }
 
     pub async fn status(&self, node: &str) -> Result<v1::NodeStatus> {
-        let mut admin = AdminClient::new(self.cluster.channel(self.cluster.admin(node)?)?);
-        let first = async {
-            admin.status(v1::StatusRequest { interval_ms: 0, once: true }).await?.into_inner().message().await
-        };
-        tokio::time::timeout(super::CALL_TIMEOUT, first).await??.context("the status stream is empty")
+        node_status(&self.cluster, node).await
     }
 
     /// The node and the term of each shard's latest leader, as these nodes report them.

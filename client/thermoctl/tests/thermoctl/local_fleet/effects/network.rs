@@ -1,10 +1,12 @@
 //! The planner on a network with delay between zones, or with a slow link.
 
-use std::time::Duration;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use thermocline_faults::Flow;
-use thermocline_proto::v1::{self, statistics_client::StatisticsClient};
+use thermocline_proto::v1::{self, kv_client::KvClient, statistics_client::StatisticsClient};
 
 use super::links::{CLIENTS, Links, admin_address};
 use crate::local_fleet::balance::load;
@@ -16,19 +18,29 @@ use crate::local_fleet::support::*;
 /// Each way between zones. The round trip is half as long again as the default `crossZoneLatency`.
 const DELAY: Duration = Duration::from_millis(75);
 const CROSS_ZONE_MICROS: u64 = 100_000;
+const MOVE_TIMEOUT: Duration = Duration::from_secs(90);
 const MIB: u64 = 1 << 20;
 /// Bytes per second.
 const SLOW_LINK: u64 = 2 * MIB;
 
-/// Manifests whose policy moves leaders without approval.
-fn automatic(fleet: &Fleet) -> String {
-    let folder = fleet.manifests("policy.yaml", "mode: Propose", "mode: Auto");
-    let path = format!("{folder}/policy.yaml");
-    // A busy host must not look like a reason to move the leader.
-    let policy =
-        std::fs::read_to_string(&path).unwrap().replace("triggers:", "triggers:\n    disabled: [NodeOverload]");
-    std::fs::write(path, policy.replace("minResidency: 10m", "minResidency: 1s")).unwrap();
-    folder
+/// Starts a cluster whose leader `main-0` is in the zone east, far from the other nodes and the clients in the west.
+async fn up_in_two_zones(fleet: &Fleet) -> Links {
+    let manifests = fleet.manifests("policy.yaml", "minResidency: 10m", "minResidency: 1s");
+    let links = Links::up_in_zones(fleet, &manifests, ["east", "west"]).await;
+    let client = fleet.client().await;
+    whole(fleet, FIRST).await;
+    bench(fleet, &["--keep", "--operations", "1"]);
+    let [east, west_0, west_1] = ["main-0", "main-1", "main-2"].map(|node| admin_address(fleet, node).ip());
+    for in_west in [west_0, west_1, CLIENTS] {
+        links.set(east, in_west, Flow::Delay(DELAY));
+    }
+    until("the leader has measured the delay", async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let east = statuses(&client).await.into_iter().find(|status| status.zone == "east")?;
+        east.round_trips.iter().all(|trip| trip.micros > CROSS_ZONE_MICROS).then_some(())
+    })
+    .await;
+    links
 }
 
 /// Runs YCSB-C, and returns the median and the 99th percentile of its reads in milliseconds.
@@ -45,23 +57,12 @@ fn bench(fleet: &Fleet, options: &[&str]) -> (f64, f64) {
 #[ignore = "takes a minute; `make balance` runs it"]
 async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     let fleet = Fleet::new();
-    let links = Links::up_in_zones(&fleet, &automatic(&fleet), ["east", "west"]).await;
+    let links = up_in_two_zones(&fleet).await;
     let client = fleet.client().await;
-    whole(&fleet, FIRST).await;
-    bench(&fleet, &["--keep", "--operations", "1"]);
-    let [east, west_0, west_1] = ["main-0", "main-1", "main-2"].map(|node| admin_address(&fleet, node).ip());
-    for in_west in [west_0, west_1, CLIENTS] {
-        links.set(east, in_west, Flow::Delay(DELAY));
-    }
-    until("the leader has measured the delay", async || {
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        let east = statuses(&client).await.into_iter().find(|status| status.zone == "east")?;
-        east.round_trips.iter().all(|trip| trip.micros > CROSS_ZONE_MICROS).then_some(())
-    })
-    .await;
+    let [west_0, west_1] = ["main-1", "main-2"].map(|node| admin_address(&fleet, node).ip());
 
-    let before = bench(&fleet, &["--skip-load", "--duration", "8s"]);
-    assert_eq!(members(&client).await.0[0], "main-0", "clients without a zone move no leader");
+    let before = bench(&fleet, &["--zone", "east", "--skip-load", "--duration", "8s"]);
+    assert_eq!(members(&client).await.0[0], "main-0", "clients in the leader's zone move no leader");
     assert_eq!(planned_for(&fleet, "NetworkOptimization"), Vec::<Value>::new());
 
     let moved = until("the leader has moved", async || {
@@ -80,6 +81,56 @@ async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     for (case, (p50, p99)) in [("before", before), ("after", after), ("after, remote quorum", remote_quorum)] {
         println!("{case}: p50 {p50:.1} ms ({:+.0} %), p99 {p99:.1} ms", (p50 / before.0 - 1.0) * 100.0);
     }
+}
+
+/// Repeats a read through a node in the west until the leader has moved there, and prints its latency.
+async fn leader_follows(fleet: &Fleet, protocol: &str, mut read: impl AsyncFnMut()) {
+    let mut mean_latency = async || {
+        let start = Instant::now();
+        for _ in 0..20 {
+            read().await;
+        }
+        start.elapsed() / 20
+    };
+    let (start, before) = (Instant::now(), mean_latency().await);
+    let is_done = |moved: &Value| moved["spec"]["shard"] == FIRST && moved["status"]["phase"] == "Completed";
+    while !planned_for(fleet, "NetworkOptimization").iter().any(is_done) {
+        let reports = [&["tiers"][..], &["shards"], &["get", "tcm"], &["describe", "tcp", "main"]];
+        let state = || reports.map(|report| text(&fleet.run(report).stdout)).join("\n");
+        assert!(start.elapsed() < MOVE_TIMEOUT, "the leader has not moved:\n{}", state());
+        mean_latency().await;
+    }
+    let (took, after) = (start.elapsed(), mean_latency().await);
+    println!("{protocol} without a zone: moved after {took:.0?}, mean latency {before:.1?} before, {after:.1?} after");
+    assert_ne!(members(&fleet.client().await).await.0[0], "main-0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes a minute; `make balance` runs it"]
+async fn a_leader_moves_to_the_zone_that_redis_clients_connect_to() {
+    let fleet = Fleet::new();
+    let _links = up_in_two_zones(&fleet).await;
+    let mut redis = TcpStream::connect((admin_address(&fleet, "main-1").ip(), 6379)).unwrap();
+    redis.set_read_timeout(Some(MOVE_TIMEOUT)).unwrap();
+    leader_follows(&fleet, "Redis", async || {
+        let mut reply = [0; 5];
+        redis.write_all(b"GET missing\r\n").unwrap();
+        redis.read_exact(&mut reply).unwrap();
+        assert_eq!(text(&reply), "$-1\r\n");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes a minute; `make balance` runs it"]
+async fn a_leader_moves_to_the_zone_that_grpc_clients_connect_to() {
+    let fleet = Fleet::new();
+    let _links = up_in_two_zones(&fleet).await;
+    let mut kv = KvClient::connect(format!("http://{}:7400", admin_address(&fleet, "main-1").ip())).await.unwrap();
+    leader_follows(&fleet, "gRPC", async || {
+        kv.get(v1::GetRequest { key: "missing".into(), ..v1::GetRequest::default() }).await.unwrap();
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,6 @@
-//! A surge of reads on the hot keys of one shard, by clients of each linearizable consistency level.
+//! A surge of reads on the cached keys of one shard, by clients of each linearizable consistency level.
+//!
+//! No read waits for a device, so the leader needs no help with default reads.
 
 use std::time::{Duration, Instant};
 
@@ -72,7 +74,7 @@ async fn a_hot_shard_has_read_replicas_only_while_its_clients_use_them() {
     })
     .await;
     surge(&fleet, &keys, Consistency::Leader).await;
-    assert_eq!(planned_for(&fleet, REASON).len(), 0, "default reads would not use a read replica");
+    assert_eq!(planned_for(&fleet, REASON).len(), 0, "cached default reads do not spill to a read replica");
 
     set_trigger(&fleet, false);
     surge(&fleet, &keys, Consistency::Follower).await;
