@@ -8,8 +8,8 @@ use crate::placement::WritePace;
 const HORIZON_SECONDS: u64 = 10;
 /// Bytes a second that pass without any room.
 const MIN_RATE: u64 = 64 << 10;
-/// The longest delay of one write.
-const MAX_DELAY: Duration = Duration::from_secs(3);
+/// The longest delay of one write. It stays under the timeouts of a prepare and of a client's attempt.
+const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The fastest tier may exceed its size by this part.
 const OVERDRAFT_SHARE: u64 = 4;
 
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn concurrent_writers_queue_up_to_the_longest_delay_and_leave_no_debt_beyond_it() {
         let mut pacer = Pacer::default();
-        let delays = [MIB; 6].map(|bytes| pacer.charge(Duration::ZERO, bytes, MIB).as_secs());
-        assert_eq!(delays, [0, 1, 2, 3, 3, 3]);
+        let delays = [MIB / 4; 6].map(|bytes| pacer.charge(Duration::ZERO, bytes, MIB).as_millis());
+        assert_eq!(delays, [0, 250, 500, 750, 1000, 1000]);
         assert_eq!(pacer.charge(MAX_DELAY, MIB, MIB), Duration::ZERO);
     }
 }
