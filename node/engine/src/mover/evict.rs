@@ -249,7 +249,7 @@ impl Evictor {
         if target.is_none() && occupancy.room() == 0 {
             // In a full store, promoted copies give way to writes.
             eviction.cutoff = MAX_COUNT + 1;
-        } else if let Some((_, before)) = self.pinned.filter(|_| !store.backpressure.is_stalled()) {
+        } else if let Some((_, before)) = self.pinned.filter(|_| !store.backpressure.is_at_limit()) {
             // Evicting hotter records frees nothing while a snapshot holds them.
             eviction.cutoff = eviction.cutoff.min(before);
         }
@@ -356,7 +356,7 @@ impl Evictor {
     fn lease(&mut self, store: &Inner, to: usize, segment: &KeyRange) -> Result<RangeLease> {
         let now = store.environment.clock.monotonic();
         let since = *self.locked_out_at.get_or_insert(now);
-        if now.saturating_sub(since) >= REVOKE_AFTER && store.backpressure.is_stalled() {
+        if now.saturating_sub(since) >= REVOKE_AFTER && store.backpressure.is_at_limit() {
             drop(store.leases.acquire(&store.database, segment, Holder::RangeOperation, BACK_OFF)?);
         }
         let lease = store.lease_into(to, segment)?;

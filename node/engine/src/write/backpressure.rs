@@ -39,8 +39,13 @@ const FULL_OUTLASTS: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Pace(WritePace),
-    /// Bytes a second, while relief is under way.
-    Relieved(u64),
+    /// Relief is under way.
+    Relieved {
+        /// Bytes a second.
+        rate: u64,
+        /// The pace without relief; `None` for a refusal.
+        usual: Option<WritePace>,
+    },
     /// The fastest tier has reached its size, and nothing can leave it.
     Full {
         paused: bool,
@@ -103,11 +108,19 @@ impl Backpressure {
 
     /// Whether writers are waiting for room, or would be.
     pub(crate) fn is_limiting(&self) -> bool {
-        matches!(self.verdict(), Verdict::Pace(WritePace::Paced(_) | WritePace::Stalled) | Verdict::Relieved(_))
+        matches!(self.verdict(), Verdict::Pace(WritePace::Paced(_) | WritePace::Stalled) | Verdict::Relieved { .. })
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
         self.verdict() == Verdict::Pace(WritePace::Stalled)
+    }
+
+    /// Whether writers are stalled, or would be without relief.
+    pub(crate) fn is_at_limit(&self) -> bool {
+        matches!(
+            self.verdict(),
+            Verdict::Pace(WritePace::Stalled) | Verdict::Relieved { usual: Some(WritePace::Stalled), .. }
+        )
     }
 
     /// An eviction from the fastest tier took this long.
@@ -178,7 +191,7 @@ impl Inner {
         let is_relieved = now < *state.relief_until.lock();
         let relief_rate = if is_relieved { self.relief_rate(usual, &occupancy, paused) } else { None };
         *verdict = match (relief_rate, usual) {
-            (Some(rate), _) => Verdict::Relieved(rate),
+            (Some(rate), _) => Verdict::Relieved { rate, usual },
             (None, Some(pace)) => Verdict::Pace(pace),
             (None, None) => {
                 *state.full_until.lock() = now + FULL_OUTLASTS;
@@ -227,7 +240,7 @@ impl Inner {
             Verdict::Pace(WritePace::Paced(rate)) => {
                 state.bucket.charge(self.environment.clock.monotonic(), bytes, rate)
             }
-            Verdict::Relieved(rate) => {
+            Verdict::Relieved { rate, .. } => {
                 let delay = state.relief_pacer.lock().charge(self.environment.clock.monotonic(), bytes, rate);
                 return Ok(if delay < SHORTEST_DELAY { Duration::ZERO } else { delay });
             }
@@ -313,4 +326,23 @@ impl Inner {
 /// The bytes of the keys and values that mutations put.
 pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
     mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relief_hides_a_stall_from_writers_but_not_from_the_evictor() {
+        let state = Backpressure::new(true);
+        state.limited.store(true, Ordering::Relaxed);
+        for (verdict, expected) in [
+            (Verdict::Pace(WritePace::Stalled), (true, true)),
+            (Verdict::Relieved { rate: 1, usual: Some(WritePace::Stalled) }, (false, true)),
+            (Verdict::Relieved { rate: 1, usual: Some(WritePace::Unlimited) }, (false, false)),
+        ] {
+            *state.verdict.lock() = verdict;
+            assert_eq!((state.is_stalled(), state.is_at_limit()), expected, "{verdict:?}");
+        }
+    }
 }
