@@ -25,6 +25,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A pass begins when writes have paused for this long, or have gone on for this long.
 const AFTER_PAUSE: Duration = Duration::from_secs(5);
 const AFTER_WRITES: Duration = Duration::from_secs(300);
+/// Replaces [`AFTER_WRITES`] while deletes have made the key counts stale.
+const AFTER_DELETES: Duration = Duration::from_secs(60);
 /// The reclaimer rests for this many times as long as it read, up to a limit for each pass.
 const REST: u32 = 10;
 const LONGEST_REST: Duration = Duration::from_secs(3600);
@@ -72,7 +74,9 @@ pub(crate) fn run_reclaimer(store: &Inner) {
             (seen, changed_at) = (changes(), now);
         }
         let since_pass = now.saturating_sub(passed_at);
-        let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE || since_pass >= AFTER_WRITES;
+        let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE
+            || since_pass >= AFTER_WRITES
+            || (since_pass >= AFTER_DELETES && needs_census(store));
         let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && store.mover.take_reclaim_soon();
         if reclaimed == Some(seen) || !((is_due && since_pass >= rest) || is_needed()) {
             continue;
@@ -92,6 +96,11 @@ pub(crate) fn run_reclaimer(store: &Inner) {
         passed_at = clock.monotonic();
         rest = (pass.read_for * REST).clamp(AFTER_PAUSE, LONGEST_REST);
     }
+}
+
+fn needs_census(store: &Inner) -> bool {
+    let changes = store.stats.changed_records();
+    store.live_keys.lock().is_stale(changes)
 }
 
 /// Reclaims the queued dead ranges, and returns the pause before the next attempt.

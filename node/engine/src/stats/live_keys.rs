@@ -4,6 +4,10 @@
 //! counts neither, and tier moves and compactions do not change it. It drifts with overwrites and with deletes of missing keys,
 //! so each pass of the reclaimer corrects it. A store without tombstones reports RocksDB's estimates unchanged.
 
+/// An early census needs this many deletes, and this part of the live keys.
+const STALE_DELETES: u64 = 1000;
+const STALE_SHARE: u64 = 10;
+
 /// Records that were changed since the store opened.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Changes {
@@ -59,6 +63,12 @@ impl LiveKeys {
         self.deleted = start.deleted;
     }
 
+    /// Whether the deletes since the last census may have skewed the estimate. A single tier has no census.
+    pub(crate) fn is_stale(&self, now: Changes) -> bool {
+        let live = u64::try_from(self.base + now.net()).unwrap_or(0);
+        self.tombstones.len() > 1 && now.deleted.saturating_sub(self.deleted) >= STALE_DELETES.max(live / STALE_SHARE)
+    }
+
     /// The live keys among the records of each tier. A tier with any record has at least 1, because 0 permits its removal.
     pub(crate) fn estimate(&mut self, records: &[u64], now: Changes) -> Vec<u64> {
         let mut keys = records.to_vec();
@@ -71,7 +81,8 @@ impl LiveKeys {
         self.base = live.cast_signed() - now.net();
 
         let mut pending = now.deleted.saturating_sub(self.deleted);
-        let tombstones = pending + self.tombstones.iter().sum::<u64>();
+        let faster: u64 = records.iter().rev().skip(1).sum();
+        let tombstones = (pending + self.tombstones.iter().sum::<u64>()).min(faster);
         // A tombstone accounts for itself and for one record in each tier.
         let mut dead = (total - live).min(tombstones * (records.len() as u64 + 1));
         // Tombstones enter the fastest tier and move down, but not into the slowest.
@@ -105,6 +116,7 @@ mod tests {
             ("some deleted", [400, 0, 1000], changes(0, 400), [1, 0, 600]),
             ("all deleted, tombstones evicted", [300, 700, 1000], changes(0, 1000), [1, 1, 1]),
             ("all deleted, half reclaimed", [500, 0, 500], changes(0, 1000), [1, 0, 1]),
+            ("one missing key, deleted often", [1, 0, 1000], changes(0, 800), [1, 0, 997]),
             ("short-lived keys", [5000, 0, 1000], changes(5000, 5000), [1, 0, 1000]),
         ] {
             assert_eq!(LiveKeys::new(&OPENED).estimate(&records, now), expected, "{case}");
@@ -130,5 +142,16 @@ mod tests {
         let (mut live, now) = (LiveKeys::new(&OPENED), changes(0, 1000));
         live.correct(&Census { at_start: changes(0, 0), values: 1000, shadowed: 0, tombstones: vec![0; 3] }, now);
         assert_eq!(live.estimate(&[1000, 0, 1000], now), [1, 0, 1]);
+    }
+
+    #[test]
+    fn many_deletes_make_the_estimate_stale_until_a_census() {
+        let (mut live, now) = (LiveKeys::new(&OPENED), changes(0, 1000));
+        assert!(!live.is_stale(changes(0, 999)));
+        assert!(!live.is_stale(changes(100_000, 1000)));
+        assert!(!LiveKeys::new(&[1000]).is_stale(now));
+        assert!(live.is_stale(now));
+        live.correct(&Census { at_start: now, values: 1000, shadowed: 0, tombstones: vec![1000, 0, 0] }, now);
+        assert!(!live.is_stale(now));
     }
 }
