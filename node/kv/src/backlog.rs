@@ -42,6 +42,10 @@ impl Queue {
         self.in_flight == 0
     }
 
+    pub(crate) const fn in_flight(&self) -> u32 {
+        self.in_flight
+    }
+
     /// Returns the read's position, from 1.
     pub(crate) const fn enter(&mut self) -> u32 {
         self.in_flight += 1;

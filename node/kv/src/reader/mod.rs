@@ -172,7 +172,10 @@ impl Reader {
             let (engine, bytes, key, ticket) = (self.engine.clone(), key.len(), key.clone(), self.ticket(tier));
             let read = move || ticket.measure(|| probe(&engine, &key, tier + 1, heats));
             match self.pool.run_on(tier, bytes, deadline, read).await?? {
-                Probe::Ready(record) => return Ok(record),
+                Probe::Ready(record) => {
+                    self.note_local_read(tier, value_bytes(record.as_ref()));
+                    return Ok(record);
+                }
                 Probe::Needs(slower) => tier = slower,
             }
         }
@@ -229,6 +232,9 @@ impl Reader {
                 let (engine, bytes) = (self.engine.clone(), reads.bytes());
                 let attempt = move || (ticket.measure(|| reads.attempt(&engine, tier + 1, &read)), reads, read);
                 (probed, reads, read) = self.pool.run_on(tier, bytes, plan.deadline, attempt).await?;
+                if missed.is_some() && matches!(probed, Ok(Probe::Ready(_))) {
+                    self.note_local_read(tier, reads.bytes());
+                }
             }
             match probed? {
                 Probe::Ready(result) => return Ok(result),

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use thermocline_engine::{MAX_TIERS, Record};
 use tokio::time::Instant;
 
-use super::Reader;
+use super::{Reader, value_bytes};
 use crate::backlog::{Backlog, DeviceQueue};
 
 /// A record that needs a tier's device.
@@ -79,10 +79,20 @@ impl Reader {
         }))
     }
 
+    /// Lets spilling resume after large values, also for callers that report no sizes.
+    pub(super) fn note_local_read(&self, tier: usize, bytes: usize) {
+        let sizes = self.pool.value_sizes();
+        if sizes.expected() > 0 && self.backlog(tier).is_some() {
+            sizes.read(bytes);
+        }
+    }
+
     /// The result of the read, if another replica has served it.
     pub(super) async fn try_spill(&self, miss: Miss<'_>, heats: bool) -> Option<Option<Record>> {
-        let backlog = self.backlog(miss.tier)?;
+        // A spilled read reserves no memory.
+        let backlog = self.backlog(miss.tier).filter(|_| self.pool.value_sizes().expected() == 0)?;
         let record = self.overflow.as_ref()?.spill.read(miss, backlog).await?;
+        self.pool.value_sizes().saw(value_bytes(record.as_ref()));
         if heats && let Some(record) = &record {
             self.engine.note_remote_read(miss.key, record.value.len(), miss.tier);
         }

@@ -9,6 +9,7 @@ use thermocline_shard::program::RecordSource;
 use super::*;
 use crate::admission::{AdmissionError, Limits};
 use crate::backlog::Backlog;
+use crate::value_sizes::LARGE_VALUE_BYTES;
 
 const PLAN: ReadPlan<'_> = ReadPlan { keys: &[], heats: true, deadline: None };
 
@@ -132,4 +133,12 @@ async fn misses_spill_from_a_backlog_and_fall_back_to_the_device() {
 async fn a_view_starts_over_if_a_record_changes_while_it_spills() {
     let (reader, _directory) = congested();
     assert_eq!(values(&reader, ["raced", "cached"]).await, ["new", "new"]);
+}
+
+#[tokio::test]
+async fn nothing_spills_until_values_are_small_again() {
+    let (reader, _directory) = congested();
+    reader.pool().value_sizes().saw(LARGE_VALUE_BYTES);
+    assert_eq!(values(&reader, ["a", "b"]).await, ["local", "local"]);
+    assert_eq!(reader.pool().value_sizes().expected(), 0);
 }

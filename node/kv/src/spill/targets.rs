@@ -10,6 +10,8 @@ use crate::backlog::{Average, Backlog, Queue};
 
 /// A peer must be faster by this factor, because a spilled read costs both nodes CPU time.
 const MARGIN: f64 = 1.25;
+/// Per peer and tier. A spilled read takes no admission permit, so this bounds its memory.
+const MAX_IN_FLIGHT: u32 = 64;
 /// An unused estimate expires after this many times its last read's latency, which bounds the time that probes waste.
 const LIFETIME_FACTOR: u32 = 20;
 const MIN_LIFETIME: Duration = Duration::from_millis(500);
@@ -52,6 +54,7 @@ impl Targets {
     pub(super) fn start(&mut self, nodes: impl Iterator<Item = NodeId>, local: Backlog, now: Instant) -> Option<Slot> {
         self.0.retain(|_, target| !target.queue.is_idle() || target.expires.is_some_and(|expires| now < expires));
         let offers = nodes.filter_map(|node| match self.0.get(&node) {
+            Some(target) if target.queue.in_flight() >= MAX_IN_FLIGHT => None,
             Some(target) => Some((target.expected_seconds(local)?, node)),
             None => Some((0.0_f64, node)),
         });
@@ -137,5 +140,17 @@ mod tests {
         targets.finish(probe, false, now);
         assert!(targets.start(peer(), local, now).is_none());
         assert!(targets.start(peer(), local, now + MIN_LIFETIME).is_some());
+    }
+
+    #[test]
+    fn the_reads_in_flight_at_a_peer_are_bounded() {
+        let (mut targets, now) = (Targets::default(), Instant::now());
+        let (peer, local) = (|| std::iter::once(NodeId(1)), Backlog { recent_seconds: 1.0, expected_seconds: 1.0 });
+        let probe = targets.start(peer(), local, now).unwrap();
+        targets.finish(probe, true, now);
+        let slots: Vec<Slot> = (0..1000).filter_map(|_| targets.start(peer(), local, now)).collect();
+        assert_eq!(slots.len(), MAX_IN_FLIGHT as usize);
+        targets.finish(slots[0], true, now);
+        assert!(targets.start(peer(), local, now).is_some());
     }
 }
