@@ -44,18 +44,22 @@ pub(crate) struct ReplicaSpill {
 struct InFlight<'a> {
     targets: &'a Mutex<Targets>,
     slot: Slot,
-    is_served: bool,
+    /// `None` until the read ends.
+    is_served: Option<bool>,
 }
 
 impl InFlight<'_> {
-    const fn succeed(&mut self) {
-        self.is_served = true;
+    const fn finish(&mut self, is_served: bool) {
+        self.is_served = Some(is_served);
     }
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.targets.lock().finish(self.slot, self.is_served, Instant::now());
+        match self.is_served {
+            Some(is_served) => self.targets.lock().finish(self.slot, is_served, Instant::now()),
+            None => self.targets.lock().cancel(self.slot),
+        }
     }
 }
 
@@ -72,14 +76,17 @@ impl ReplicaSpill {
         let resident = self.router.topology().resident(miss.key)?;
         let (group, targets, now) = (resident.replica().group(), self.targets.get(miss.tier)?, Instant::now());
         let slot = targets.lock().start(candidates(&group), backlog, now)?;
-        let mut in_flight = InFlight { targets, slot, is_served: false };
+        let mut in_flight = InFlight { targets, slot, is_served: None };
         let end = now + timeout(backlog, miss.deadline.map(|deadline| deadline.saturating_duration_since(now)));
-        let record = timeout_at(end, self.follower_read(slot.node, miss.key, end)).await.ok()??;
-        // The peer may have been ahead. After this barrier, the local write stamps cover every write that it has seen.
-        let barrier = resident.begin_read_keys(std::slice::from_ref(miss.key), Consistency::Leader);
-        timeout_at(end, barrier).await.ok()?.ok()?;
-        in_flight.succeed();
-        stored(record).inspect(|_| self.node.count_spilled_read(resident.shard()))
+        let read = async {
+            let record = self.follower_read(slot.node, miss.key, end).await?;
+            // The peer may have been ahead. After this barrier, the local write stamps cover every write that it has seen.
+            let barrier = resident.begin_read_keys(std::slice::from_ref(miss.key), Consistency::Leader);
+            barrier.await.is_ok().then_some(record)
+        };
+        let record = timeout_at(end, read).await.ok().flatten();
+        in_flight.finish(record.is_some());
+        stored(record?).inspect(|_| self.node.count_spilled_read(resident.shard()))
     }
 
     async fn follower_read(&self, node: NodeId, key: &Bytes, end: Instant) -> Option<v1::DetailedRecord> {

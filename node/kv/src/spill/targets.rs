@@ -31,7 +31,7 @@ struct Target {
     expires: Option<Instant>,
 }
 
-/// A read in flight, which must be passed to [`Targets::finish`].
+/// A read in flight, which must be passed to [`Targets::finish`] or [`Targets::cancel`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slot {
     pub(super) node: NodeId,
@@ -60,6 +60,13 @@ impl Targets {
         });
         let (_, node) = offers.min_by(|left, right| left.0.total_cmp(&right.0))?;
         Some(Slot { node, position: self.0.entry(node).or_default().queue.enter(), started: now })
+    }
+
+    /// Frees the slot without judging the peer.
+    pub(super) fn cancel(&mut self, slot: Slot) {
+        if let Some(target) = self.0.get_mut(&slot.node) {
+            target.queue.leave();
+        }
     }
 
     pub(super) fn finish(&mut self, slot: Slot, is_served: bool, now: Instant) {
@@ -151,6 +158,15 @@ mod tests {
         let slots: Vec<Slot> = (0..1000).filter_map(|_| targets.start(peer(), local, now)).collect();
         assert_eq!(slots.len(), MAX_IN_FLIGHT as usize);
         targets.finish(slots[0], true, now);
+        assert!(targets.start(peer(), local, now).is_some());
+    }
+
+    #[test]
+    fn a_cancelled_read_does_not_pause_its_peer() {
+        let (mut targets, now) = (Targets::default(), Instant::now());
+        let (peer, local) = (|| std::iter::once(NodeId(1)), Backlog { recent_seconds: 1.0, expected_seconds: 1.0 });
+        let probe = targets.start(peer(), local, now).unwrap();
+        targets.cancel(probe);
         assert!(targets.start(peer(), local, now).is_some());
     }
 }
