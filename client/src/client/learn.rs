@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use thermocline_proto::{ZONE_METADATA, v1};
 use thermocline_security::HandshakeError;
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 use super::call::with_deadline;
 use crate::{EndpointsError, Error, NodeEndpoint, connection::Connection, retry::Failure};
@@ -16,8 +16,8 @@ use crate::{EndpointsError, Error, NodeEndpoint, connection::Connection, retry::
 pub(super) enum Told {
     /// That it has no shards, with its name.
     StandsAlone(String),
-    /// Where the first shards are; none where it has shards, but could not say. With the node's zone, which may be empty.
-    Shards(Vec<v1::ShardRoute>, Bytes),
+    /// Where the first shards are; none where it has shards, but could not say. With the node's zone, if it could say.
+    Shards(Vec<v1::ShardRoute>, Option<Bytes>),
 }
 
 /// Asks every node at once where the shards are; the first answer counts.
@@ -36,13 +36,13 @@ pub(super) async fn ask_first(
     while let Some((node, answer)) = asked.next().await {
         match answer {
             Ok(told) => {
-                let zone = told.metadata().get_bin(ZONE_METADATA).and_then(|zone| zone.to_bytes().ok());
-                return Ok(Told::Shards(told.into_inner().shards, zone.unwrap_or_default()));
+                let zone = zone_of(&told);
+                return Ok(Told::Shards(told.into_inner().shards, Some(zone)));
             }
             Err(status) if status.code() == Code::Unimplemented => return Ok(Told::StandsAlone(node.name.clone())),
             // An answer of a node that cannot say at the moment where the shards are.
             Err(status) if matches!(Failure::of(&status), Failure::Answered(Code::Unavailable)) => {
-                return Ok(Told::Shards(Vec::new(), Bytes::new()));
+                return Ok(Told::Shards(Vec::new(), None));
             }
             // Another node may already know a new user. If none does, this explains more than a node that is down.
             Err(status) if status.code() == Code::Unauthenticated => {
@@ -57,6 +57,11 @@ pub(super) async fn ask_first(
         }
     }
     silent
+}
+
+/// The zone of the responding node. Empty if it has none.
+pub(super) fn zone_of(response: &Response<v1::RouteResponse>) -> Bytes {
+    response.metadata().get_bin(ZONE_METADATA).and_then(|zone| zone.to_bytes().ok()).unwrap_or_default()
 }
 
 fn concerns_credentials(error: &Error) -> bool {

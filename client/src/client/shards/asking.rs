@@ -12,7 +12,10 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::ShardRouting;
-use crate::{ShardRoute, client::call::with_deadline};
+use crate::{
+    ShardRoute,
+    client::{call::with_deadline, learn::zone_of},
+};
 
 /// A node that does not say within this where a shard is is passed over for now.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -110,7 +113,9 @@ impl ShardRouting {
         let answer = tokio::time::timeout(PATIENCE, async { line.kv().route(request).await }).await;
         let answer =
             answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no response before the deadline")));
-        let told = answer?.into_inner().shards;
+        let response = answer?;
+        self.zone.get_or_init(|| zone_of(&response));
+        let told = response.into_inner().shards;
         line.reachability.responded();
         let owns = |route: &v1::ShardRoute| route.start <= key && (route.end.is_empty() || key < route.end);
         if !told.first().is_some_and(owns) {

@@ -6,7 +6,7 @@ mod sending;
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize},
     },
     time::Duration,
@@ -49,8 +49,8 @@ pub(super) struct ShardRouting {
     rounds: Rounds,
     calls: AtomicU64,
     distances: Distances,
-    /// Where the client is, as requests say it.
-    zone: Bytes,
+    /// Where the client is, as requests say it. Without the option, the first response with routes sets it.
+    zone: OnceLock<Bytes>,
     options: Options,
 }
 
@@ -60,7 +60,7 @@ impl ShardRouting {
         seeds: Vec<String>,
         lines: Lines,
         told: Vec<v1::ShardRoute>,
-        node_zone: Bytes,
+        node_zone: Option<Bytes>,
         options: &Options,
     ) -> Self {
         let routing = Self {
@@ -74,7 +74,7 @@ impl ShardRouting {
             rounds: Rounds::default(),
             calls: AtomicU64::new(0),
             distances: Distances::default(),
-            zone: options.zone.clone().map_or(node_zone, Bytes::from),
+            zone: options.zone.clone().map(Bytes::from).or(node_zone).map_or_else(OnceLock::new, OnceLock::from),
             options: options.clone(),
         };
         routing.learn(told, None);

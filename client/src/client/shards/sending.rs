@@ -161,7 +161,8 @@ impl ShardRouting {
     pub(crate) fn header(&self, target: &Target) -> v1::RequestHeader {
         let (shard, epoch) =
             if target.relayed_to.is_some() { (0, 0) } else { (target.route.shard, target.route.epoch) };
-        v1::RequestHeader { shard, epoch, zone: self.zone.clone(), ..v1::RequestHeader::default() }
+        let zone = self.zone.get().cloned().unwrap_or_default();
+        v1::RequestHeader { shard, epoch, zone, ..v1::RequestHeader::default() }
     }
 
     /// Who is asked next for the shard of a key.

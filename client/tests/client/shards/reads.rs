@@ -211,6 +211,17 @@ async fn a_client_without_a_zone_declares_that_of_its_endpoint() {
 }
 
 #[tokio::test]
+async fn a_client_adopts_the_zone_of_an_endpoint_that_was_unavailable_at_first() {
+    let cluster = Cluster::start().await;
+    cluster.change(|world| world.zones = [(1, "entry".to_owned())].into());
+    cluster.node(1).state.lock().unwrap().knows_no_routes = Some(Code::Unavailable);
+    let client = cluster.client_with(options()).await;
+    cluster.node(1).state.lock().unwrap().knows_no_routes = None;
+    client.put("a", "value").await.unwrap();
+    assert_eq!(cluster.node(1).arrived()[0].header.zone, "entry");
+}
+
+#[tokio::test]
 async fn every_call_says_in_which_zone_its_client_is() {
     let cluster = Cluster::start().await;
     let client = cluster.client_with(Options { zone: Some("here".to_owned()), ..options() }).await;
