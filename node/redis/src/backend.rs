@@ -25,6 +25,8 @@ pub enum Failure {
     Archive(String),
     /// Nothing was written, and another attempt would fail too.
     Refused(String),
+    /// Nothing was written, because the client's request is invalid or too large.
+    Invalid(String),
 }
 
 /// A running call of [`Storage`].

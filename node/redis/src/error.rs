@@ -16,7 +16,7 @@ const STORAGE_FULL: &str = "OOM command not allowed";
 pub(crate) struct Error {
     /// Starts with the code.
     text: Cow<'static, str>,
-    is_from_storage: bool,
+    is_storage_fault: bool,
 }
 
 impl Error {
@@ -29,12 +29,12 @@ impl Error {
     pub(crate) const NO_DATABASE: Self = Self::fixed("ERR DB index is out of range; only database 0 exists");
 
     pub(crate) const fn fixed(text: &'static str) -> Self {
-        Self { text: Cow::Borrowed(text), is_from_storage: false }
+        Self { text: Cow::Borrowed(text), is_storage_fault: false }
     }
 
     /// Whether the server failed a valid command. The code `ERR` stands for both such failures and clients' mistakes.
     pub(crate) fn is_server_error(&self) -> bool {
-        self.is_from_storage
+        self.is_storage_fault
             || *self == Self::REPLY_DROPPED
             || self.text.starts_with("TRYAGAIN")
             || self.text.starts_with("OOM")
@@ -51,19 +51,20 @@ impl Error {
 
 impl From<String> for Error {
     fn from(text: String) -> Self {
-        Self { text: text.into(), is_from_storage: false }
+        Self { text: text.into(), is_storage_fault: false }
     }
 }
 
 impl From<Failure> for Error {
     /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
     fn from(failure: Failure) -> Self {
+        let is_storage_fault = !matches!(failure, Failure::Invalid(_));
         let text = match failure {
             Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}"),
-            Failure::Final(reason) | Failure::Refused(reason) => format!("ERR {reason}"),
+            Failure::Final(reason) | Failure::Refused(reason) | Failure::Invalid(reason) => format!("ERR {reason}"),
             Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}"),
         };
-        Self { text: text.into(), is_from_storage: true }
+        Self { text: text.into(), is_storage_fault }
     }
 }
 
@@ -80,4 +81,15 @@ pub(crate) fn excerpt(text: &[u8]) -> impl std::fmt::Display {
 
 pub(crate) fn integer(argument: &[u8]) -> Result<i64> {
     parse_integer(argument).ok_or(Error::NOT_INTEGER)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_request_is_not_a_server_error() {
+        assert!(!Error::from(Failure::Invalid("too large".to_owned())).is_server_error());
+        assert!(Error::from(Failure::Refused("unreadable".to_owned())).is_server_error());
+    }
 }

@@ -146,6 +146,7 @@ async fn a_command_that_fails_without_effect_does_not_fail_its_neighbours() {
     let cause = || "cause".to_owned();
     for (key, failure, reply) in [
         ("a2", Failure::Archive(cause()), "-TRYAGAIN cause"),
+        ("a2", Failure::Invalid(cause()), "-ERR cause"),
         ("a2", Failure::Refused(cause()), "-ERR cause"),
         ("b", Failure::Unavailable(cause()), "-TRYAGAIN cause"),
         ("b", Failure::Full(cause()), "-OOM command not allowed: cause"),

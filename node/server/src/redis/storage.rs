@@ -139,6 +139,7 @@ fn failed_read(error: KvError) -> Failure {
         _ if error.had_no_effect() => Failure::Unavailable(reason),
         ErrorKind::Unavailable | ErrorKind::Disconnected | ErrorKind::DeadlineExceeded => Failure::Unavailable(reason),
         ErrorKind::Overloaded | ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Unavailable(reason),
+        ErrorKind::Invalid | ErrorKind::TooLarge => Failure::Invalid(reason),
         _ => Failure::Refused(reason),
     }
 }
@@ -149,8 +150,8 @@ fn failed_write(error: KvError) -> Failure {
     match error.kind() {
         _ if error.had_no_effect() => Failure::Unavailable(reason),
         ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Full(reason),
-        ErrorKind::Unreadable | ErrorKind::DataLoss => Failure::Refused(reason),
-        ErrorKind::Invalid | ErrorKind::Precondition | ErrorKind::TooLarge => Failure::Refused(reason),
+        ErrorKind::Unreadable | ErrorKind::DataLoss | ErrorKind::Precondition => Failure::Refused(reason),
+        ErrorKind::Invalid | ErrorKind::TooLarge => Failure::Invalid(reason),
         ErrorKind::Overloaded => Failure::Unavailable(reason),
         ErrorKind::ArchiveUnavailable => Failure::Archive(reason),
         _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
@@ -169,5 +170,13 @@ mod tests {
         assert_eq!(failed_write(lost.clone().without_effect()), retryable);
         assert_eq!(failed_write(lost), Failure::Final("the outcome of the write is unknown: no leader".to_owned()));
         assert_eq!(failed_write(ErrorKind::ArchiveUnavailable.error("down")), Failure::Archive("down".to_owned()));
+    }
+
+    #[test]
+    fn invalid_and_oversized_requests_are_client_mistakes() {
+        for error in [ErrorKind::Invalid.error("bad"), ErrorKind::TooLarge.error("bad")] {
+            assert_eq!(failed_read(error.clone()), Failure::Invalid("bad".to_owned()));
+            assert_eq!(failed_write(error), Failure::Invalid("bad".to_owned()));
+        }
     }
 }
