@@ -494,3 +494,10 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
             exp_annotations: {summary: 'a/demo: 2 urgent Migrations are waiting for approval', runbook_url: docs/runbooks.md#thermoclineurgentproposalwaiting}
+
+  - name: two failed Migrations do not fire
+    interval: 7m
+    input_series:
+      - {series: 'thermocline_cluster_migrations_failed_total{namespace="a",cluster="demo"}', values: '5x12 7x8'}
+    alert_rule_test:
+      - {eval_time: 120m, alertname: ThermoclineMigrationsFail, exp_alerts: []}

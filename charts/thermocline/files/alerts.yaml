@@ -245,7 +245,8 @@ groups:
           runbook_url: docs/runbooks.md#thermoclinefasttiersharefalling
 
       - alert: ThermoclineMigrationsFail
-        expr: sum by (namespace, cluster) (increase(thermocline_cluster_migrations_failed_total[1h])) > 2
+        # increase() extrapolates, so two failures can yield slightly more than 2.
+        expr: sum by (namespace, cluster) (increase(thermocline_cluster_migrations_failed_total[1h])) > 2.5
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: {{ printf "%.0f" $value }} Migrations failed in the last hour'
