@@ -11,6 +11,8 @@ use super::Answer;
 
 /// The remedy travels in the trailer of every refusal.
 const MAX_REMEDY_BYTES: usize = 512;
+/// Relief lets a tier exceed its size, so it must end soon unless the controller renews it.
+const MAX_RELIEF: Duration = Duration::from_secs(60);
 
 pub(crate) struct CapacityService(pub(crate) Engine);
 
@@ -21,7 +23,21 @@ impl Capacity for CapacityService {
         if remedy.len() > MAX_REMEDY_BYTES {
             return Err(Status::invalid_argument(format!("remedy is longer than {MAX_REMEDY_BYTES} bytes")));
         }
-        self.0.advise_capacity(Duration::from_millis(relief_ms.into()), &remedy);
+        self.0.advise_capacity(relief(relief_ms), &remedy);
         Ok(Response::new(v1::AdviseResponse {}))
+    }
+}
+
+fn relief(millis: u32) -> Duration {
+    Duration::from_millis(millis.into()).min(MAX_RELIEF)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relief_lasts_at_most_a_minute() {
+        assert_eq!([0, 20_000, u32::MAX].map(|millis| relief(millis).as_secs()), [0, 20, 60]);
     }
 }
