@@ -1,6 +1,6 @@
 //! A cluster with an Edge pool, an Authority pool and the Redis port.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
@@ -32,23 +32,32 @@ pub fn start(namespace: &str, cluster: &Value) -> Place {
     place
 }
 
+/// Runs `client` with the local address of a `kubectl port-forward`.
+pub fn forwarded<T>(
+    place: &Place,
+    object: &str,
+    port: u16,
+    client: impl FnOnce(&str) -> io::Result<T>,
+) -> io::Result<T> {
+    let arguments = ["port-forward", "--address=127.0.0.1", object, &format!(":{port}")];
+    let mut forward = place.command().args(arguments).stdout(Stdio::piped()).spawn()?;
+    let mut output = forward.stdout.take().into_iter().flat_map(|output| BufReader::new(output).lines());
+    // "Forwarding from 127.0.0.1:PORT -> PORT"
+    let line = output.next().and_then(Result::ok).unwrap_or_default();
+    let result = client(line.split(' ').nth(2).unwrap_or_default());
+    forward.kill()?;
+    forward.wait()?;
+    result
+}
+
 /// Sends a request through `kubectl port-forward`, and returns the lines of the response.
 pub fn exchange(place: &Place, object: &str, port: u16, request: &str) -> Vec<String> {
-    let arguments = ["port-forward", "--address=127.0.0.1", object, &format!(":{port}")];
-    let mut forward = place.command().args(arguments).stdout(Stdio::piped()).spawn().expect("kubectl starts");
-    let mut output = BufReader::new(forward.stdout.take().expect("it prints"));
-    let mut attempt = || -> std::io::Result<Vec<String>> {
-        // "Forwarding from 127.0.0.1:PORT -> PORT"
-        let mut line = String::new();
-        output.read_line(&mut line)?;
-        let mut stream = TcpStream::connect(line.split(' ').nth(2).unwrap_or_default())?;
+    let response: io::Result<Vec<String>> = forwarded(place, object, port, |address| {
+        let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         stream.write_all(request.as_bytes())?;
         BufReader::new(stream).lines().collect()
-    };
-    let response = attempt();
-    forward.kill().expect("kubectl is stopped");
-    forward.wait().expect("kubectl ends");
+    });
     response.expect("the port responds")
 }
 

@@ -22,4 +22,5 @@ mod recording;
 mod rollout;
 mod security;
 mod tiering;
+mod unattended;
 mod volumes;

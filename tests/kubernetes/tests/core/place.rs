@@ -265,7 +265,8 @@ impl Place {
         command
     }
 
-    fn describe(&self) -> String {
+    /// The objects, events and conditions, for the message of a failure.
+    pub fn describe(&self) -> String {
         let told = [
             &["get", "thermocline,pods,pvc", "-o", "wide"] as &[&str],
             &["get", "events", "--sort-by=.lastTimestamp"],

@@ -5,6 +5,7 @@
 mod growth;
 mod health;
 mod repair;
+mod steady;
 mod surge;
 
 use std::time::{Duration, Instant};
