@@ -48,6 +48,8 @@ impl Default for ScanOptions {
 const SHORT: u64 = 10;
 /// A read of reach 0 runs on an async worker, so it gives up after this many records or deletes.
 const STEPS_IN_MEMORY: u64 = 1024;
+/// The readahead of a whole range above the slowest tier. Each of the many files of level 0 has a buffer of this size.
+const FASTER_READAHEAD_BYTES: usize = 512 << 10;
 
 /// How far a merge goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub(crate) enum Reach {
     Short,
     /// A few records that are not to stay in the cache.
     Few,
-    /// To the end of the range: the slowest tier is read in large pieces from the start.
+    /// To the end of the range: every tier is read in large pieces from the start, because each read waits in its device's queue.
     Whole,
 }
 
@@ -269,8 +271,9 @@ impl<'a> Snapshot<'a> {
                 Reach::Scan => tier == 0,
                 Reach::Few | Reach::Whole => false,
             });
-            if reach == Reach::Whole && tier + 1 == tiers && tiers > 1 {
-                read.set_readahead_size(READAHEAD_BYTES);
+            if reach == Reach::Whole {
+                let is_slowest = tier + 1 == tiers && tiers > 1;
+                read.set_readahead_size(if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES });
             } else {
                 // What was learned of one file is used in the next.
                 read.set_adaptive_readahead(true);
