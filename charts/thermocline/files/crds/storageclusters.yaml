@@ -335,6 +335,13 @@ spec:
                   rule: '!(has(self.secretName) && has(self.roleSecrets))'
                 - message: extraNames and certificateLifetime apply only to mode Generated
                   rule: self.mode == 'Generated' || !(has(self.extraNames) || has(self.certificateLifetime))
+              trafficDistribution:
+                description: |-
+                  Traffic distribution of the client Service. `PreferClose` connects a client to a node in its own zone, if one is ready.
+                  Default: any ready node. Needs Kubernetes 1.31 or later.
+                enum:
+                - PreferClose
+                type: string
               version:
                 description: Thermocline version that the nodes run, such as `0.1.0`.
                 pattern: ^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$
@@ -414,6 +421,27 @@ spec:
                 format: int64
                 minimum: 0.0
                 type: integer
+              proposals:
+                description: Migrations that wait for approval. Absent if there are none.
+                properties:
+                  message:
+                    description: Action that starts the waiting Migrations.
+                    type: string
+                  urgent:
+                    description: Number of those with priority High or Critical.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  waiting:
+                    description: Number of Migrations that wait for approval.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                required:
+                - message
+                - urgent
+                - waiting
+                type: object
             type: object
         required:
         - spec
