@@ -5,7 +5,7 @@ use crate::{
     FleetState, NodeId, Policy, Priority, ShardId, check_again,
     fleet::{Availability, MoveRecord, OpenMove, OpenPhase, Role, ShardLoad, SplitKey, Trends},
     policy::Mode,
-    test_fleet::{GIB, fleet, node, policy, shard},
+    test_fleet::{GIB, fleet, node, policy, pool, settle, shard},
 };
 
 /// Five nodes of 100 GiB. The first two store all shards, which are idle and have just moved.
@@ -60,13 +60,29 @@ fn new_and_small_shards_are_placed_and_settled_ones_stay() {
 
 #[test]
 fn placement_ends_with_level_nodes() {
-    let (mut fleet, mut moves) = (state(lopsided(10, 32 << 20)), 0);
+    let mut parts = lopsided(10, 32 << 20);
+    parts.nodes.iter_mut().for_each(|node| node.tiers[0].capacity = GIB);
+    let (mut fleet, mut moves) = (state(parts), 0);
     while let Some(proposal) = unattended(&fleet, Policy::default()).first() {
         moves += 1;
         assert!(moves <= 12, "only twelve replicas are misplaced");
         fleet = fleet.after(&proposal.change, 1000 + 2 * moves, &Policies::default(), NOW).unwrap();
     }
     assert_eq!(fleet.nodes().iter().map(|node| node.tiers[0].used >> 20).collect::<Vec<_>>(), [128; 5]);
+}
+
+#[test]
+fn placement_ignores_a_difference_that_compaction_may_explain() {
+    let mut parts = lopsided(10, 32 << 20);
+    parts.nodes.truncate(3);
+    parts.nodes.iter_mut().for_each(|node| node.tiers[0].capacity = GIB);
+    for shard in &mut parts.shards[..5] {
+        (shard.replicas[1].role, shard.replicas[2].role) = (Role::Witness, Role::Data);
+    }
+    settle(&mut parts);
+    assert_ne!(by_default(parts.clone(), Trends::default()), []);
+    parts.wavering.push(pool());
+    assert_eq!(by_default(parts, Trends::default()), []);
 }
 
 #[test]

@@ -26,6 +26,10 @@ const LEAD_TIME: Duration = Duration::from_mins(2);
 const OVERSHOOT: f64 = 0.5;
 /// Placement ignores a smaller gap, unless `shardSize` is smaller too.
 const LEAST_GAP: u64 = 16 << 20;
+/// The ratio of two nodes' data that placement ignores in a pool that counts as balanced, as a nearly empty one does.
+const RATIO_WHILE_BALANCED: f64 = 2.0;
+/// The same, while compaction may explain the pool's imbalance.
+const RATIO_WHILE_COMPACTING: f64 = 3.0;
 /// The targets that are tried for a node, and the shards for a target.
 const TRIED: usize = 16;
 
@@ -122,7 +126,7 @@ fn move_one(
     targets.sort_by_key(|target| placement::is_unwell(view, *target));
     for target in targets {
         let has_more_room = ledger.share(view, target, Resource::Disk) < ledger.share(view, source, Resource::Disk);
-        if !has_more_room || !(is_relief || data.is_uneven(source, target)) {
+        if !has_more_room || !(is_relief || data.is_uneven(ledger, source, target)) {
             continue;
         }
         let to = view.fleet.nodes()[target].id;
@@ -189,11 +193,21 @@ impl<'a> NodeData<'a> {
         self.bytes[place] / self.capacity(place)
     }
 
-    fn is_uneven(&self, source: usize, target: usize) -> bool {
-        let policy = self.view.policy_of_node(source);
-        let (gap, mean) = (self.share(source) - self.share(target), self.share(source).midpoint(self.share(target)));
-        gap * self.capacity(source) >= LEAST_GAP.min(policy.shard_sizes.target) as f64
-            && gap * 100.0 > mean * policy.triggers.imbalance_percent
+    /// Shard sizes include overwritten records, so a small difference counts only if the pool's disks are really imbalanced.
+    fn is_uneven(&self, ledger: &Ledger, source: usize, target: usize) -> bool {
+        let (policy, pool) = (self.view.policy_of_node(source), self.view.pool_of_node(source));
+        let allowed = policy.triggers.imbalance_percent;
+        let noise = if self.view.fleet.wavers(&self.view.pools[pool]) {
+            RATIO_WHILE_COMPACTING
+        } else if ledger.deviation(pool, Resource::Disk).percent <= allowed {
+            RATIO_WHILE_BALANCED
+        } else {
+            1.0
+        };
+        let (more, less) = (self.share(source), self.share(target));
+        (more - less) * self.capacity(source) >= LEAST_GAP.min(policy.shard_sizes.target) as f64
+            && (more - less) * 100.0 > more.midpoint(less) * allowed
+            && more > less * noise
     }
 
     /// The gap between two nodes' shares after a shard has moved, if that is clearly narrower.
