@@ -29,7 +29,7 @@ async fn up_in_two_zones(fleet: &Fleet) -> Links {
     let links = Links::up_in_zones(fleet, &manifests, ["east", "west"]).await;
     let client = fleet.client().await;
     whole(fleet, FIRST).await;
-    bench(fleet, &["--keep", "--operations", "1"]);
+    bench(fleet, &["--zone", "east", "--keep", "--operations", "1"]);
     let [east, west_0, west_1] = ["main-0", "main-1", "main-2"].map(|node| admin_address(fleet, node).ip());
     for in_west in [west_0, west_1, CLIENTS] {
         links.set(east, in_west, Flow::Delay(DELAY));
