@@ -54,9 +54,7 @@ impl Source {
 impl Feed {
     pub(super) async fn serve(&self, poll: &Poll) -> Result<FeedPage, Status> {
         if poll.step == FeedStep::History {
-            let (mut cursor, mut page) = (poll.cursor.clone(), self.empty_page(poll));
-            self.cluster.journal.read(&mut cursor, u64::MAX, &mut page);
-            return Ok(page_of(&cursor, page.into_changes()));
+            return self.history(poll).await;
         }
         let source = self.source(&poll.cursor.span());
         let source = source.ok_or_else(|| Status::unavailable("the node has no data replica of the shard"))?;
@@ -73,6 +71,19 @@ impl Feed {
             FeedStep::Changes | FeedStep::History => self.changes(&source, poll).await?,
         };
         Ok(FeedPage { shard_end: source.shard_end, ..page })
+    }
+
+    /// A follower applies commits late, so it passes a barrier before it reports that it has nothing.
+    async fn history(&self, poll: &Poll) -> Result<FeedPage, Status> {
+        let (mut cursor, mut page) = (poll.cursor.clone(), self.empty_page(poll));
+        self.cluster.journal.read(&mut cursor, u64::MAX, &mut page);
+        if cursor == poll.cursor
+            && let Some(source) = self.source(&cursor.span())
+        {
+            source.barrier().await?;
+            self.cluster.journal.read(&mut cursor, u64::MAX, &mut page);
+        }
+        Ok(page_of(&cursor, page.into_changes()))
     }
 
     fn source(&self, span: &Span) -> Option<Source> {

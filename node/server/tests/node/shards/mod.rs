@@ -4,6 +4,7 @@
 mod any_node;
 mod cluster;
 mod features;
+mod feed;
 mod get_many;
 mod large_writes;
 mod reading;

@@ -25,6 +25,7 @@ struct TestNode {
     folder: Folder,
     process: Option<NodeProcess>,
     id: u64,
+    peer_port: u16,
 }
 
 pub struct TestCluster {
@@ -67,7 +68,7 @@ impl TestCluster {
             let text = format!("{text}shards: {{clusterId: test-1, seeds: [{}]}}\n", seeds.join(", "));
             std::fs::write(folder.config(), text).unwrap();
             let process = Some(NodeProcess::start(&folder, arguments));
-            nodes.push(TestNode { folder, process, id: 0 });
+            nodes.push(TestNode { folder, process, id: 0, peer_port: *port });
         }
         let mut cluster = Self { nodes, sequence: AtomicU64::new(1), job: AtomicU64::new(1) };
         for node in 0..names.len() {
@@ -115,6 +116,11 @@ impl TestCluster {
 
     pub async fn kv(&self, node: usize) -> KvClient<Channel> {
         self.process(node).kv().await
+    }
+
+    pub async fn peer(&self, node: usize) -> Channel {
+        let address = format!("http://{PEERS}:{}", self.nodes[node].peer_port);
+        Channel::from_shared(address).unwrap().connect().await.unwrap()
     }
 
     pub async fn admin(&self, node: usize) -> AdminClient<Channel> {
