@@ -36,7 +36,7 @@ struct Tracked {
     impairment: Impairment,
     /// Its last reported uptime, and the start that this implies.
     run: Option<(Duration, Moment)>,
-    /// When it started anew. The home does not count a Pod that was evicted or deleted.
+    /// The times of its restarts. A container's restart count misses a Pod that was evicted or deleted.
     uptime_resets: Vec<Moment>,
     /// When the node last led each shard. A crashing node loses its leaderships before it counts as impaired.
     led: BTreeMap<ShardId, Moment>,

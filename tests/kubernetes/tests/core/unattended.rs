@@ -1,4 +1,4 @@
-//! A cluster without a MigrationPolicy stays healthy, and nobody approves anything.
+//! A cluster without a MigrationPolicy stays healthy without any approval.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
