@@ -86,6 +86,7 @@ pub const NODE_METADATA: &str = "thermocline-node";
 /// The metadata key of the [`v1::Misrouted`] detail.
 pub const MISROUTED_METADATA: &str = "thermocline-misrouted-bin";
 /// The metadata key of the node's zone in the response to a Route call.
+#[doc(hidden)]
 pub const ZONE_METADATA: &str = "thermocline-zone-bin";
 /// The metadata key with which a BatchGet call sets the size limit of its response, in bytes.
 pub const MAX_RESPONSE_METADATA: &str = "thermocline-max-response-bytes";
