@@ -109,6 +109,12 @@ async fn until_job(client: &Client, what: &str, so: impl Fn(Option<&v1::ShardJob
     }
 }
 
+/// Waits until the supervisor has seen a move's job, and the leader has sent a part of the snapshot.
+async fn until_copying(fleet: &Fleet, client: &Client, name: &str) {
+    until_so(fleet, "its job runs", name, |status| status["progress"].as_u64() > Some(0)).await;
+    until_job(client, "it copies", |job| job.is_some_and(|job| job.copied_bytes > 0)).await;
+}
+
 /// Whether a node says that it has a copy of the users' shard.
 pub async fn has_copy(client: &Client, node: &str) -> bool {
     let told = statuses(client).await;
@@ -346,14 +352,19 @@ async fn what_the_planner_proposes_waits_for_approval_and_expires_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_under_way_is_paused_outlives_its_supervisor_and_is_cancelled_without_a_trace() {
     let (fleet, client) = filled(4).await;
+    // The rate limit holds the move: 2 MiB of incompressible data take over ten minutes.
+    for number in 0..128 {
+        let value: Vec<u8> = std::iter::repeat_with(rand::random::<u8>).take(16 << 10).collect();
+        client.put(format!("ballast{number:03}"), value).await.unwrap();
+    }
     let (before, without) = members(&client).await;
     let target = &without[0];
     let spec = format!("kind: MoveReplica, shard: {FIRST}, from: {}, to: {target}, bytesPerSecond: 1Ki", before[1]);
-    let frozen = Frozen::node(&fleet, target);
     apply(&fleet, "held", &spec);
-    until_so(&fleet, "its job runs", "held", |status| status["progress"] == 1).await;
+    until_copying(&fleet, &client, "held").await;
     let begun = job(&client).await.unwrap();
     assert_eq!((begun.bytes_per_second, begun.paused), (1 << 10, false));
+    let frozen = Frozen::node(&fleet, target);
     let paused = format!("{}, desired: Pause", spec.replace("1Ki", "2Ki"));
     apply(&fleet, "held", &paused);
     until_phase(&fleet, "held", "Paused").await;
@@ -375,9 +386,9 @@ async fn a_move_under_way_is_paused_outlives_its_supervisor_and_is_cancelled_wit
     assert_filled(&client).await;
 
     // Deleting one that runs cancels it too.
-    let frozen = Frozen::node(&fleet, target);
     apply(&fleet, "deleted", &spec);
-    until_so(&fleet, "its job runs", "deleted", |status| status["progress"] == 1).await;
+    until_copying(&fleet, &client, "deleted").await;
+    let frozen = Frozen::node(&fleet, target);
     fleet.ok(&["delete", "tcm/deleted"]);
     until_job(&client, "it is cancelled", |job| job.is_none_or(|job| job.cancelled)).await;
     frozen.goes_on();
