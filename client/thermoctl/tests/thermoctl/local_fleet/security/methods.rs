@@ -216,7 +216,9 @@ async fn users_are_confined(fleet: &Fleet, address: &str, paths: &BTreeSet<Strin
     assert_eq!(probe.unwrap_err().code(), Code::PermissionDenied, "a condition reveals whether a key exists");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// Runs on one thread. hyper checks the connection again just after it has queued a request. If another thread has received the
+/// GOAWAY that follows a refusal by then, hyper discards the response and the call fails with INTERNAL.
+#[tokio::test(flavor = "current_thread")]
 async fn every_method_refuses_callers_without_the_right_credentials() {
     let fleet = Fleet::secured();
     let root = channel(&format!("{}:{CLIENT_PORT}", fleet.address), &fleet.login("root"));
