@@ -15,7 +15,7 @@
 //!
 //! # Reading order
 //! `format` (bytes), `group` and `tail` (decisions, in memory), `store` (the handle), `queue` and `writer` (group commit),
-//! `reader` and `recovery` (opening, with the crate's `synced_mark`), `reclaim` and `reserve` (space).
+//! `reader` and `recovery` (opening, with the crate's `synced_mark`), `reclaim`, `purge_filter` and `reserve` (space).
 
 mod completion;
 mod error;
@@ -27,6 +27,7 @@ mod group;
 #[cfg(test)]
 mod model_test;
 mod options;
+mod purge_filter;
 mod queue;
 mod reader;
 mod reclaim;

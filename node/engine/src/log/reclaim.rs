@@ -9,6 +9,9 @@
 //! 2. the range is covered by a tombstone once more (through the writer: there is one writer), and
 //! 3. compacted, which rewrites the files at the edges without it.
 //!
+//! Under steady writes to many groups, the files flushed since the previous round hold mostly live entries. Step 3 then compacts
+//! only the older files. The purged entries that it skips count towards the next round's `reclaim_bytes`.
+//!
 //! A range's end is exclusive everywhere in this module except where RocksDB says otherwise.
 //!
 //! What a crash leaves of removed groups is found at the next opening, see `recovery`.
@@ -18,17 +21,28 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, TrySendError};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, CompactionOptions, DB};
 
 use super::completion::Completion;
 use super::format::entry_key;
 use super::group::Span;
 use super::options::FILE_BYTES;
+use super::purge_filter::PurgeFilter;
 use super::request::{KeyRange, Operation, Request};
 use super::store::Shared;
 
 /// The assumed size of an entry of a group that has appended none since the store was opened.
 const UNKNOWN_ENTRY_BYTES: u64 = 4096;
+/// The last of RocksDB's default seven levels.
+const LAST_LEVEL: i32 = 6;
+
+/// One round of work for the reclaimer.
+#[derive(Debug)]
+pub(super) struct Round {
+    pub(super) ranges: Vec<KeyRange>,
+    /// Whether the files flushed since the previous round may stay as they are.
+    pub(super) skips_recent: bool,
+}
 
 /// Collects, on the writer thread, what can be reclaimed, and hands it over when it is time.
 #[derive(Debug)]
@@ -37,21 +51,29 @@ pub(super) struct Garbage {
     dead: HashMap<(u64, u64), Vec<u8>>,
     // (group, incarnation) -> entries and bytes that were appended since the store was opened and are not purged, to estimate the size of a purge.
     sizes: HashMap<(u64, u64), (u64, u64)>,
+    // (group, incarnation) -> bytes that were live at the previous round and still are.
+    old_bytes: HashMap<(u64, u64), u64>,
     appended: usize,
     purged_bytes: u64,
+    // The part of `purged_bytes` that was appended since the previous round.
+    recent_purged_bytes: u64,
+    has_removal: bool,
     threshold: usize,
     due: bool,
-    reclaimer: Sender<Vec<KeyRange>>,
+    reclaimer: Sender<Round>,
 }
 
 impl Garbage {
     /// Hands over to `reclaimer` after every `threshold` appended bytes.
-    pub(super) fn new(threshold: usize, reclaimer: Sender<Vec<KeyRange>>) -> Self {
+    pub(super) fn new(threshold: usize, reclaimer: Sender<Round>) -> Self {
         Self {
             dead: HashMap::new(),
             sizes: HashMap::new(),
+            old_bytes: HashMap::new(),
             appended: 0,
             purged_bytes: 0,
+            recent_purged_bytes: 0,
+            has_removal: false,
             threshold,
             due: false,
             reclaimer,
@@ -73,6 +95,9 @@ impl Garbage {
         let bytes = live_bytes.checked_div(*live_entries).unwrap_or(UNKNOWN_ENTRY_BYTES).saturating_mul(count);
         (*live_entries, *live_bytes) = (live_entries.saturating_sub(count), live_bytes.saturating_sub(bytes));
         self.purged_bytes = self.purged_bytes.saturating_add(bytes);
+        let old_bytes = self.old_bytes.entry((group, incarnation)).or_default();
+        self.recent_purged_bytes = self.recent_purged_bytes.saturating_add(bytes.saturating_sub(*old_bytes));
+        *old_bytes = old_bytes.saturating_sub(bytes);
         self.due |= self.purged_bytes >= self.threshold as u64;
     }
 
@@ -80,6 +105,7 @@ impl Garbage {
     pub(super) fn removed(&mut self, group: u64, incarnation: u64) {
         self.dead.insert((group, incarnation), entry_key(group, incarnation + 1, 0).to_vec());
         self.sizes.remove(&(group, incarnation));
+        self.has_removal = true;
         self.due = true;
     }
 
@@ -101,11 +127,15 @@ impl Garbage {
                 end: end.clone(),
             })
             .collect();
-        match self.reclaimer.try_send(ranges) {
+        let skips_recent = !self.has_removal && self.recent_purged_bytes < self.threshold as u64 / 2;
+        match self.reclaimer.try_send(Round { ranges, skips_recent }) {
             Ok(()) => {
                 self.dead.clear();
                 self.appended = 0;
-                self.purged_bytes = 0;
+                self.old_bytes = self.sizes.iter().map(|(&log, &(_, bytes))| (log, bytes)).collect();
+                self.purged_bytes = if skips_recent { self.recent_purged_bytes } else { 0 };
+                self.recent_purged_bytes = 0;
+                self.has_removal = false;
                 self.due = false;
             }
             // Busy: tried again after the next batch, with what has come by then. The reclaimer's own are batches too.
@@ -116,17 +146,26 @@ impl Garbage {
 }
 
 /// The reclaimer thread: ends when the writer has ended.
-pub(super) fn run(shared: &Weak<Shared>, database: &Arc<DB>, work: &Receiver<Vec<KeyRange>>) {
-    for ranges in work {
+pub(super) fn run(shared: &Weak<Shared>, database: &Arc<DB>, filter: &PurgeFilter, work: &Receiver<Round>) {
+    let mut flushed = database.latest_sequence_number();
+    for round in work {
         let Some(shared) = shared.upgrade() else { return };
-        if let Err(error) = reclaim(&shared, database, ranges) {
+        if let Err(error) = reclaim(&shared, database, filter, round, &mut flushed) {
             // Nothing is lost and the next round tries again; if the device is failing, the writer finds out.
             tracing::warn!(error = %error, "failed to reclaim the space of purged log entries; it will be tried again");
         }
     }
 }
 
-fn reclaim(shared: &Shared, database: &DB, ranges: Vec<KeyRange>) -> Result<(), rocksdb::Error> {
+/// Runs one round. `flushed` is the sequence number up to which the previous round flushed, and is advanced.
+fn reclaim(
+    shared: &Shared,
+    database: &DB,
+    filter: &PurgeFilter,
+    round: Round,
+    flushed: &mut u64,
+) -> Result<(), rocksdb::Error> {
+    let Round { ranges, skips_recent } = round;
     drop_files(database, &ranges)?;
     let (done, swept) = Completion::channel();
     let Some(place) = shared.queue.reserve(0) else { return Ok(()) };
@@ -135,6 +174,7 @@ fn reclaim(shared: &Shared, database: &DB, ranges: Vec<KeyRange>) -> Result<(), 
         // Closing, or failed: the writer says so to those who ask.
         return Ok(());
     }
+    let previous = std::mem::replace(flushed, database.latest_sequence_number());
     // One flush for all ranges, instead of one in each compaction.
     database.flush()?;
     let mut options = CompactOptions::default();
@@ -144,12 +184,33 @@ fn reclaim(shared: &Shared, database: &DB, ranges: Vec<KeyRange>) -> Result<(), 
     // The groups share files, so a compaction for each would rewrite a small store many times.
     let stored = database.property_int_value("rocksdb.live-sst-files-size")?.unwrap_or(u64::MAX);
     if stored <= FILE_BYTES * ranges.len() as u64 {
+        if skips_recent {
+            filter.set(ranges);
+            match compact_old_files(database, previous) {
+                Ok(()) => return Ok(()),
+                // A background compaction may hold one of the files. The full compaction waits for it.
+                Err(error) => tracing::debug!(%error, "failed to compact the old log files; compacting all files"),
+            }
+        }
         database.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
         return Ok(());
     }
     for range in &ranges {
         database.compact_range_opt(Some(&range.from), Some(&range.end), &options);
     }
+    Ok(())
+}
+
+/// Compacts all files except those in level 0 that are newer than `sequence`.
+fn compact_old_files(database: &DB, sequence: u64) -> Result<(), rocksdb::Error> {
+    let mut files = database.live_files()?;
+    files.retain(|file| file.level > 0 || file.smallest_seqno <= sequence);
+    if files.is_empty() {
+        return Ok(());
+    }
+    let mut options = CompactionOptions::default();
+    options.set_output_file_size_limit(FILE_BYTES);
+    database.compact_files(&options, files.iter().map(|file| file.name.as_str()), LAST_LEVEL)?;
     Ok(())
 }
 
@@ -200,7 +261,7 @@ mod tests {
         assert!(work.is_empty());
         garbage.purged(1, 1, Span { from: 3, end: 15 });
         garbage.hand_over();
-        assert_eq!(work.try_recv().unwrap()[0].end, entry_key(1, 1, 15));
+        assert_eq!(work.try_recv().unwrap().ranges[0].end, entry_key(1, 1, 15));
     }
 
     #[test]
@@ -212,6 +273,47 @@ mod tests {
             garbage.purged(1, 1, Span { from, end: from + 20 });
             garbage.hand_over();
             assert_eq!(work.try_recv().is_ok(), is_due);
+        }
+    }
+
+    #[test]
+    fn recent_files_are_skipped_while_mostly_live_and_their_garbage_counts_towards_the_next_round() {
+        let (reclaimer, work) = crossbeam_channel::bounded(1);
+        let mut garbage = Garbage::new(10_000, reclaimer);
+        for (appended, from, end, skips_recent) in [(20, 0, 10, false), (20, 10, 23, true), (0, 23, 30, true)] {
+            garbage.grew(1, 1, &vec![Bytes::from(vec![0; 1000]); appended]);
+            garbage.purged(1, 1, Span { from, end });
+            garbage.hand_over();
+            assert_eq!(work.try_recv().unwrap().skips_recent, skips_recent, "purge to {end}");
+        }
+        garbage.removed(1, 1);
+        garbage.hand_over();
+        assert!(!work.try_recv().unwrap().skips_recent);
+    }
+
+    #[test]
+    fn compacting_old_files_drops_exactly_the_purged_entries_and_rewrites_no_recent_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        let filter = PurgeFilter::install(&mut options);
+        let database = DB::open(&options, folder.path()).unwrap();
+        let [old, _] = [0..10, 10..20].map(|indexes| {
+            for index in indexes {
+                for group in 1..4 {
+                    database.put(entry_key(group, 1, index), b"entry").unwrap();
+                }
+            }
+            database.flush().unwrap();
+            database.latest_sequence_number()
+        });
+        let key = |group, index| entry_key(group, 1, index).to_vec();
+        filter.set([(3, 10), (1, 8)].map(|(group, end)| KeyRange { from: key(group, 0), end: key(group, end) }).into());
+        compact_old_files(&database, old).unwrap();
+        let files: Vec<_> = database.live_files().unwrap().iter().map(|file| (file.level, file.num_entries)).collect();
+        assert_eq!(files, [(0, 30), (LAST_LEVEL, 12)]);
+        for (group, first) in [(1, 8), (2, 0), (3, 10)] {
+            assert!((first..20).all(|index| database.get(key(group, index)).unwrap().is_some()), "group {group}");
         }
     }
 

@@ -21,9 +21,10 @@ use super::error::{LogError, StorageFailure};
 use super::format::{GroupRecord, Purged, STORE_KEY, StateKey, seal};
 use super::group::{Group, GroupState};
 use super::options::{LogOptions, database_options, synced_writes};
+use super::purge_filter::PurgeFilter;
 use super::queue::{Queue, QueueLimits};
 use super::reader;
-use super::reclaim::{self, Garbage};
+use super::reclaim::{self, Garbage, Round};
 use super::recovery::{Recovered, recover};
 use super::request::{Operation, Request};
 use super::reserve::Reserve;
@@ -102,6 +103,7 @@ impl LogStore {
         }
         let (mut database_options, manifest) = (database_options(&options), ManifestMark::new(&path));
         database_options.add_event_listener(manifest.clone());
+        let filter = PurgeFilter::install(&mut database_options);
         let handle = Arc::new(DB::open(&database_options, &path).map_err(|source| open_error(path, source))?);
         manifest.update();
 
@@ -135,7 +137,7 @@ impl LogStore {
         let (reclaimer, work) = bounded(1);
         if !dead.is_empty() {
             // The channel is empty and its receiver is below.
-            drop(reclaimer.try_send(dead));
+            drop(reclaimer.try_send(Round { ranges: dead, skips_recent: false }));
         }
         let garbage = Garbage::new(options.reclaim_bytes, reclaimer);
         let reserve = Reserve::new(folder.clone(), options.reserve_bytes, options.fault.clone());
@@ -151,7 +153,7 @@ impl LogStore {
         };
         let weak = Arc::downgrade(&shared);
         store.start(WRITER_THREAD, move || writer.run(&shared))?;
-        store.start(RECLAIMER_THREAD, move || reclaim::run(&weak, &handle, &work))?;
+        store.start(RECLAIMER_THREAD, move || reclaim::run(&weak, &handle, &filter, &work))?;
         Ok(store)
     }
 
