@@ -18,7 +18,7 @@ pub enum Guard {
     ConditionExclusive,
     /// I3: a version is checked again under the stripe before its copy leaves the fastest tier.
     DemoteRecheck,
-    /// I3: a clean copy leaves only when its source is really there.
+    /// I3: a clean copy is written down if its source is missing or may be corrupt.
     CleanSourceCheck,
     /// Rule 3: a copy goes up only if nothing was written since its source was read.
     PromoteRecheck,

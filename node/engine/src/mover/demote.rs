@@ -20,15 +20,12 @@ use crate::write::stripes::Stripes;
 /// Keys dropped under their stripes at a time: short enough that no writer notices.
 const GROUP: usize = 128;
 
-/// A clean copy up to this size is cheaper to write again in a sorted file than to look up on a slow device.
-const REWRITTEN_BYTES: u64 = 4 << 10;
-
 /// Whether a move looks below to find out that a clean copy or a tombstone needs no write there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lookups {
     /// It writes nothing that is not needed, for one random read a record.
     Made,
-    /// It writes small clean copies and every delete. A move that writers wait for cannot afford a seek a record.
+    /// It relies on clean copies having their sources, and writes every delete. An eviction cannot afford a seek a record.
     Avoided,
 }
 
@@ -156,7 +153,8 @@ impl Inner {
     fn drop_above(&self, lease: &RangeLease, from: usize, chunk: &Chunk, step: &mut Moved) -> Result<()> {
         let (generation, source, range) = (lease.generation(), self.tiers[from].id(), &chunk.covered);
         // Recovery drops the whole range of a slower tier, so the entry must not name one in which records stay.
-        if from == 0 || !chunk.keeps_some {
+        // Nor may it name the fastest tier, which is a slower one if the store reopens with a faster tier.
+        if from > 0 && !chunk.keeps_some {
             self.journal(generation, &JournalEntry::Dropping { range: range.clone(), from: source }, false)?;
         }
         self.environment.pass(CrashPoint::DropJournaled)?;
@@ -179,25 +177,24 @@ impl Inner {
     fn plan_copies<'a>(&self, demotion: &Demotion<'_>, records: &'a [Candidate]) -> Result<Vec<Copy<'a>>> {
         let mut copies = Vec::with_capacity(records.len());
         for candidate in records {
-            copies.extend(self.plan_copy(demotion, candidate, candidate.bytes())?.map(|copy_as| (candidate, copy_as)));
+            copies.extend(self.plan_copy(demotion, candidate)?.map(|copy_as| (candidate, copy_as)));
         }
         Ok(copies)
     }
 
-    /// What has to be written below before a record of so many bytes may leave.
-    pub(super) fn plan_copy(
-        &self,
-        demotion: &Demotion<'_>,
-        candidate: &Candidate,
-        bytes: u64,
-    ) -> Result<Option<CopyAs>> {
+    /// What has to be written below before a record may leave.
+    pub(super) fn plan_copy(&self, demotion: &Demotion<'_>, candidate: &Candidate) -> Result<Option<CopyAs>> {
         let Demotion { from, to, .. } = *demotion;
         let blind = demotion.lookups == Lookups::Avoided;
         Ok(match candidate.kind {
             RecordKind::Value => Some(CopyAs::Value),
-            RecordKind::CleanCopy if blind && bytes <= REWRITTEN_BYTES => Some(CopyAs::Value),
             RecordKind::CleanCopy => {
-                (Guard::CleanSourceCheck.on() && !self.source_is_below(from, candidate)?).then_some(CopyAs::Value)
+                let is_needed = if blind {
+                    self.source_may_be_lost(from, candidate)
+                } else {
+                    !self.source_is_below(from, candidate)?
+                };
+                (is_needed && Guard::CleanSourceCheck.on()).then_some(CopyAs::Value)
             }
             RecordKind::Tombstone if !Guard::TombstoneTravels.on() => None,
             RecordKind::Tombstone if to + 1 == self.database.tier_count() => {
@@ -206,6 +203,13 @@ impl Inner {
             }
             RecordKind::Tombstone => Some(CopyAs::Tombstone),
         })
+    }
+
+    /// Whether known corruption may have destroyed the source of a clean copy. Nothing else does (`docs/architecture.md`).
+    fn source_may_be_lost(&self, from: usize, candidate: &Candidate) -> bool {
+        // In this order, because a repair quarantines the keys before it clears the damage.
+        (from + 1..self.database.tier_count()).any(|tier| self.database.damage(tier).is_some())
+            || self.quarantine.view().check(candidate.user_key(), None).is_err()
     }
 
     /// Whether a slower tier has the very version of a clean copy.

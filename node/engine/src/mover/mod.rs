@@ -12,6 +12,8 @@
 #[cfg(test)]
 mod backlog_test;
 mod chunk;
+#[cfg(test)]
+mod clean_copy_test;
 mod cold;
 mod copy;
 mod dead_ranges;
