@@ -87,6 +87,9 @@ impl Peers for PeerLinks {
     }
 }
 
+/// The scheduler turns that a burst waits for. A reply passes through several tasks between its commit and the stream.
+const GATHER_TURNS: u32 = 4;
+
 /// The messages of a channel in bursts. After the first one, the other tasks that are ready add theirs, so that all share a frame
 /// and a system call. An idle node does not wait.
 fn gathered<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> {
@@ -95,7 +98,9 @@ fn gathered<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> {
             return Some((message, receiver));
         }
         let first = receiver.recv().await?;
-        tokio::task::yield_now().await;
+        for _ in 0..GATHER_TURNS {
+            tokio::task::yield_now().await;
+        }
         Some((first, receiver))
     })
 }

@@ -15,8 +15,10 @@ use tokio::time::Instant;
 const LONGEST_ROUND: Duration = Duration::from_millis(10);
 /// The timer's resolution. It rounds every deadline up.
 const TICK: Duration = Duration::from_millis(1);
-/// After a round of this length, the next one waits at least for the next tick, which lets the clients that were just answered join.
+/// After a round of this length, the next one waits half as long, which lets the clients that were just answered join.
 const LONG_ROUND: Duration = Duration::from_millis(2);
+/// The bound of that wait on a node that has CPU to spare.
+const REJOIN: Duration = Duration::from_millis(3);
 const UNTIL_NEXT_TICK: Duration = Duration::from_micros(1);
 /// A longer gap opens when the workers are busy for this many times as long as they are idle.
 const IDLE_WEIGHT: u32 = 3;
@@ -75,7 +77,7 @@ async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_t
     while let Some(first) = queue.recv().await {
         // Other tasks that are ready to run join first.
         tokio::task::yield_now().await;
-        let rest = gap.checked_sub(last_end.elapsed() + TICK);
+        let rest = gap.max(REJOIN.min(last_round / 2)).checked_sub(last_end.elapsed() + TICK);
         let least = (last_round >= LONG_ROUND && last_end.elapsed() < last_round).then_some(UNTIL_NEXT_TICK);
         // With one shard waiting there may be only one client, and a delay would add latency without batching.
         if !queue.is_empty()
@@ -124,7 +126,8 @@ mod tests {
         for (utilization, round, shards, gap) in [
             (1.0, long, 2, long.saturating_sub(TICK)),
             (1.0, long, 1, Duration::ZERO),
-            (0.7, long, 2, TICK),
+            (0.7, long, 2, 2 * TICK),
+            (0.7, LONG_ROUND, 2, TICK),
             (0.7, TICK, 2, Duration::ZERO),
         ] {
             let boot = Instant::now();
