@@ -8,7 +8,9 @@
 use std::time::Duration;
 
 use super::demote::{Demotion, Lookups};
+use super::levels::{self, SlowerTier};
 use super::segment::{Outcome, demote_segment};
+use super::stream::FILE_BYTES;
 use super::{Cancel, MoveReason, Moved};
 use crate::engine::Inner;
 use crate::error::{EngineError, Result, chain};
@@ -16,7 +18,7 @@ use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
 use crate::placement::{Eviction, Inflow, MAX_COUNT, Occupancy, Pressure};
 use crate::range::KeyRange;
-use crate::rocks::{Compactions, FileFacts, last_level};
+use crate::rocks::{Compactions, FileFacts, Levels, last_level};
 
 /// How often an evictor looks at its tier.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -36,8 +38,8 @@ const FRUITLESS_SHARE: u64 = 50;
 const EMPTY_BUFFER: u64 = 256 << 10;
 /// A compaction of overwritten records frees space in about so many steps.
 const COMPACTION_STEPS: u32 = 5;
-/// The base level of the slowest tier holds up to so many evictions in a flood.
-const BATCHED_EVICTIONS: u64 = 32;
+/// The base level of a large fastest tier is this many times its usual size.
+const BASE_LEVEL_STRETCH: u64 = 4;
 
 /// Keeps one tier between its watermarks.
 #[derive(Debug, Default)]
@@ -68,6 +70,8 @@ pub(crate) struct Evictor {
     /// Since when other operations have held every segment.
     locked_out_at: Option<Duration>,
     inflow: Inflow,
+    /// The seeks that scans have spent on the batch in level 0 of the next tier.
+    extra_seeks: u64,
 }
 
 /// What has to change for a stuck tier to be worth another turn: the count of writes, the target, the low mark.
@@ -139,7 +143,10 @@ impl Evictor {
         let occupancy = self.observe(store);
         self.watch_inflow(store, &occupancy, started);
         let in_flood = store.backpressure.is_flooded(started);
-        self.pace_compactions(store, &occupancy, in_flood, started)?;
+        if self.tier == 0 {
+            self.pace_compactions(store, &occupancy, in_flood)?;
+        }
+        self.pace_compactions_below(store, &occupancy)?;
         let is_flooded = in_flood && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
         // Promotions into a tier without room compete with the sampled records too.
         if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
@@ -204,28 +211,40 @@ impl Evictor {
         })
     }
 
-    /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone. The slowest tier
-    /// collects several evictions for one compaction, as far as it has the room.
-    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool, now: Duration) -> Result<()> {
-        let last = store.tiers.len() - 1;
-        let eviction = occupancy.flood_mark().min(LARGEST_SEGMENT);
-        if self.tier == 0 {
-            let level0_files = store.database.property(0, "rocksdb.num-files-at-level0");
-            let can_evict = self.stuck.is_none() && !store.policy.load().paused;
-            let compactions = match self.inflow.defers_compaction(now, in_flood, level0_files) && can_evict {
-                true if occupancy.capacity <= LARGEST_SEGMENT => Compactions::Manual,
-                true if in_flood && !self.found_little => Compactions::Batched(eviction * 2),
-                _ => Compactions::Usual,
-            };
-            self.was_manual &= compactions == Compactions::Manual;
-            store.database.set_compactions(0, compactions)?;
-        }
-        if self.tier + 1 < last {
+    /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone.
+    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
+        let is_small = occupancy.capacity <= LARGEST_SEGMENT;
+        let evicts = (self.has_filled || in_flood) && self.stuck.is_none() && !store.policy.load().paused;
+        let compactions = if !evicts {
+            Compactions::Usual
+        } else if in_flood && is_small {
+            Compactions::Manual
+        } else {
+            let largest = if is_small { u64::MAX } else { store.database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
+            Compactions::Batched(levels::fastest(occupancy.flood_mark().min(largest)))
+        };
+        self.was_manual &= compactions == Compactions::Manual;
+        store.database.set_compactions(0, compactions)
+    }
+
+    /// The next tier collects several evictions for one compaction.
+    fn pace_compactions_below(&mut self, store: &Inner, occupancy: &Occupancy) -> Result<()> {
+        let (database, next) = (&store.database, self.tier + 1);
+        let (below, seeks) = (store.occupancy(next), database.take_seeks(next));
+        let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
+        self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
+        if !self.has_filled && below.used < FILE_BYTES {
             return Ok(());
         }
-        let collected = || (eviction * BATCHED_EVICTIONS).min(store.occupancy(last).room() / 3);
-        let compactions = if in_flood { Compactions::Batched(collected()) } else { Compactions::Usual };
-        store.database.set_compactions(last, compactions)
+        let tier = SlowerTier {
+            is_slowest: next + 1 == store.tiers.len(),
+            stored_bytes: below.used,
+            room_bytes: below.room(),
+            file_bytes: occupancy.flood_mark().min(FILE_BYTES),
+            overwrite_share: database.overwrite_share(next),
+            extra_seeks: self.extra_seeks,
+        };
+        database.set_compactions(next, Compactions::Batched(tier.levels()))
     }
 
     /// Samples the tier's records, unless the last sample is still true to it.
@@ -433,7 +452,7 @@ mod tests {
         let small = Occupancy { capacity: LARGEST_SEGMENT, ..store.occupancy(0) };
         for paused in [false, true] {
             engine.set_policy(&crate::classify::Policy { paused, ..Default::default() }).unwrap();
-            Evictor::new(0).pace_compactions(store, &small, true, Duration::ZERO).unwrap();
+            Evictor::new(0).pace_compactions(store, &small, true).unwrap();
             assert_eq!(store.database.is_manual(0), !paused);
         }
     }

@@ -23,6 +23,7 @@ mod empty;
 mod evict;
 mod follow;
 pub(crate) mod journal;
+mod levels;
 mod load;
 mod occupancy;
 #[cfg(test)]

@@ -21,10 +21,10 @@ use crate::rocks::{Purge, RecordSet};
 /// While writers wait, a purge waits so many times for older snapshots to end. Most scans are short.
 const SNAPSHOT_WAITS: u32 = 10;
 const SNAPSHOT_WAIT: Duration = Duration::from_millis(5);
-/// Compacting level 0 is enough if it leaves less than this part of the records ...
-const LEFT_SHARE: u64 = 32;
-/// ... and the levels between it and the last one hold less than this part of the tier's size.
-const MIDDLE_SHARE: u64 = 16;
+/// A purge spares the remaining levels once they hold less than this part of its records ...
+const LEFT_SHARE: u64 = 8;
+/// ... unless the records that stay above the last level have reached this part of it.
+const SURVIVOR_SHARE: u64 = 8;
 /// Records that are deleted at a time.
 const DELETED_AT_ONCE: usize = 1024;
 
@@ -74,20 +74,20 @@ impl Inner {
         })
     }
 
+    /// Works down from level 0. The last level holds the hot records, and is rewritten only if the upper ones were not enough.
     fn compact_purged(&self, purge: &Purge<'_>, source: Source<'_>, records: u64, read_at: u64) -> Result<()> {
         let by_files = || {
             let files = purge.by_files();
-            files.compact_level0(read_at, records > 0 && source.takes_all)?;
-            let size = self.tiers[source.tier].settings().size_bytes;
-            let is_done = source.takes_all
-                && records.saturating_sub(purge.removed()) <= records / LEFT_SHARE
-                && files.middle_bytes()? <= size / MIDDLE_SHARE;
-            if is_done { Ok(()) } else { files.compact_below_level0(source.range) }
+            let is_done = || records > 0 && records.saturating_sub(purge.removed()) <= records / LEFT_SHARE;
+            files.compact_upper_levels(source.range, read_at, records > 0 && source.takes_all, is_done)?;
+            let (survivors, last_level) = files.upper_and_last_bytes(source.range);
+            let spares_last_level = is_done() && survivors <= last_level / SURVIVOR_SHARE;
+            if spares_last_level { Ok(()) } else { files.compact_into_last_level(source.range) }
         };
         // Choosing files fails while an earlier compaction holds one. A compaction of the range waits for that.
         let failed =
             |error: &EngineError| tracing::debug!(error = %chain(error), "compacting the range instead of files");
-        if self.database.is_manual(source.tier) && by_files().inspect_err(failed).is_ok() {
+        if by_files().inspect_err(failed).is_ok() {
             return Ok(());
         }
         purge.compact_range(source.range)?;

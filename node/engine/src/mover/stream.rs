@@ -21,7 +21,9 @@ use crate::range::KeyRange;
 use crate::rocks::RecordSet;
 
 /// The most bytes of records that one file takes or passes over.
-const FILE_BYTES: u64 = 64 << 20;
+pub(super) const FILE_BYTES: u64 = 64 << 20;
+/// The target samples one record for so many bytes.
+const SAMPLE_BYTES: u64 = 32 << 10;
 /// Records between two checks for an interruption.
 const CHECK_EVERY: usize = 1024;
 
@@ -91,7 +93,7 @@ impl Inner {
         let pass = self.write_file(&file, lease, demotion, range, streamed).and_then(|pass| {
             if pass.written > 0 {
                 let interrupts = Interrupts { cancel: demotion.cancel, lease: Some(lease) };
-                self.throttle(demotion.to, pass.bytes, demotion.pace, &interrupts)?;
+                self.throttle(demotion.to, pass.written, demotion.pace, &interrupts)?;
                 self.environment.pass(CrashPoint::FileWritten)?;
                 self.ingest_synced(lease, demotion.to, vec![file.clone()])?;
             }
@@ -116,7 +118,7 @@ impl Inner {
         // A file is paid for when it is complete: at a slow pace it takes about a second.
         let paced = demotion.pace.map_or(FILE_BYTES, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
         let wanted = paced.min(demotion.enough - streamed.bytes);
-        let options = self.file_options(to)?;
+        let options = self.file_options(to);
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut iterator = self.passing(from, range);
@@ -145,8 +147,11 @@ impl Inner {
                 let (kind, version, attributes) = (found.kind, found.version, found.attributes);
                 data_key.clone_into(&mut key_buffer);
                 let candidate = Candidate { data_key: key_buffer, kind, version, attributes, payload: Vec::new() };
-                if let Some(copy_as) = self.plan_copy(demotion, &candidate, bytes)? {
+                if let Some(copy_as) = self.plan_copy(demotion, &candidate)? {
                     add_to_file(&mut writer, &candidate, found.payload, copy_as, &mut buffer)?;
+                    if pass.written % SAMPLE_BYTES + bytes >= SAMPLE_BYTES {
+                        self.database.sample_incoming(to, data_key);
+                    }
                     pass.written += bytes;
                 }
                 key_buffer = candidate.data_key;
@@ -165,9 +170,9 @@ impl Inner {
         Ok(pass)
     }
 
-    /// A file that lands in level 0, as the last one did, is rewritten by a compaction soon. Ascending keys land in the last level.
-    fn file_options(&self, to: usize) -> Result<Arc<Options>> {
-        let is_short_lived = self.database.is_batching(to) && self.database.level_of_newest_file(to)? == Some(0);
-        Ok(if is_short_lived { self.database.short_lived_options(to) } else { self.database.tier_options(to) })
+    /// A file that lands in level 0 is rewritten by its next compaction.
+    fn file_options(&self, to: usize) -> Arc<Options> {
+        let is_short_lived = self.database.is_batching(to) && self.database.ingests_into_level0(to);
+        if is_short_lived { self.database.short_lived_options(to) } else { self.database.tier_options(to) }
     }
 }

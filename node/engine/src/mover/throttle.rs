@@ -6,11 +6,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Interrupts;
+use super::levels::SLOWEST_LEVEL0_FILES;
 use crate::engine::Inner;
 use crate::environment::Clock;
 use crate::error::Result;
 use crate::guard::Guard;
-use crate::rocks::BATCHED_LEVEL0_FILES;
 
 /// What RocksDB still has to do for a tier. The mover waits while it is too much for the tier that data moves to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,13 +31,11 @@ impl Backlog {
         Self { level0_files: 24, pending_bytes: 2 << 30, waiting_buffers: 1, delayed_write_rate: 0 };
 
     /// The limit of a tier that batches its compactions. Its level 0 grows while a long compaction runs.
-    const BATCHED_LIMIT: Self =
-        Self { level0_files: 2 * BATCHED_LEVEL0_FILES as u64, pending_bytes: u64::MAX, ..Self::LIMIT };
+    const BATCHED_LIMIT: Self = Self { level0_files: 2 * SLOWEST_LEVEL0_FILES, pending_bytes: u64::MAX, ..Self::LIMIT };
 
     /// The delay of a move into a tier that batches. It grows with level 0, so that the limit is approached slowly.
     fn batched_delay(self) -> Duration {
-        let excess =
-            self.level0_files.min(Self::BATCHED_LIMIT.level0_files).saturating_sub(BATCHED_LEVEL0_FILES.into());
+        let excess = self.level0_files.min(Self::BATCHED_LIMIT.level0_files).saturating_sub(SLOWEST_LEVEL0_FILES);
         DELAY_STEP * (excess * excess) as u32
     }
 
@@ -198,11 +196,8 @@ impl Inner {
         self.check_damage(to).is_err() && self.target_is_busy(to)
     }
 
-    /// An evictor that waits cannot switch its target to batching, so a flood counts as well.
     fn takes_batches(&self, to: usize) -> bool {
-        let is_slowest = to > 0 && to + 1 == self.tiers.len();
-        self.database.is_batching(to)
-            || (is_slowest && self.backpressure.is_flooded(self.environment.clock.monotonic()))
+        to + 1 == self.tiers.len() && self.database.is_batching(to)
     }
 
     fn target_is_busy(&self, to: usize) -> bool {

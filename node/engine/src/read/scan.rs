@@ -277,6 +277,9 @@ impl<'a> Snapshot<'a> {
             } else {
                 // What was learned of one file is used in the next.
                 read.set_adaptive_readahead(true);
+                if tier < devices {
+                    self.inner.database.count_seek(tier);
+                }
             }
             if Guard::ScanSnapshot.on() {
                 self.snapshot.raw_iterator_cf_opt(self.inner.database.tier(tier), read)

@@ -1,68 +1,138 @@
-//! Compaction under a flood of writes: fewer and larger compactions, in exchange for more files that a read has to probe.
+//! When RocksDB compacts a tier, and the measurements that [`crate::mover`] decides it from.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use super::database::Database;
 use crate::error::{Result, RocksContext};
 
-/// Files in level 0 at which a compaction begins: RocksDB's default ...
-const USUAL_LEVEL0_FILES: u32 = 4;
-/// ... and during a flood. The fastest tier stays under the number at which RocksDB slows writers.
-const FASTEST_BATCHED_FILES: u32 = 16;
-pub(crate) const BATCHED_LEVEL0_FILES: u32 = 32;
+/// The weight of one sampled record in the share of overwrites.
+const SAMPLE_WEIGHT: f64 = 1.0 / 512.0;
+
+/// The triggers of levelled compaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Levels {
+    pub(crate) level0_files: u64,
+    /// The target of level 0 and of the base level. The tier's profile sets a lower bound.
+    pub(crate) base_bytes: u64,
+    /// The ratio between the targets of adjacent levels.
+    pub(crate) fanout: u64,
+}
+
+impl Levels {
+    /// RocksDB's defaults.
+    pub(crate) const USUAL: Self = Self { level0_files: 4, base_bytes: 0, fanout: 10 };
+}
 
 /// When RocksDB compacts a tier.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Compactions {
     #[default]
     Usual,
-    /// When level 0 or the base level holds so many bytes.
-    Batched(u64),
+    Batched(Levels),
     /// Only on request. The caller has to bound level 0.
     Manual,
 }
 
 impl Compactions {
     /// Every change rewrites RocksDB's options file, so a small one is not made.
-    const fn is_like(self, other: Self) -> bool {
+    fn is_like(self, other: Self) -> bool {
         match (self, other) {
-            (Self::Usual, Self::Usual) | (Self::Manual, Self::Manual) => true,
-            (Self::Batched(one), Self::Batched(other)) => one.abs_diff(other) <= one / 4,
-            _ => false,
+            (Self::Batched(one), Self::Batched(other)) => {
+                one == Levels { base_bytes: one.base_bytes, ..other }
+                    && one.base_bytes.abs_diff(other.base_bytes) <= one.base_bytes / 8
+            }
+            _ => self == other,
         }
     }
+}
+
+/// The compaction state of one tier.
+#[derive(Debug, Default)]
+pub(super) struct Batching {
+    current: Mutex<Compactions>,
+    /// Whether the last ingested file landed in level 0.
+    pub(super) ingests_into_level0: AtomicBool,
+    seeks: AtomicU64,
+    /// A moving average of the share of incoming bytes whose key the tier lacks.
+    insert_share: Mutex<f64>,
 }
 
 impl Database {
     /// Whether automatic compactions of a tier are off.
     pub(crate) fn is_manual(&self, tier: usize) -> bool {
-        *self.compactions[tier].lock() == Compactions::Manual
+        *self.batching[tier].current.lock() == Compactions::Manual
     }
 
     /// Whether a slower tier collects many files in level 0 for one compaction.
     pub(crate) fn is_batching(&self, tier: usize) -> bool {
-        tier > 0 && matches!(*self.compactions[tier].lock(), Compactions::Batched(_))
+        tier > 0 && matches!(*self.batching[tier].current.lock(), Compactions::Batched(_))
+    }
+
+    /// Whether the next ingested file is likely to wait in level 0. Ascending keys land in the last level instead.
+    pub(crate) fn ingests_into_level0(&self, tier: usize) -> bool {
+        self.batching[tier].ingests_into_level0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn level0_files(&self, tier: usize) -> u64 {
+        self.property(tier, "rocksdb.num-files-at-level0")
+    }
+
+    /// Counts a short scan, which seeks in every file of level 0.
+    pub(crate) fn count_seek(&self, tier: usize) {
+        self.batching[tier].seeks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The seeks since the last call.
+    pub(crate) fn take_seeks(&self, tier: usize) -> u64 {
+        self.batching[tier].seeks.swap(0, Ordering::Relaxed)
+    }
+
+    /// Samples a record that is about to enter a tier. Does no I/O: without a cached filter, it counts as an overwrite.
+    pub(crate) fn sample_incoming(&self, tier: usize, data_key: &[u8]) {
+        let is_insert = !self.raw().key_may_exist_cf(self.tier(tier), data_key);
+        let mut share = self.batching[tier].insert_share.lock();
+        *share += (f64::from(u8::from(is_insert)) - *share) * SAMPLE_WEIGHT;
+    }
+
+    /// The share of the recent incoming bytes that superseded a record of the tier.
+    pub(crate) fn overwrite_share(&self, tier: usize) -> f64 {
+        1.0 - *self.batching[tier].insert_share.lock()
     }
 
     pub(crate) fn set_compactions(&self, tier: usize, wanted: Compactions) -> Result<()> {
-        let mut current = self.compactions[tier].lock();
-        if current.is_like(wanted) {
-            return Ok(());
+        let mut current = self.batching[tier].current.lock();
+        if !current.is_like(wanted) {
+            self.set_triggers(tier, wanted, &[])?;
+            *current = wanted;
         }
-        let (files, base_level) = match (wanted, *current) {
-            (Compactions::Batched(bytes), _) if tier > 0 => (BATCHED_LEVEL0_FILES, bytes),
-            (Compactions::Batched(bytes), _) => (FASTEST_BATCHED_FILES, bytes),
-            (Compactions::Manual, _) => (FASTEST_BATCHED_FILES, 0),
-            // A small base level would make a slower tier rewrite what it has collected in two more levels.
-            (Compactions::Usual, Compactions::Batched(bytes)) if tier > 0 => (USUAL_LEVEL0_FILES, bytes / 4),
-            (Compactions::Usual, _) => (USUAL_LEVEL0_FILES, 0),
-        };
-        let options = [
-            ("level0_file_num_compaction_trigger", files.to_string()),
-            ("max_bytes_for_level_base", base_level.max(self.shape(tier).base_level_bytes).to_string()),
-            ("disable_auto_compactions", (wanted == Compactions::Manual).to_string()),
-        ];
-        let options = options.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.raw().set_options_cf(self.tier(tier), &options).attempting("change the compaction trigger of a tier")?;
-        *current = wanted;
         Ok(())
+    }
+
+    /// Sets the options of a profile, and keeps the compaction triggers that override some of them.
+    pub(super) fn set_profile_options(&self, tier: usize, options: &[(&str, &str)]) -> Result<()> {
+        match *self.batching[tier].current.lock() {
+            current @ Compactions::Batched(_) => self.set_triggers(tier, current, options),
+            _ => self.raw().set_options_cf(self.tier(tier), options).attempting("change the profile of a tier"),
+        }
+    }
+
+    fn set_triggers(&self, tier: usize, compactions: Compactions, others: &[(&str, &str)]) -> Result<()> {
+        let levels = if let Compactions::Batched(levels) = compactions { levels } else { Levels::USUAL };
+        let triggers = [
+            ("level0_file_num_compaction_trigger", levels.level0_files.to_string()),
+            ("max_bytes_for_level_base", levels.base_bytes.max(self.shape(tier).base_level_bytes).to_string()),
+            ("max_bytes_for_level_multiplier", levels.fanout.to_string()),
+            ("disable_auto_compactions", (compactions == Compactions::Manual).to_string()),
+        ];
+        // The last value of a name wins.
+        let options = [others, &triggers.each_ref().map(|(name, value)| (*name, value.as_str()))].concat();
+        self.raw().set_options_cf(self.tier(tier), &options).attempting("change the compaction options of a tier")
+    }
+
+    /// The size of a tier's base level by its profile.
+    pub(crate) fn usual_base_bytes(&self, tier: usize) -> u64 {
+        self.shape(tier).base_level_bytes
     }
 }

@@ -12,7 +12,7 @@ use rocksdb::{
     WriteOptions,
 };
 
-use super::batching::Compactions;
+use super::batching::Batching;
 use super::block_caches::BlockCaches;
 use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
@@ -79,7 +79,7 @@ pub(crate) struct Database {
     /// The tiers' sizes at opening, which their files are fitted to.
     sizes: Vec<u64>,
     shapes: Vec<ArcSwap<Shape>>,
-    pub(super) compactions: Vec<Mutex<Compactions>>,
+    pub(super) batching: Vec<Batching>,
     pub(super) manual: Vec<ManualCompactions>,
     /// For each tier, the number of the last superversion in which a record was found.
     pub(super) occupied_at: Vec<AtomicU64>,
@@ -171,7 +171,7 @@ impl Database {
             open: OpenDatabase::of(db, &names)?,
             names,
             file_options,
-            compactions: sizes.iter().map(|_| Mutex::default()).collect(),
+            batching: sizes.iter().map(|_| Batching::default()).collect(),
             manual,
             occupied_at: sizes.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
             unsorted_bytes: Mutex::default(),
@@ -250,7 +250,7 @@ impl Database {
         let files = FileOptions::of(profile, codecs, &shape, data, self.caches.of_tier(index))?;
         let named = retuning::options(profile, codecs, &shape);
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.raw().set_options_cf(self.tier(index), &named).attempting("change the profile of a tier")?;
+        self.set_profile_options(index, &named)?;
         self.file_options[index].store(Arc::new(files));
         self.shapes[index].store(Arc::new(shape));
         Ok(())
@@ -356,7 +356,9 @@ impl Database {
         loop {
             let flushed = self.raw().flush_cf(self.tier(tier));
             self.judge(flushed, "flush a tier before ingesting")?;
+            let level0_files = self.level0_files(tier);
             let ingested = self.raw().ingest_external_file_cf_opts(self.tier(tier), &options, files.clone());
+            self.batching[tier].ingests_into_level0.store(self.level0_files(tier) != level0_files, Ordering::Relaxed);
             match ingested {
                 // Something was written to the memtable between flush and ingest: only range operations do that.
                 Err(error) if error.kind() == rocksdb::ErrorKind::InvalidArgument && attempts < 8 => {

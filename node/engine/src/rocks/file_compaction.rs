@@ -1,9 +1,9 @@
-//! Compactions of chosen files, for a tier whose automatic compactions are off.
+//! Compactions of chosen files.
 //!
 //! A compaction of a key range also takes every file in level 0, and so rewrites records that the next eviction will move out.
-//! These compactions leave newer files alone.
+//! These compactions leave newer files alone, and can stop above the last level. They fail if another compaction holds a file.
 
-use rocksdb::{CompactionOptions, DBCompressionType, LiveFile};
+use rocksdb::{ColumnFamilyMetaDataOptions, CompactionOptions, DBCompressionType};
 
 use super::compaction::subcompactions;
 use super::database::Database;
@@ -18,6 +18,19 @@ const INCOMPRESSIBLE: f64 = 1.01;
 const SPARSE_FILE_SHARE: u64 = 4;
 /// Other files are this much larger than the tier's: creating and syncing a small file costs as much as filling it.
 const DENSE_FILES: u64 = 3;
+const LARGEST_DENSE_FILE: u64 = 8 << 20;
+/// Level 0 spans all keys. It is left alone while it is under this part of the tier.
+const NEGLIGIBLE_LEVEL0: u64 = 64;
+
+/// A table file below level 0, with its first and last data key.
+#[derive(PartialEq)]
+struct File {
+    name: String,
+    level: i32,
+    bytes: u64,
+    first: Vec<u8>,
+    last: Vec<u8>,
+}
 
 /// The compactions of one tier.
 pub(crate) struct FileCompactions<'a> {
@@ -32,52 +45,100 @@ impl<'a> FileCompactions<'a> {
         Self { database, tier, compresses: database.compression_ratio(tier) >= INCOMPRESSIBLE }
     }
 
-    /// Compacts into the base level the records up to `sequence`, and the others in their files. `is_sparse` says that the filter
-    /// drops most of them.
-    pub(crate) fn compact_level0(&self, sequence: u64, is_sparse: bool) -> Result<()> {
-        if self.files()?.iter().all(|file| file.largest_seqno < sequence) {
-            self.database.flush(self.tier)?;
+    /// Compacts the levels above the last one, from the top, until `is_done`. Level 0 keeps the files that are newer than
+    /// `sequence`. `is_sparse` says that the filter drops most records.
+    pub(crate) fn compact_upper_levels(
+        &self,
+        range: &KeyRange,
+        sequence: u64,
+        is_sparse: bool,
+        is_done: impl Fn() -> bool,
+    ) -> Result<()> {
+        let Self { database, tier, .. } = *self;
+        let (start, end) = keys::bounds(range);
+        let unfiltered = self.files(&start, &end);
+        let file_bytes =
+            if is_sparse { database.shape(tier).file_bytes / SPARSE_FILE_SHARE } else { self.dense_bytes() };
+        let newest = database.level_bytes(tier, 0) + database.property(tier, "rocksdb.cur-size-all-mem-tables");
+        if newest >= database.tier_bytes(tier) / NEGLIGIBLE_LEVEL0 {
+            self.compact_level0(sequence, file_bytes)?;
         }
-        let mut files = self.files()?;
-        files.retain(|file| file.level == 0 && file.smallest_seqno <= sequence);
-        let base_level = self.database.property(self.tier, "rocksdb.base-level") as i32;
-        let file_bytes = self.database.shape(self.tier).file_bytes;
-        self.compact(
-            &files,
-            base_level,
-            if is_sparse { file_bytes / SPARSE_FILE_SHARE } else { file_bytes * DENSE_FILES },
-        )
+        for level in (1..LAST_LEVEL).take_while(|_| !is_done()) {
+            // The lowest of these levels is rewritten in place.
+            let output = (level + 1).min(LAST_LEVEL - 1);
+            let mut files = self.files(&start, &end);
+            files.retain(|file| file.level == level && (level < output || unfiltered.contains(file)));
+            self.compact(files.into_iter().map(|file| file.name), output, file_bytes)?;
+        }
+        Ok(())
+    }
+
+    fn compact_level0(&self, sequence: u64, file_bytes: u64) -> Result<()> {
+        let Self { database, tier, .. } = *self;
+        let level0 = || -> Result<_> {
+            let files = database.raw().live_files().attempting("list the table files")?.into_iter();
+            Ok(files.filter(move |file| file.level == 0 && file.column_family_name == database.tier_name(tier)))
+        };
+        if level0()?.all(|file| file.largest_seqno < sequence) {
+            database.flush(tier)?;
+        }
+        let names = level0()?.filter(|file| file.smallest_seqno <= sequence).map(|file| file.name);
+        self.compact(names, database.property(tier, "rocksdb.base-level") as i32, file_bytes)
     }
 
     /// Merges a range of all levels but level 0 into the last one, a few files at a time.
-    pub(crate) fn compact_below_level0(&self, range: &KeyRange) -> Result<()> {
-        let shape = self.database.shape(self.tier);
+    pub(crate) fn compact_into_last_level(&self, range: &KeyRange) -> Result<()> {
+        let step_bytes = self.database.shape(self.tier).compaction_bytes();
         let (mut start, end) = keys::bounds(range);
-        loop {
-            let mut files = self.files()?;
-            files.retain(|file| file.level > 0 && last_key(file) >= &start[..] && first_key(file) < &end[..]);
-            let step = next_step(files, shape.compaction_bytes().max(self.middle_bytes()?));
-            let Some(reached) = step.iter().map(last_key).max() else { return Ok(()) };
+        while start < end {
+            let files = self.files(&start, &end);
+            let upper_bytes = files.iter().filter(|file| file.level < LAST_LEVEL).map(|file| file.bytes).sum();
+            let step = next_step(files, step_bytes.max(upper_bytes));
+            let Some(reached) = step.iter().map(|file| &file.last[..]).max() else { break };
             start = [reached, &[0]].concat();
-            self.compact(&step, LAST_LEVEL, shape.file_bytes * DENSE_FILES)?;
+            self.compact(step.into_iter().map(|file| file.name), LAST_LEVEL, self.dense_bytes())?;
         }
+        Ok(())
     }
 
-    /// The bytes between level 0 and the last level.
-    pub(crate) fn middle_bytes(&self) -> Result<u64> {
-        Ok(self.files()?.iter().filter(|file| (1..LAST_LEVEL).contains(&file.level)).map(|file| file.size as u64).sum())
+    /// The bytes of a range between level 0 and the last level, and in the last level. The former count only whole files.
+    pub(crate) fn upper_and_last_bytes(&self, range: &KeyRange) -> (u64, u64) {
+        let (start, end) = keys::bounds(range);
+        let (last, mut upper): (Vec<_>, _) =
+            self.files(&start, &end).into_iter().partition(|file| file.level == LAST_LEVEL);
+        upper.retain(|file| file.first >= start && file.last < end);
+        [upper, last].map(|files| files.iter().map(|file| file.bytes).sum()).into()
     }
 
-    fn files(&self) -> Result<Vec<LiveFile>> {
-        let mut files = self.database.raw().live_files().attempting("list the table files")?;
-        files.retain(|file| file.column_family_name == self.database.tier_name(self.tier));
-        Ok(files)
+    fn dense_bytes(&self) -> u64 {
+        let usual = self.database.shape(self.tier).file_bytes;
+        (usual * DENSE_FILES).min(LARGEST_DENSE_FILE).max(usual)
+    }
+
+    /// The files below level 0 that overlap a range of data keys.
+    fn files(&self, start: &[u8], end: &[u8]) -> Vec<File> {
+        let mut options = ColumnFamilyMetaDataOptions::new();
+        options.set_start_key(start);
+        options.set_end_key(end);
+        let levels =
+            self.database.raw().get_column_family_metadata_cf_with_options(self.database.tier(self.tier), &options);
+        let files = levels.iter().filter(|level| level.level() > 0).flat_map(|level| {
+            level.sst_files().map(|file| File {
+                name: file.relative_filename(),
+                level: level.level(),
+                bytes: file.size(),
+                first: file.smallest_key(),
+                last: file.largest_key(),
+            })
+        });
+        files.filter(|file| &file.last[..] >= start && &file.first[..] < end).collect()
     }
 
     /// RocksDB adds the files that these overlap, down to `level`.
-    fn compact(&self, files: &[LiveFile], level: i32, file_bytes: u64) -> Result<()> {
+    fn compact(&self, names: impl Iterator<Item = String>, level: i32, file_bytes: u64) -> Result<()> {
         let Self { database, tier, compresses } = *self;
-        if files.is_empty() {
+        let names: Vec<String> = names.collect();
+        if names.is_empty() {
             return Ok(());
         }
         let mut options = CompactionOptions::default();
@@ -88,7 +149,7 @@ impl<'a> FileCompactions<'a> {
         }
         options.set_output_file_size_limit(file_bytes);
         options.set_max_subcompactions(subcompactions(tier));
-        let names = files.iter().map(|file| file.name.as_str());
+        let names = names.iter().map(String::as_str);
         let compacted = database.raw().compact_files_cf(database.tier(tier), &options, names, level);
         // RocksDB tells its listeners nothing of this compaction.
         if let Some(job) = compacted.attempting("compact files of a tier")?.job_info {
@@ -98,25 +159,17 @@ impl<'a> FileCompactions<'a> {
     }
 }
 
-fn first_key(file: &LiveFile) -> &[u8] {
-    file.start_key.as_deref().unwrap_or_default()
-}
-
-fn last_key(file: &LiveFile) -> &[u8] {
-    file.end_key.as_deref().unwrap_or_default()
-}
-
 /// The files that begin first, up to about `bytes`, and the files of the last level that those overlap.
-fn next_step(mut files: Vec<LiveFile>, bytes: u64) -> Vec<LiveFile> {
-    files.sort_unstable_by(|one, other| first_key(one).cmp(first_key(other)));
+fn next_step(mut files: Vec<File>, bytes: u64) -> Vec<File> {
+    files.sort_unstable_by(|one, other| one.first.cmp(&other.first));
     let (mut step, mut taken, mut reached) = (Vec::new(), 0, Vec::new());
     for file in files {
         let is_last = file.level == LAST_LEVEL;
-        if taken < bytes || (is_last && first_key(&file) <= &reached[..]) {
-            if !is_last && last_key(&file) > &reached[..] {
-                reached = last_key(&file).to_vec();
+        if taken < bytes || (is_last && file.first <= reached) {
+            if !is_last && file.last > reached {
+                reached.clone_from(&file.last);
             }
-            taken += file.size as u64;
+            taken += file.bytes;
             step.push(file);
         }
     }

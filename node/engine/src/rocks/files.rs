@@ -71,12 +71,6 @@ impl Database {
         Ok(files)
     }
 
-    pub(crate) fn level_of_newest_file(&self, tier: usize) -> Result<Option<i32>> {
-        let live = self.raw().live_files().attempting("list the table files")?;
-        let of_tier = live.iter().filter(|file| file.column_family_name == self.tier_name(tier));
-        Ok(of_tier.max_by_key(|file| (file.name.len(), &file.name)).map(|file| file.level))
-    }
-
     /// The bytes of one level of a tier.
     pub(super) fn level_bytes(&self, tier: usize, level: u64) -> u64 {
         let mut options = ColumnFamilyMetaDataOptions::new();

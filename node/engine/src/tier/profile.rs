@@ -5,8 +5,8 @@ use super::Medium;
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
-/// One false positive in 250 files.
-const SHORT_LIVED_FILTER_BITS: u32 = 12;
+/// One false positive in 1,000 files.
+const SHORT_LIVED_FILTER_BITS: u32 = 16;
 
 /// A compression and its level. [`Codec`](super::Codec) also has Snappy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,81 @@
+//! The compaction triggers of each tier (docs/tiering.md#compaction). Pure decisions.
+
+use crate::rocks::Levels;
+
+/// The files that the slowest tier collects in level 0.
+pub(super) const SLOWEST_LEVEL0_FILES: u64 = 32;
+/// The other tiers serve more reads, and their flushed files have ordinary filters.
+const FASTER_LEVEL0_FILES: u64 = 8;
+/// Level 0 and the base level of a slower tier may each supersede this part of it.
+const GARBAGE_SHARE: u64 = 7;
+/// Above [`GARBAGE_SHARE`], so that a base level of that size lies directly on the last level.
+const SLOWER_FANOUT: u64 = 8;
+/// Inserts supersede nothing, and are collected for up to this many times as long.
+const INSERT_STRETCH: f64 = 8.0;
+/// The upper levels of the fastest tier then hold half as much as its last one, which is more than arrives between two evictions.
+const FASTEST_FANOUT: u64 = 3;
+/// A seek in one more file costs about as much as rewriting so many bytes.
+const SEEK_BYTES: u64 = 64 << 10;
+
+/// What decides the triggers of a slower tier. The write rate does not.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SlowerTier {
+    pub(super) is_slowest: bool,
+    pub(super) stored_bytes: u64,
+    pub(super) room_bytes: u64,
+    /// The size of a file that an eviction brings.
+    pub(super) file_bytes: u64,
+    pub(super) overwrite_share: f64,
+    /// The seeks that scans would have been spared since level 0 was last small.
+    pub(super) extra_seeks: u64,
+}
+
+impl SlowerTier {
+    pub(super) fn levels(&self) -> Levels {
+        let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES };
+        let garbage = (self.stored_bytes / GARBAGE_SHARE).max(self.file_bytes);
+        let collected = garbage as f64 / self.overwrite_share.max(1.0 / INSERT_STRETCH);
+        // Level 0 itself, and the output of its merge with the base level, must fit.
+        let base_bytes = (collected as u64).min(files * self.file_bytes).min(self.room_bytes / 3);
+        let scans_have_paid = self.extra_seeks.saturating_mul(SEEK_BYTES) > 2 * base_bytes;
+        let level0_files = if scans_have_paid { Levels::USUAL.level0_files } else { files };
+        Levels { level0_files, base_bytes, fanout: SLOWER_FANOUT }
+    }
+}
+
+/// The triggers of a fastest tier that evicts. New records stay above its last level, which holds the hot ones.
+pub(super) const fn fastest(base_bytes: u64) -> Levels {
+    Levels { level0_files: FASTER_LEVEL0_FILES, base_bytes, fanout: FASTEST_FANOUT }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const TIER: SlowerTier = SlowerTier {
+        is_slowest: true,
+        stored_bytes: 700 * MIB,
+        room_bytes: 9000 * MIB,
+        file_bytes: 30 * MIB,
+        overwrite_share: 1.0,
+        extra_seeks: 0,
+    };
+
+    #[test]
+    fn a_batch_is_bounded_by_its_garbage_by_level_0_and_by_the_room() {
+        let tiers = [
+            TIER,
+            SlowerTier { overwrite_share: 0.0, ..TIER },
+            SlowerTier { stored_bytes: 1 << 40, ..TIER },
+            SlowerTier { room_bytes: 30 * MIB, ..TIER },
+        ];
+        assert_eq!(tiers.map(|tier| tier.levels().base_bytes / MIB), [100, 800, 960, 10]);
+    }
+
+    #[test]
+    fn level_0_is_merged_once_scans_have_cost_as_much_as_the_merge() {
+        let trigger = |extra_seeks| SlowerTier { extra_seeks, ..TIER }.levels().level0_files;
+        assert_eq!([3200, 3201].map(trigger), [32, 4]);
+    }
+}
