@@ -9,12 +9,12 @@ use super::race_test::open;
 use super::stream::Streamed;
 use super::{Cancel, MoveReason};
 use crate::lease::RangeLease;
-use crate::rocks::Compactions;
+use crate::rocks::{Compactions, last_level};
 use crate::{Durability, Engine, KeyRange};
 
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];
 
-/// Copies all keys but `kept` to the cold tier.
+/// Copies all keys without the prefix `kept` to the cold tier.
 fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
     let (inner, mut streamed) = (engine.inner(), Streamed::default());
     let lease = inner.lease_into(1, &KeyRange::all()).unwrap();
@@ -22,7 +22,7 @@ fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
         from: 0,
         to: 1,
         reason: MoveReason::Watermark,
-        keep: &|key, _| key == b"kept",
+        keep: &|key, _| key.starts_with(b"kept"),
         lookups: Lookups::Avoided,
         pace: None,
         cancel: &Cancel::default(),
@@ -105,4 +105,32 @@ fn a_purge_in_a_flood_does_not_compact_the_records_that_arrived_during_the_copy(
     let files = database.files(0).unwrap();
     let compacted: Vec<_> = files.iter().filter(|file| file.level > 0).map(|file| &file.last[..]).collect();
     assert_eq!(compacted, [b"kept"]);
+}
+
+#[test]
+fn a_purge_of_new_records_does_not_rewrite_the_hot_ones_between_them() {
+    use rand::{RngExt, SeedableRng};
+
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let (database, mut random) = (&engine.inner().database, rand_chacha::ChaCha8Rng::seed_from_u64(1));
+    let mut put = |key: &str| {
+        let mut value = vec![0_u8; 16 << 10];
+        random.fill(&mut value[..]);
+        engine.put(key.as_bytes(), &value, Durability::Wal).unwrap();
+    };
+    // A last level that is larger than the base level has a level above it.
+    database.raw().set_options_cf(database.tier(0), &[("max_bytes_for_level_base", "100000")]).unwrap();
+    (0..32).for_each(|number| put(&format!("kept{number}")));
+    engine.inner().compact(0, &KeyRange::all()).unwrap();
+    assert_eq!(last_level(&database.files(0).unwrap()).map(|file| file.entries).sum::<u64>(), 32);
+    let hot_files = || {
+        let files = database.raw().live_files().unwrap().into_iter();
+        files.filter(|file| file.num_entries > 2 && file.level > 0).map(|file| file.name).collect::<Vec<_>>()
+    };
+    let before = hot_files();
+    ["a", "z"].into_iter().for_each(put);
+    let (lease, streamed) = streamed(&engine);
+    assert_eq!(purge(&engine, &lease, streamed), 2);
+    assert_eq!(hot_files(), before);
 }
