@@ -214,7 +214,8 @@ async fn propose<R: Replica>(
             if !entry.requests.is_empty() {
                 last = Last { at: Instant::now(), bytes: entry.bytes };
                 under_way.begin(entry.requests.len());
-                let ticket = round.clone();
+                let ticket = round.clone().and_then(Result::ok);
+                let ticket = ticket.inspect(|ticket: &rounds::Ticket| _ = ticket.send(entry.requests.len()));
                 proposed.push(entries.propose(entry, scheduler.evaluates()).inspect(move |_| drop(ticket)));
             }
             scheduler.withdraw(abandoned);

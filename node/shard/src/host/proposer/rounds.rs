@@ -4,7 +4,6 @@
 //! that each propose at their own time share little. An idle node starts a round at once. A node that is short of CPU leaves a gap
 //! between rounds, so that each carries more writes.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -22,9 +21,13 @@ const REJOIN: Duration = Duration::from_millis(3);
 const UNTIL_NEXT_TICK: Duration = Duration::from_micros(1);
 /// A longer gap opens when the workers are busy for this many times as long as they are idle.
 const IDLE_WEIGHT: u32 = 3;
+/// Rounds of fewer writes cost mostly their syncs and messages.
+const FEW_WRITES: f64 = 8.0;
+/// Rounds that carry more writes on average have several clients.
+const ONE_CLIENT: f64 = 1.2;
 
-/// An entry's membership in a round. The round ends when all its tickets are dropped.
-pub(super) type Ticket = mpsc::Sender<Infallible>;
+/// An entry's membership in a round. Each entry sends its number of writes. The round ends when all its tickets are dropped.
+pub(super) type Ticket = mpsc::UnboundedSender<usize>;
 
 /// The rounds of one node. Clones share them.
 #[derive(Clone)]
@@ -71,29 +74,46 @@ fn next_gap(gap: Duration, round: Duration, cycle: Duration, busy: Duration) -> 
     ((IDLE_WEIGHT * gap + busy).saturating_sub(IDLE_WEIGHT * idle) / (IDLE_WEIGHT + 1)).min(round)
 }
 
+/// The gap between rounds of few writes is the workers' busy time in a cycle. It is long on a node that is busy with reads, and
+/// short where only these writes keep it busy.
+fn sparse_gap(mean_busy: Duration, mean_writes: f64) -> Duration {
+    if mean_writes < ONE_CLIENT {
+        return Duration::ZERO;
+    }
+    mean_busy.mul_f64((FEW_WRITES / mean_writes).powi(2).min(1.0))
+}
+
 async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_time: impl Fn() -> Duration) {
     let (mut gap, mut last_round) = (Duration::ZERO, Duration::ZERO);
     let (mut last_end, mut last_busy) = (Instant::now(), busy_time());
+    let (mut mean_busy, mut mean_writes) = (Duration::ZERO, 0.0);
     while let Some(first) = queue.recv().await {
         // Other tasks that are ready to run join first.
         tokio::task::yield_now().await;
         let rest = gap.max(REJOIN.min(last_round / 2)).checked_sub(last_end.elapsed() + TICK);
         let least = (last_round >= LONG_ROUND && last_end.elapsed() < last_round).then_some(UNTIL_NEXT_TICK);
         // With one shard waiting there may be only one client, and a delay would add latency without batching.
-        if !queue.is_empty()
-            && let Some(wait) = rest.max(least)
-        {
+        let shared = rest.max(least).filter(|_| !queue.is_empty());
+        if let Some(wait) = shared.max(sparse_gap(mean_busy, mean_writes).checked_sub(last_end.elapsed() + TICK)) {
             tokio::time::sleep(wait).await;
         }
-        let ((ticket, mut ended), start) = (mpsc::channel(1), Instant::now());
+        let ((ticket, mut ended), start) = (mpsc::unbounded_channel(), Instant::now());
         for waiter in std::iter::successors(Some(first), |_| queue.try_recv().ok()) {
             drop(waiter.send(ticket.clone()));
         }
         drop(ticket);
-        let _ = tokio::time::timeout(LONGEST_ROUND, ended.recv()).await;
+        let mut writes = 0_usize;
+        let round = async {
+            while let Some(more) = ended.recv().await {
+                writes += more;
+            }
+        };
+        let _ = tokio::time::timeout(LONGEST_ROUND, round).await;
         let (end, busy) = (Instant::now(), busy_time());
         last_round = LONGEST_ROUND.min(end - start);
         gap = next_gap(gap, last_round, end - last_end, busy.saturating_sub(last_busy));
+        mean_busy = (3 * mean_busy + LONGEST_ROUND.min(busy.saturating_sub(last_busy))) / 4;
+        mean_writes = (3.0 * mean_writes + writes as f64) / 4.0;
         (last_end, last_busy) = (end, busy);
     }
 }
@@ -141,5 +161,10 @@ mod tests {
             }
             assert_eq!(waited, gap, "{shards} shards at {utilization}");
         }
+    }
+
+    #[test]
+    fn few_writes_of_several_clients_wait_as_long_as_the_node_works() {
+        assert_eq!([1.0, 3.0, 16.0].map(|writes| sparse_gap(8 * TICK, writes)), [Duration::ZERO, 8 * TICK, 2 * TICK]);
     }
 }
