@@ -3,6 +3,8 @@
 //! Reads go to the leader. It walks its faster tiers page by page, again and again, and names the keys that are hot there. A
 //! follower takes over their counts and promotes those that it lacks. A lost page or a restart is made good by the next walk.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::engine::Inner;
@@ -18,6 +20,8 @@ const MESSAGE_BYTES: usize = 512 << 10;
 const HOT_FROM: u8 = 2;
 /// Keys that a follower promotes between two checks for room.
 const BATCH: usize = 256;
+/// A lookup that takes this long has queued behind clients, even on a hard disk.
+const QUEUED_LOOKUP: Duration = Duration::from_millis(40);
 
 /// The position of a leader's walk over a range. A new cursor begins at the first key of the fastest tier.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -87,17 +91,23 @@ impl Inner {
         Ok(missing.map(|((_, key), _)| Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }).collect())
     }
 
-    /// Promotes the keys that a leader named.
+    /// Promotes the keys that a leader named. While the device is saturated, the rest of them wait for the next walk.
     pub(crate) fn follow_placement(&self, hints: &[u8]) -> Result<()> {
         let Hints { tier, keys } = Hints::decode(hints)?;
         // The leader may have more tiers.
         if tier + 1 >= self.tiers.len() {
             return Ok(());
         }
+        keys.iter().for_each(|(key, count)| self.placement.follow(tier, key, *count));
+        let clock = &self.environment.clock;
         for batch in keys.chunks(BATCH) {
-            batch.iter().for_each(|(key, count)| self.placement.follow(tier, key, *count));
-            let moved = self.promote_admitted(self.missing_from(tier, batch)?)?;
+            let (missing, started) = (self.missing_from(tier, batch)?, clock.monotonic());
+            let lookups = missing.len() as u32;
+            let moved = self.promote_admitted(missing)?;
             self.placement.followed(tier, moved.bytes);
+            if lookups > 0 && clock.monotonic().saturating_sub(started) > QUEUED_LOOKUP * lookups {
+                break;
+            }
         }
         Ok(())
     }

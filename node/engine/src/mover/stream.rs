@@ -18,12 +18,10 @@ use crate::error::{Result, RocksContext};
 use crate::format::{keys, record};
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
-use crate::rocks::RecordSet;
+use crate::rocks::{RecordSet, SAMPLE_BYTES};
 
 /// The most bytes of records that one file takes or passes over.
 pub(super) const FILE_BYTES: u64 = 64 << 20;
-/// The target samples one record for so many bytes.
-const SAMPLE_BYTES: u64 = 32 << 10;
 /// Records between two checks for an interruption.
 const CHECK_EVERY: usize = 1024;
 

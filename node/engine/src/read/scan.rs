@@ -277,7 +277,7 @@ impl<'a> Snapshot<'a> {
             } else {
                 // What was learned of one file is used in the next.
                 read.set_adaptive_readahead(true);
-                if tier < devices {
+                if tier < devices && reach != Reach::Few {
                     self.inner.database.count_seek(tier);
                 }
             }

@@ -7,8 +7,10 @@ use parking_lot::Mutex;
 use super::database::Database;
 use crate::error::{Result, RocksContext};
 
-/// The weight of one sampled record in the share of overwrites.
-const SAMPLE_WEIGHT: f64 = 1.0 / 512.0;
+/// One incoming record is sampled for so many bytes.
+pub(crate) const SAMPLE_BYTES: u64 = 32 << 10;
+/// The share of overwrites averages over one batch, and over at least so many samples.
+const LEAST_SAMPLES: u64 = 512;
 
 /// The triggers of levelled compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,7 @@ pub(super) struct Batching {
     seeks: AtomicU64,
     /// A moving average of the share of incoming bytes whose key the tier lacks.
     insert_share: Mutex<f64>,
+    samples: AtomicU64,
 }
 
 impl Database {
@@ -92,8 +95,12 @@ impl Database {
     /// Samples a record that is about to enter a tier. Does no I/O: without a cached filter, it counts as an overwrite.
     pub(crate) fn sample_incoming(&self, tier: usize, data_key: &[u8]) {
         let is_insert = !self.raw().key_may_exist_cf(self.tier(tier), data_key);
-        let mut share = self.batching[tier].insert_share.lock();
-        *share += (f64::from(u8::from(is_insert)) - *share) * SAMPLE_WEIGHT;
+        let batching = &self.batching[tier];
+        let batch = if let Compactions::Batched(levels) = *batching.current.lock() { levels.base_bytes } else { 0 };
+        let samples =
+            (batching.samples.fetch_add(1, Ordering::Relaxed) + 1).min(LEAST_SAMPLES.max(batch / SAMPLE_BYTES));
+        let mut share = batching.insert_share.lock();
+        *share += (f64::from(u8::from(is_insert)) - *share) / samples as f64;
     }
 
     /// The share of the recent incoming bytes that superseded a record of the tier.

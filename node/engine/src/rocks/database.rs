@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -81,8 +81,8 @@ pub(crate) struct Database {
     shapes: Vec<ArcSwap<Shape>>,
     pub(super) batching: Vec<Batching>,
     pub(super) manual: Vec<ManualCompactions>,
-    /// For each tier, the number of the last superversion in which a record was found.
-    pub(super) occupied_at: Vec<AtomicU64>,
+    /// For each tier, the data key that was last found in it, and the number of the superversion then.
+    pub(super) occupants: Vec<Mutex<Memo<Vec<u8>>>>,
     /// The bytes of the fastest tier's level 0 and base level.
     unsorted_bytes: Mutex<Memo<u64>>,
     /// Each tier's files.
@@ -173,7 +173,7 @@ impl Database {
             file_options,
             batching: sizes.iter().map(|_| Batching::default()).collect(),
             manual,
-            occupied_at: sizes.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
+            occupants: sizes.iter().map(|_| Mutex::default()).collect(),
             unsorted_bytes: Mutex::default(),
             listings: sizes.iter().map(|_| Mutex::default()).collect(),
             sizes,
@@ -390,6 +390,11 @@ impl Database {
 
     /// `false` where a tier has no record for certain, between two data keys or at all.
     pub(crate) fn may_have_records(&self, tier: usize, between: Option<(&[u8], &[u8])>) -> bool {
+        self.first_key(tier, between).is_some()
+    }
+
+    /// The key is empty if a long run of deletes or an error hides it.
+    pub(super) fn first_key(&self, tier: usize, between: Option<(&[u8], &[u8])>) -> Option<Vec<u8>> {
         let mut options = ReadOptions::default();
         options.set_max_skippable_internal_keys(LOOKED_THROUGH);
         options.fill_cache(false);
@@ -398,7 +403,7 @@ impl Database {
         }
         let mut iterator = self.raw().raw_iterator_cf_opt(self.tier(tier), options);
         iterator.seek_to_first();
-        iterator.valid() || iterator.status().is_err()
+        iterator.key().map(<[u8]>::to_vec).or_else(|| iterator.status().is_err().then(Vec::new))
     }
 
     /// The bytes of a tier's current files and memtables. Replaced files that a scan or a compaction still holds open do not

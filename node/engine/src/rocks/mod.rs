@@ -26,7 +26,7 @@ mod table_stream;
 mod totals;
 mod tuning;
 
-pub(crate) use batching::{Compactions, Levels};
+pub(crate) use batching::{Compactions, Levels, SAMPLE_BYTES};
 pub(crate) use compaction::Purge;
 pub(crate) use damage::{file_number_in, is_unreadable};
 pub(crate) use database::{Database, Opened, Opening, TierHandle};

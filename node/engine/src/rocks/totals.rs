@@ -1,7 +1,5 @@
 //! The totals of a tier that status polling asks for. None of them does I/O under RocksDB's mutex.
 
-use std::sync::atomic::Ordering;
-
 use super::database::Database;
 
 /// RocksDB rounds the size of a level to MiB. A level that rounds to zero gets this weight.
@@ -31,17 +29,17 @@ impl Database {
         if self.is_occupied(tier) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
     }
 
-    /// Reads the device only if the tier has changed since it was last found occupied.
+    /// Reads the device only if the tier has changed since it was last found occupied. Looking up the same key again takes
+    /// at most one I/O, where a seek takes one for each file in level 0.
     fn is_occupied(&self, tier: usize) -> bool {
         let is_flushed = self.property(tier, "rocksdb.num-entries-active-mem-table") == 0;
         let version = self.property(tier, "rocksdb.current-super-version-number");
-        if is_flushed && self.occupied_at[tier].load(Ordering::Relaxed) == version {
-            return true;
-        }
-        let is_occupied = self.may_have_records(tier, None);
-        if is_occupied {
-            self.occupied_at[tier].store(version, Ordering::Relaxed);
-        }
+        let known = self.occupants[tier].lock().clone();
+        let exists = |key: &[u8]| matches!(self.raw().get_pinned_cf(self.tier(tier), key), Ok(Some(_)));
+        let known = known.filter(|(then, key)| (is_flushed && *then == version) || exists(key));
+        let key = known.map(|(_, key)| key).or_else(|| self.first_key(tier, None));
+        let is_occupied = key.is_some();
+        *self.occupants[tier].lock() = key.map(|key| (version, key));
         is_occupied
     }
 }
