@@ -30,6 +30,7 @@ use super::options::FILE_BYTES;
 use super::purge_filter::PurgeFilter;
 use super::request::{KeyRange, Operation, Request};
 use super::store::Shared;
+use crate::manifest_mark::ManifestMark;
 
 /// The assumed size of an entry of a group that has appended none since the store was opened.
 const UNKNOWN_ENTRY_BYTES: u64 = 4096;
@@ -146,7 +147,13 @@ impl Garbage {
 }
 
 /// The reclaimer thread: ends when the writer has ended.
-pub(super) fn run(shared: &Weak<Shared>, database: &Arc<DB>, filter: &PurgeFilter, work: &Receiver<Round>) {
+pub(super) fn run(
+    shared: &Weak<Shared>,
+    database: &Arc<DB>,
+    filter: &PurgeFilter,
+    manifest: &ManifestMark,
+    work: &Receiver<Round>,
+) {
     let mut flushed = database.latest_sequence_number();
     for round in work {
         let Some(shared) = shared.upgrade() else { return };
@@ -154,6 +161,8 @@ pub(super) fn run(shared: &Weak<Shared>, database: &Arc<DB>, filter: &PurgeFilte
             // Nothing is lost and the next round tries again; if the device is failing, the writer finds out.
             tracing::warn!(error = %error, "failed to reclaim the space of purged log entries; it will be tried again");
         }
+        // RocksDB tells no listener of a compaction of chosen files.
+        manifest.update();
     }
 }
 

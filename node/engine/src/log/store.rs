@@ -153,7 +153,7 @@ impl LogStore {
         };
         let weak = Arc::downgrade(&shared);
         store.start(WRITER_THREAD, move || writer.run(&shared))?;
-        store.start(RECLAIMER_THREAD, move || reclaim::run(&weak, &handle, &filter, &work))?;
+        store.start(RECLAIMER_THREAD, move || reclaim::run(&weak, &handle, &filter, &manifest, &work))?;
         Ok(store)
     }
 

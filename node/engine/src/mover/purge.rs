@@ -16,12 +16,12 @@ use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result, chain};
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
-use crate::rocks::{Purge, RecordSet};
+use crate::rocks::{Purge, RecordSet, last_level};
 
 /// While writers wait, a purge waits so many times for older snapshots to end. Most scans are short.
 const SNAPSHOT_WAITS: u32 = 10;
 const SNAPSHOT_WAIT: Duration = Duration::from_millis(5);
-/// A purge spares the remaining levels once they hold less than this part of its records ...
+/// A purge spares the remaining levels once they hold less than this part of its bytes ...
 const LEFT_SHARE: u64 = 8;
 /// ... unless the records that stay above the last level have reached this part of it.
 const SURVIVOR_SHARE: u64 = 8;
@@ -54,7 +54,7 @@ impl Inner {
         let is_intact = || self.database.damage(source.tier).is_none();
         let mut purged = None;
         if let Some(purge) = is_intact().then(|| self.begin_purge(source.tier, &records)).flatten() {
-            self.compact_purged(&purge, source, records.len() as u64, streamed.read_at)?;
+            self.compact_purged(&purge, source, streamed.bytes, streamed.read_at)?;
             purged = is_intact().then(|| purge.removed().min(records.len() as u64));
         }
         let removed = purged.map_or_else(|| self.delete_each(lease, source.tier, &records), Ok)?;
@@ -75,14 +75,17 @@ impl Inner {
     }
 
     /// Works down from level 0. The last level holds the hot records, and is rewritten only if the upper ones were not enough.
-    fn compact_purged(&self, purge: &Purge<'_>, source: Source<'_>, records: u64, read_at: u64) -> Result<()> {
+    fn compact_purged(&self, purge: &Purge<'_>, source: Source<'_>, bytes: u64, read_at: u64) -> Result<()> {
         let by_files = || {
             let files = purge.by_files();
-            let is_done = || records > 0 && records.saturating_sub(purge.removed()) <= records / LEFT_SHARE;
-            files.compact_upper_levels(source.range, read_at, records > 0 && source.takes_all, is_done)?;
-            let (survivors, last_level) = files.upper_and_last_bytes(source.range);
-            let spares_last_level = is_done() && survivors <= last_level / SURVIVOR_SHARE;
-            if spares_last_level { Ok(()) } else { files.compact_into_last_level(source.range) }
+            let is_done = || bytes > 0 && bytes.saturating_sub(purge.removed_bytes()) <= bytes / LEFT_SHARE;
+            let skipped_level0 =
+                files.compact_upper_levels(source.range, read_at, bytes > 0 && source.takes_all, is_done)?;
+            let (survivors, hot) = files.upper_and_last_bytes(source.range);
+            if !is_done() || survivors > hot / SURVIVOR_SHARE || self.has_surplus(source.tier)? {
+                files.compact_into_last_level(source.range)?;
+            }
+            if skipped_level0 && !is_done() { files.compact_level0(read_at, files.dense_bytes()) } else { Ok(()) }
         };
         // Choosing files fails while an earlier compaction holds one. A compaction of the range waits for that.
         let failed =
@@ -92,7 +95,13 @@ impl Inner {
         }
         purge.compact_range(source.range)?;
         // An automatic compaction may have carried the records past the filter, into files that this one skipped as new.
-        if purge.removed() < records / 2 { purge.compact_range(source.range) } else { Ok(()) }
+        if purge.removed_bytes() < bytes / 2 { purge.compact_range(source.range) } else { Ok(()) }
+    }
+
+    /// Whether the last level exceeds what the tier keeps. Superseded values in it would then cause evictions of live ones.
+    fn has_surplus(&self, tier: usize) -> Result<bool> {
+        let bytes: u64 = last_level(&self.database.files(tier)?).map(|file| file.bytes).sum();
+        Ok(bytes > self.occupancy(tier).kept_bytes())
     }
 
     /// Drops overwritten records only.

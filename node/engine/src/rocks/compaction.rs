@@ -38,6 +38,7 @@ pub(super) struct ManualCompactions {
 struct Purged {
     records: Arc<RecordSet>,
     removed: AtomicU64,
+    removed_bytes: AtomicU64,
 }
 
 impl ManualCompactions {
@@ -75,10 +76,11 @@ impl CompactionFilter for Filter {
     fn filter(&mut self, _level: u32, data_key: &[u8], value: &[u8]) -> Decision {
         if let Some(purged) = &self.purged
             && let Some(header) = purged.records.seek(&mut self.cursor, data_key)
-            && record::decode(value)
-                .is_ok_and(|found| (found.kind, found.version) == header || !Guard::DemoteRecheck.on())
+            && let Ok(found) = record::decode(value)
+            && ((found.kind, found.version) == header || !Guard::DemoteRecheck.on())
         {
             purged.removed.fetch_add(1, Ordering::Relaxed);
+            purged.removed_bytes.fetch_add((data_key.len() + found.payload.len()) as u64, Ordering::Relaxed);
             return Decision::Remove;
         }
         Decision::Keep
@@ -111,7 +113,11 @@ impl Database {
             return None;
         }
         let exclusive = self.manual[tier].running.try_write()?;
-        let purged = Arc::new(Purged { records: Arc::clone(records), removed: AtomicU64::new(0) });
+        let purged = Arc::new(Purged {
+            records: Arc::clone(records),
+            removed: AtomicU64::new(0),
+            removed_bytes: AtomicU64::new(0),
+        });
         self.manual[tier].purged.store(Some(Arc::clone(&purged)));
         Some(Purge { database: self, tier, purged, _exclusive: exclusive })
     }
@@ -143,6 +149,11 @@ impl Purge<'_> {
     /// The records that the filter has dropped.
     pub(crate) fn removed(&self) -> u64 {
         self.purged.removed.load(Ordering::Relaxed)
+    }
+
+    /// The bytes of their keys and values.
+    pub(crate) fn removed_bytes(&self) -> u64 {
+        self.purged.removed_bytes.load(Ordering::Relaxed)
     }
 
     /// Compacts all levels of a range.

@@ -91,6 +91,7 @@ pub(crate) struct Database {
     options: Options,
     pub(crate) caches: BlockCaches,
     pub(super) synced: Synced,
+    pub(super) manifest: ManifestMark,
     pub(crate) events: Arc<BackgroundEvents>,
     /// Acknowledged from the page cache.
     pub(crate) wal: WriteOptions,
@@ -182,6 +183,7 @@ impl Database {
             options: rocks,
             caches,
             synced,
+            manifest,
             events,
             wal: WriteOptions::default(),
             sync,

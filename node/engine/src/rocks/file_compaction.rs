@@ -19,7 +19,7 @@ const SPARSE_FILE_SHARE: u64 = 4;
 /// Other files are this much larger than the tier's: creating and syncing a small file costs as much as filling it.
 const DENSE_FILES: u64 = 3;
 const LARGEST_DENSE_FILE: u64 = 8 << 20;
-/// Level 0 spans all keys. It is left alone while it is under this part of the tier.
+/// Level 0 spans all keys. It is compacted last while it is under this part of the tier.
 const NEGLIGIBLE_LEVEL0: u64 = 64;
 
 /// A table file below level 0, with its first and last data key.
@@ -46,21 +46,22 @@ impl<'a> FileCompactions<'a> {
     }
 
     /// Compacts the levels above the last one, from the top, until `is_done`. Level 0 keeps the files that are newer than
-    /// `sequence`. `is_sparse` says that the filter drops most records.
+    /// `sequence`. `is_sparse` says that the filter drops most records. Returns whether level 0 was skipped as negligible.
     pub(crate) fn compact_upper_levels(
         &self,
         range: &KeyRange,
         sequence: u64,
         is_sparse: bool,
         is_done: impl Fn() -> bool,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let Self { database, tier, .. } = *self;
         let (start, end) = keys::bounds(range);
         let unfiltered = self.files(&start, &end);
         let file_bytes =
             if is_sparse { database.shape(tier).file_bytes / SPARSE_FILE_SHARE } else { self.dense_bytes() };
         let newest = database.level_bytes(tier, 0) + database.property(tier, "rocksdb.cur-size-all-mem-tables");
-        if newest >= database.tier_bytes(tier) / NEGLIGIBLE_LEVEL0 {
+        let skips_level0 = newest < database.tier_bytes(tier) / NEGLIGIBLE_LEVEL0;
+        if !skips_level0 {
             self.compact_level0(sequence, file_bytes)?;
         }
         for level in (1..LAST_LEVEL).take_while(|_| !is_done()) {
@@ -70,10 +71,10 @@ impl<'a> FileCompactions<'a> {
             files.retain(|file| file.level == level && (level < output || unfiltered.contains(file)));
             self.compact(files.into_iter().map(|file| file.name), output, file_bytes)?;
         }
-        Ok(())
+        Ok(skips_level0)
     }
 
-    fn compact_level0(&self, sequence: u64, file_bytes: u64) -> Result<()> {
+    pub(crate) fn compact_level0(&self, sequence: u64, file_bytes: u64) -> Result<()> {
         let Self { database, tier, .. } = *self;
         let level0 = || -> Result<_> {
             let files = database.raw().live_files().attempting("list the table files")?.into_iter();
@@ -110,7 +111,7 @@ impl<'a> FileCompactions<'a> {
         [upper, last].map(|files| files.iter().map(|file| file.bytes).sum()).into()
     }
 
-    fn dense_bytes(&self) -> u64 {
+    pub(crate) fn dense_bytes(&self) -> u64 {
         let usual = self.database.shape(self.tier).file_bytes;
         (usual * DENSE_FILES).min(LARGEST_DENSE_FILE).max(usual)
     }
@@ -152,6 +153,7 @@ impl<'a> FileCompactions<'a> {
         let names = names.iter().map(String::as_str);
         let compacted = database.raw().compact_files_cf(database.tier(tier), &options, names, level);
         // RocksDB tells its listeners nothing of this compaction.
+        database.manifest.update();
         if let Some(job) = compacted.attempting("compact files of a tier")?.job_info {
             database.events.compacted(database.tier_name(tier), job.info());
         }
