@@ -38,6 +38,7 @@ pub mod heat;
 pub mod log;
 
 mod aside;
+mod capacity;
 mod descriptors;
 mod engine;
 mod environment;
@@ -46,6 +47,7 @@ mod format;
 mod guard;
 mod lease;
 mod limits;
+mod locks;
 mod loss;
 mod manifest_mark;
 mod mover;
@@ -61,6 +63,7 @@ mod scrub;
 mod space;
 mod spread;
 mod stats;
+mod storage;
 mod synced_mark;
 mod temperature;
 mod tier;
@@ -69,7 +72,7 @@ mod write;
 
 pub use aside::give_way;
 pub use descriptors::{TableFileLimits, is_out_of_descriptors};
-pub use engine::{AuditReport, CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, is_in_use};
+pub use engine::{CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, is_in_use};
 pub use environment::{Clock, CrashHook, CrashPoint, DeviceProbe, DeviceSpace, Environment, SystemClock, SystemProbe};
 pub use error::{EngineError, Result, chain, printable_key};
 pub use format::attributes::{Attributes, RecordType};
@@ -99,6 +102,7 @@ pub use scrub::{FileDamage, SstFile};
 pub use stats::{
     CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveTotal, TierReport,
 };
+pub use storage::AuditReport;
 pub use tier::{Codec, Codecs, Compression, Medium, Profile, TierId, TierSettings, TierSpec};
 pub use tuning::{BackgroundJobs, Tuning};
 pub use write::batch::{Batch, Condition, Mutation, WriteOutcome};

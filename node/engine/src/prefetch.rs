@@ -11,12 +11,12 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::heat::{PrefetchChoice, PrefetchStatistics, Prefetcher};
 use crate::range::KeyRange;
+use crate::read::Reader;
 use crate::read::scan::Reach;
 
 /// Choices that may wait; more are dropped, readers are ahead of them anyway.
@@ -68,28 +68,28 @@ impl Prefetch {
 }
 
 /// Runs until the store closes.
-pub(crate) fn run_prefetch(inner: &Inner) {
-    let clock = &*inner.environment.clock;
+pub(crate) fn run_prefetch(reader: &Reader) {
+    let clock = &*reader.storage.environment.clock;
     let mut last = None;
-    while !inner.is_closing() {
-        match inner.prefetch.chosen.recv_timeout(Duration::from_millis(50)) {
+    while !reader.storage.is_closing() {
+        match reader.prefetch.chosen.recv_timeout(Duration::from_millis(50)) {
             Ok(choice) => {
                 last = Some(clock.monotonic());
-                inner.prefetch.watching_hits.store(true, Ordering::Relaxed);
-                if let Err(error) = inner.fetch(&choice) {
+                reader.prefetch.watching_hits.store(true, Ordering::Relaxed);
+                if let Err(error) = reader.fetch(&choice) {
                     tracing::debug!(%error, "could not fetch ahead");
                 }
             }
             Err(_) => {
                 if last.is_some_and(|at| clock.monotonic().saturating_sub(at) > WATCH_HITS) {
-                    inner.prefetch.watching_hits.store(false, Ordering::Relaxed);
+                    reader.prefetch.watching_hits.store(false, Ordering::Relaxed);
                 }
             }
         }
     }
 }
 
-impl Inner {
+impl Reader {
     pub(crate) fn fetch(&self, choice: &PrefetchChoice) -> Result<()> {
         match choice {
             PrefetchChoice::Nothing => Ok(()),
@@ -101,7 +101,7 @@ impl Inner {
                     let mut merge = snapshot.merge(&range, false, Reach::Few);
                     let mut following = Vec::new();
                     while following.len() < (*skip + *count) as usize {
-                        let Some(next) = merge.next(false).map_err(|e| self.merge_error(e))? else { break };
+                        let Some(next) = merge.next(false).map_err(|e| self.storage.merge_error(e))? else { break };
                         if next.kind != RecordKind::Tombstone {
                             following.push(keys::decode(&next.data_key).unwrap_or_default().to_vec());
                         }
@@ -117,15 +117,15 @@ impl Inner {
         if key.is_empty() || self.row_cache.holds(key) {
             return Ok(());
         }
-        let before = self.row_cache.before_read(&self.stripes, key);
+        let before = self.row_cache.before_read(&self.locks.stripes, key);
         let Some(found) = self.find(key)?.filter(|f| f.kind != RecordKind::Tombstone) else {
             return Ok(());
         };
         let bytes = found.value.len();
         // Counted only where it can be used.
         let tier = found.tier;
-        if self.row_cache.insert_unchanged(&self.stripes, before, key, &found.into_record(), tier) {
-            let now = self.environment.clock.monotonic();
+        if self.row_cache.insert_unchanged(&self.locks.stripes, before, key, &found.into_record(), tier) {
+            let now = self.storage.environment.clock.monotonic();
             self.prefetch.prefetcher.lock().prefetched(key, bytes, now);
         }
         Ok(())
@@ -151,23 +151,21 @@ mod tests {
     fn what_could_not_be_cached_is_not_counted_as_fetched() {
         let folder = tempfile::tempdir().unwrap();
         let engine = open(folder.path(), 1 << 20);
-        let inner = engine.inner();
         engine.put(b"k", b"value", Durability::Wal).unwrap();
-        let writer = inner.stripes.write_one(Stripes::of(b"k"));
-        inner.fetch_key(b"k").unwrap();
-        assert!(!inner.row_cache.holds(b"k"));
-        assert_eq!(inner.prefetch.statistics().prefetched_bytes, 0);
+        let writer = engine.locks().stripes.write_one(Stripes::of(b"k"));
+        engine.reader().fetch_key(b"k").unwrap();
+        assert!(!engine.reader().row_cache.holds(b"k"));
+        assert_eq!(engine.reader().prefetch.statistics().prefetched_bytes, 0);
         drop(writer);
-        inner.fetch_key(b"k").unwrap();
-        assert!(inner.row_cache.holds(b"k"));
-        assert!(inner.prefetch.statistics().prefetched_bytes > 0);
+        engine.reader().fetch_key(b"k").unwrap();
+        assert!(engine.reader().row_cache.holds(b"k"));
+        assert!(engine.reader().prefetch.statistics().prefetched_bytes > 0);
     }
 
     #[test]
     fn a_full_cache_takes_what_is_fetched_without_a_miss_before() {
         let folder = tempfile::tempdir().unwrap();
         let engine = open(folder.path(), 64 << 10);
-        let inner = engine.inner();
         for i in 0..400_u32 {
             engine.put(&i.to_be_bytes(), &[1; 1000], Durability::Wal).unwrap();
         }
@@ -175,11 +173,11 @@ mod tests {
         for i in (0..300_u32).flat_map(|i| [i, i]) {
             engine.get(&i.to_be_bytes()).unwrap();
         }
-        let used = inner.row_cache.used_bytes() as f64;
-        assert!(used > 0.9 * inner.row_cache.capacity_bytes() as f64, "the cache is not full: {used} bytes");
+        let used = engine.reader().row_cache.used_bytes() as f64;
+        assert!(used > 0.9 * engine.reader().row_cache.capacity_bytes() as f64, "the cache is not full: {used} bytes");
         let held = (300..400_u32).filter(|i| {
-            inner.fetch_key(&i.to_be_bytes()).unwrap();
-            inner.row_cache.holds(&i.to_be_bytes())
+            engine.reader().fetch_key(&i.to_be_bytes()).unwrap();
+            engine.reader().row_cache.holds(&i.to_be_bytes())
         });
         let held = held.count();
         assert!(held > 50, "{held} of 100 fetched rows were taken");

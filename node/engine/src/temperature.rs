@@ -206,11 +206,11 @@ mod tests {
     fn heat(engine: &Engine, key: &[u8]) {
         let kind = AccessKind::Read(ServedBy::Tier(0));
         let event = AccessEvent { key: key.into(), bytes: 100, kind, weight: 1 };
-        engine.inner().heat.with(|tracker, now| tracker.absorb(&vec![event; 10], now));
+        engine.placer().heat.with(|tracker, now| tracker.absorb(&vec![event; 10], now));
     }
 
     fn is_hot(engine: &Engine, key: &[u8]) -> bool {
-        engine.inner().heat.with(|tracker, now| tracker.key_heat(key, now).is_some())
+        engine.placer().heat.with(|tracker, now| tracker.key_heat(key, now).is_some())
     }
 
     #[test]
@@ -231,9 +231,9 @@ mod tests {
         let root = folder.path().join("root");
         let engine = open(&root, &folder.path().join("hot"));
         heat(&engine, b"k");
-        let before = engine.inner().database.raw().latest_sequence_number();
-        engine.inner().heat.store().unwrap();
-        assert_eq!(engine.inner().database.raw().latest_sequence_number(), before);
+        let before = engine.storage().database.raw().latest_sequence_number();
+        engine.placer().heat.store().unwrap();
+        assert_eq!(engine.storage().database.raw().latest_sequence_number(), before);
         assert!(root.join("heat.bin").exists());
         assert!(!root.join("heat.bin.new").exists());
     }
@@ -244,14 +244,14 @@ mod tests {
         let (root, tier) = (folder.path().join("root"), folder.path().join("hot"));
         let engine = open(&root, &tier);
         heat(&engine, b"k");
-        engine.inner().heat.store().unwrap();
+        engine.placer().heat.store().unwrap();
         let heat_file = root.join("heat.bin");
-        engine.inner().database.put_meta(meta::HEAT, &fs::read(&heat_file).unwrap(), true).unwrap();
+        engine.storage().database.put_meta(meta::HEAT, &fs::read(&heat_file).unwrap(), true).unwrap();
         engine.close().unwrap();
         fs::remove_file(&heat_file).unwrap();
         let engine = open(&root, &tier);
         assert!(is_hot(&engine, b"k"));
-        assert_eq!(engine.inner().database.get_meta(meta::HEAT).unwrap(), None);
+        assert_eq!(engine.storage().database.get_meta(meta::HEAT).unwrap(), None);
         engine.close().unwrap();
         assert!(is_hot(&open(&root, &tier), b"k"));
     }
@@ -275,7 +275,7 @@ mod tests {
     fn samples_are_taken_in_whether_or_not_the_mover_has_time() {
         let folder = tempfile::tempdir().unwrap();
         let engine = open(&folder.path().join("root"), &folder.path().join("hot"));
-        let heat = &engine.inner().heat;
+        let heat = &engine.placer().heat;
         for _ in 0..100 {
             heat.record_tier_read(b"k", 100, 0);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{AuditReport, Engine, Inner};
+use super::{Components, Engine};
 use crate::classify::{ExplainInput, Policy, explain, is_hot, retained};
 use crate::error::Result;
 use crate::format::keys;
@@ -20,6 +20,7 @@ use crate::read::point::Record;
 use crate::read::range_size::RangeSize;
 use crate::read::scan::Snapshot;
 use crate::stats::{EngineStats, Health};
+use crate::storage::AuditReport;
 use crate::tier::TierSettings;
 use crate::write::batch::{Batch, Condition, WriteOutcome};
 use crate::write::bulk::{BulkLoad, BulkMode};
@@ -86,22 +87,18 @@ pub struct HeatReport {
 }
 
 impl Engine {
-    pub(crate) fn inner(&self) -> &Inner {
-        &self.inner
-    }
-
     /// Reads a key.
     ///
     /// # Errors
     /// When the key is not allowed or its tier cannot be read.
     pub fn get(&self, key: &[u8]) -> Result<Option<Record>> {
-        self.inner.get(key)
+        self.components.reader.get(key)
     }
 
     /// Reads a key if the row cache can answer at once; `None`: ask [`get`](Self::get).
     #[must_use]
     pub fn get_cached(&self, key: &[u8]) -> Option<Record> {
-        self.inner.get_cached(key)
+        self.components.reader.get_cached(key)
     }
 
     /// Reads keys; answers in the order asked.
@@ -110,7 +107,7 @@ impl Engine {
     /// When a key is not allowed or a tier cannot be read.
     pub fn multi_get<K: AsRef<[u8]>>(&self, user_keys: &[K]) -> Result<Vec<Option<Record>>> {
         let user_keys: Vec<&[u8]> = user_keys.iter().map(AsRef::as_ref).collect();
-        self.inner.multi_get(&user_keys)
+        self.components.reader.multi_get(&user_keys)
     }
 
     /// Reads keys in the order asked until their values fill `bytes`; answers the first ones, at least one.
@@ -122,7 +119,7 @@ impl Engine {
     /// When a key is not allowed or a tier cannot be read.
     pub fn multi_get_within<K: AsRef<[u8]>>(&self, user_keys: &[K], bytes: usize) -> Result<Vec<Option<Record>>> {
         let user_keys: Vec<&[u8]> = user_keys.iter().map(AsRef::as_ref).collect();
-        self.inner.multi_get_within(&user_keys, bytes)
+        self.components.reader.multi_get_within(&user_keys, bytes)
     }
 
     /// Sets a key; returns its version.
@@ -130,7 +127,7 @@ impl Engine {
     /// # Errors
     /// When key or value is not allowed, or writes are refused.
     pub fn put(&self, key: &[u8], value: &[u8], durability: Durability) -> Result<u64> {
-        self.inner.write_one(key, Some(value), durability)
+        self.components.writer.write_one(key, Some(value), durability)
     }
 
     /// Removes a key; returns the version of the removal.
@@ -138,7 +135,7 @@ impl Engine {
     /// # Errors
     /// When the key is not allowed, or writes are refused.
     pub fn delete(&self, key: &[u8], durability: Durability) -> Result<u64> {
-        self.inner.write_one(key, None, durability)
+        self.components.writer.write_one(key, None, durability)
     }
 
     /// Writes a batch, all or nothing, if every condition holds.
@@ -146,7 +143,7 @@ impl Engine {
     /// # Errors
     /// When writes are refused. A condition that does not hold is an outcome, not an error.
     pub fn write(&self, batch: &Batch, conditions: &[Condition], durability: Durability) -> Result<WriteOutcome> {
-        self.inner.write_batch(batch, conditions, durability)
+        self.components.writer.write_batch(batch, conditions, durability)
     }
 
     /// Begins a batch with savepoints; dropping it rolls it back.
@@ -159,7 +156,7 @@ impl Engine {
     /// # Errors
     /// When buffered writes cannot be written first.
     pub fn snapshot(&self) -> Result<Snapshot<'_>> {
-        self.inner.snapshot()
+        self.components.reader.snapshot()
     }
 
     /// Copies the store as it is now into a new or empty directory, where it opens like any store.
@@ -167,7 +164,7 @@ impl Engine {
     /// # Errors
     /// When the directory holds anything but `lost+found`, or cannot be written.
     pub fn checkpoint(&self, folder: &Path) -> Result<()> {
-        self.inner.checkpoint(folder)
+        self.components.checkpoint(folder)
     }
 
     /// Begins a bulk load.
@@ -183,12 +180,12 @@ impl Engine {
     /// # Errors
     /// When it names tiers that are not there or values that are not allowed; the old one stays.
     pub fn set_policy(&self, policy: &Policy) -> Result<()> {
-        let names: Vec<&str> = self.inner.tiers.iter().map(|t| t.name()).collect();
+        let names: Vec<&str> = self.components.storage.tiers.iter().map(|t| t.name()).collect();
         let valid = super::open::fitted(policy, &names).validate(&names)?;
-        self.inner.heat.with(|tracker, _| tracker.set_half_life(valid.half_life()));
-        self.inner.policy.store(std::sync::Arc::new(valid));
-        self.inner.tune_placement();
-        self.inner.refresh_backpressure();
+        self.components.placer.heat.with(|tracker, _| tracker.set_half_life(valid.half_life()));
+        self.components.placer.policy.store(std::sync::Arc::new(valid));
+        self.components.placer.tune_placement();
+        self.components.capacity.refresh_backpressure();
         Ok(())
     }
 
@@ -197,11 +194,11 @@ impl Engine {
     /// # Errors
     /// When there is no such tier or the numbers contradict themselves.
     pub fn set_tier_settings(&self, tier: &str, settings: TierSettings) -> Result<()> {
-        let index = self.inner.tier_named(tier)?;
+        let index = self.components.storage.tier_named(tier)?;
         settings.check(tier).map_err(crate::EngineError::Invalid)?;
-        self.inner.space.set_reserve(index, settings.reserve_bytes);
-        self.inner.tiers[index].set_settings(settings);
-        self.inner.refresh_backpressure();
+        self.components.storage.space.set_reserve(index, settings.reserve_bytes);
+        self.components.storage.tiers[index].set_settings(settings);
+        self.components.capacity.refresh_backpressure();
         Ok(())
     }
 
@@ -210,7 +207,7 @@ impl Engine {
     /// # Errors
     /// When a move fails; what was moved stays moved.
     pub fn reclassify(&self) -> Result<Moved> {
-        self.inner.reclassify()
+        self.components.mover.reclassify()
     }
 
     /// Moves a range to a tier: what is in slower tiers is copied up, what is in faster ones moves down.
@@ -218,22 +215,22 @@ impl Engine {
     /// # Errors
     /// When there is no such tier, the range is held, or the move is cancelled; what was moved stays moved.
     pub fn move_range(&self, request: &MoveRequest<'_>) -> Result<Moved> {
-        let inner = &*self.inner;
-        let to = inner.tier_named(&request.to)?;
-        let _running = inner.mover.run();
+        let Components { storage, locks, mover, .. } = &*self.components;
+        let to = storage.tier_named(&request.to)?;
+        let _running = mover.control.run();
         let own = Bucket::default();
         let pace = match request.bytes_per_second {
             Some(rate) => Some(Pace { rate, budget: &own }),
-            None => inner.policy_pace(),
+            None => mover.policy_pace(),
         };
-        let lease = inner.leases.acquire(&inner.database, &request.range, Holder::Mover, PATIENCE)?;
+        let lease = locks.leases.acquire(&storage.database, &request.range, Holder::Mover, PATIENCE)?;
         // Whoever has data moved there does not take it away.
-        inner.tiers[to].set_leaving(false);
+        storage.tiers[to].set_leaving(false);
         let moved = self.move_leased(&lease, request, to, pace);
         drop(lease);
         // Whoever had this moved wants the space, and may want to take the tier away.
-        (0..to).for_each(|tier| inner.all_left_is_due(tier));
-        inner.compact_due(moved)
+        (0..to).for_each(|tier| mover.all_left_is_due(tier));
+        mover.compact_due(moved)
     }
 
     fn move_leased(
@@ -243,13 +240,13 @@ impl Engine {
         to: usize,
         pace: Option<Pace<'_>>,
     ) -> Result<Moved> {
-        let inner = &*self.inner;
-        inner.buffered.flush(&inner.database)?;
-        let course = Course::of(inner, &request.range, to)?;
-        let progress = |part: Part<'_>| (request.progress)(course.step(inner, &part));
+        let Components { storage, placer, mover, .. } = &*self.components;
+        storage.buffered.flush(&storage.database)?;
+        let course = Course::of(storage, &request.range, to)?;
+        let progress = |part: Part<'_>| (request.progress)(course.step(storage, &part));
         let mut moved = Moved::default();
         for from in 0..to {
-            moved += inner.demote(
+            moved += mover.demote(
                 lease,
                 &Demotion {
                     from,
@@ -265,8 +262,8 @@ impl Engine {
             )?;
         }
         let promotion = Promotion { reason: MoveReason::Manual, pace, cancel: request.cancel, progress: &progress };
-        moved += inner.promote_range(lease, to, &promotion)?;
-        inner.heat.with(|tracker, now| tracker.note_moved(&request.range, now));
+        moved += mover.promote_range(lease, to, &promotion)?;
+        placer.heat.with(|tracker, now| tracker.note_moved(&request.range, now));
         Ok(moved)
     }
 
@@ -276,15 +273,15 @@ impl Engine {
     /// # Errors
     /// When it is the fastest, there is no such tier, or the move is cancelled.
     pub fn empty_tier(&self, tier: &str, cancel: &Cancel) -> Result<Moved> {
-        let inner = &*self.inner;
-        let index = inner.tier_named(tier)?;
-        let _running = inner.mover.run();
-        let lease = inner.leases.acquire(&inner.database, &KeyRange::all(), Holder::Mover, PATIENCE)?;
-        inner.tiers[index].set_leaving(true);
-        let moved = inner.empty_tier(&lease, index, cancel).inspect_err(|_| inner.tiers[index].set_leaving(false))?;
+        let Components { storage, locks, mover, .. } = &*self.components;
+        let index = storage.tier_named(tier)?;
+        let _running = mover.control.run();
+        let lease = locks.leases.acquire(&storage.database, &KeyRange::all(), Holder::Mover, PATIENCE)?;
+        storage.tiers[index].set_leaving(true);
+        let moved = mover.empty_tier(&lease, index, cancel).inspect_err(|_| storage.tiers[index].set_leaving(false))?;
         // A range operation need not wait for this: nothing of the content changes.
         drop(lease);
-        inner.compact(index, &KeyRange::all())?;
+        storage.compact(index, &KeyRange::all())?;
         Ok(moved)
     }
 
@@ -294,7 +291,7 @@ impl Engine {
     /// When the key is not allowed or its tier cannot be read.
     pub fn explain(&self, key: &[u8]) -> Result<Explanation> {
         crate::write::batch::check_key(key)?;
-        self.inner.explain(key)
+        self.components.explain(key)
     }
 
     /// The hottest keys and ranges.
@@ -302,13 +299,13 @@ impl Engine {
     /// # Errors
     /// When sizes cannot be estimated.
     pub fn heat(&self, keys: usize, ranges: usize) -> Result<HeatReport> {
-        self.inner.heat_report(keys, ranges)
+        self.components.heat_report(keys, ranges)
     }
 
     /// How many keys of each range are read so often that the policy has them in the fastest tier.
     #[must_use]
     pub fn hot_keys(&self, ranges: &[KeyRange]) -> Vec<u64> {
-        self.inner.hot_keys(ranges)
+        self.components.hot_keys(ranges)
     }
 
     /// How many keys of each range are too cold for the tier they are in and stay there, since no slower one takes them; as of the
@@ -317,7 +314,7 @@ impl Engine {
     /// # Errors
     /// When a size cannot be estimated.
     pub fn cold_keys(&self, ranges: &[KeyRange]) -> Result<Vec<u64>> {
-        self.inner.cold_keys(ranges)
+        self.components.mover.cold_keys(ranges)
     }
 
     /// What a range holds in each tier, estimated without reading it.
@@ -325,7 +322,7 @@ impl Engine {
     /// # Errors
     /// When a size cannot be estimated.
     pub fn range_size(&self, range: &KeyRange) -> Result<RangeSize> {
-        self.inner.range_size(range)
+        self.components.reader.range_size(range)
     }
 
     /// A key with about as many bytes of the range before it as from it on: found by estimates, or by reading where the range
@@ -334,7 +331,7 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read.
     pub fn middle_key(&self, range: &KeyRange) -> Result<Option<Bytes>> {
-        self.inner.middle_key(range)
+        self.components.reader.middle_key(range)
     }
 
     /// Reads every copy of every key of a range at one moment and checks that no faster tier is older than a slower one
@@ -343,30 +340,30 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read. What breaks an invariant is in the report.
     pub fn audit(&self, range: &KeyRange) -> Result<AuditReport> {
-        self.inner.audit(range)
+        self.components.storage.audit(range)
     }
 
     /// Everything that is counted.
     #[must_use]
     pub fn stats(&self) -> EngineStats {
-        self.inner.stats()
+        self.components.stats()
     }
 
     /// Whether it serves.
     #[must_use]
     pub fn health(&self) -> Health {
-        self.inner.health()
+        self.components.health()
     }
 
     /// RocksDB's statistics and ours, as text for a person.
     #[must_use]
     pub fn print_stats(&self) -> String {
-        self.inner.print_stats()
+        self.components.print_stats()
     }
 
     /// Asks devices for their free space now instead of at the next interval.
     pub fn refresh_space(&self) {
-        self.inner.refresh_space();
+        self.components.storage.refresh_space();
     }
 
     /// Writes the write buffers of the fastest tier to files, as happens by itself when they are full.
@@ -374,10 +371,10 @@ impl Engine {
     /// # Errors
     /// When a file cannot be written.
     pub fn flush(&self) -> Result<()> {
-        let inner = &*self.inner;
-        inner.buffered.flush(&inner.database)?;
-        let flushed = inner.database.raw().flush_cf(inner.database.tier(0));
-        inner.database.judge(flushed, "flush the fastest tier")
+        let Components { storage, .. } = &*self.components;
+        storage.buffered.flush(&storage.database)?;
+        let flushed = storage.database.raw().flush_cf(storage.database.tier(0));
+        storage.database.judge(flushed, "flush the fastest tier")
     }
 
     /// Makes everything written so far survive a power loss, but the records of an unlogged bulk load that has not
@@ -386,7 +383,7 @@ impl Engine {
     /// # Errors
     /// When the log cannot be synced.
     pub fn sync(&self) -> Result<u64> {
-        self.inner.sync()
+        self.components.writer.sync()
     }
 
     /// Closes the store: ends moves, writes what is buffered, syncs. Dropping the last handle does the same, but can
@@ -402,41 +399,41 @@ impl Engine {
     }
 }
 
-impl Inner {
+impl Components {
     fn explain(&self, key: &[u8]) -> Result<Explanation> {
         let data_key = keys::encode(key);
         let mut copies = Vec::new();
         let mut placed_in = None;
-        for tier in 0..self.database.tier_count() {
-            if let Some(found) = self.find_in_tier(tier, &data_key)? {
+        for tier in 0..self.storage.database.tier_count() {
+            if let Some(found) = self.storage.find_in_tier(tier, &data_key)? {
                 placed_in.get_or_insert(tier);
                 copies.push(CopyReport {
-                    tier: self.tiers[tier].name().to_owned(),
+                    tier: self.storage.tiers[tier].name().to_owned(),
                     kind: found.kind,
                     version: found.version,
                     bytes: found.value.len() as u64,
                 });
             }
         }
-        let (key_heat, range_heat, range_keys) = self.heat.with(|tracker, now| {
+        let (key_heat, range_heat, range_keys) = self.placer.heat.with(|tracker, now| {
             let range = tracker.range_heat(key, now);
             let mut around = tracker.admitted_keys(now);
             around.retain(|k| range.range.contains(&k.key));
             (tracker.key_heat(key, now), range, around)
         });
-        let range = self.range_input(range_heat.clone())?;
+        let range = self.mover.range_input(range_heat.clone())?;
         let input = ExplainInput {
             key: key_heat.as_ref(),
             range: &range,
             range_keys: &range_keys,
-            policy: &self.policy.load(),
-            tiers: &self.tier_states(),
+            policy: &self.placer.policy.load(),
+            tiers: &self.mover.tier_states(),
             placed_in,
-            frozen: self.mover.frozen.load(std::sync::atomic::Ordering::Relaxed),
+            frozen: self.mover.control.frozen.load(std::sync::atomic::Ordering::Relaxed),
         };
         let answer = explain(&input);
-        let answer = match placed_in.filter(|tier| self.placement.retains(*tier, key)) {
-            Some(tier) => retained(answer, &input, tier, self.placement.count(tier, key)),
+        let answer = match placed_in.filter(|tier| self.placer.placement.retains(*tier, key)) {
+            Some(tier) => retained(answer, &input, tier, self.placer.placement.count(tier, key)),
             None => answer,
         };
         Ok(Explanation {
@@ -446,15 +443,15 @@ impl Inner {
             class: answer.class,
             rule: answer.rule,
             decision: answer.decision,
-            in_row_cache: self.row_cache.holds(key),
+            in_row_cache: self.reader.row_cache.holds(key),
         })
     }
 
     fn hot_keys(&self, ranges: &[KeyRange]) -> Vec<u64> {
-        let policy = self.policy.load();
+        let policy = self.placer.policy.load();
         let by_start: BTreeMap<&[u8], usize> = ranges.iter().map(KeyRange::start).zip(0..).collect();
         let mut counts = vec![0; ranges.len()];
-        self.heat.with(|tracker, now| {
+        self.placer.heat.with(|tracker, now| {
             for (key, reads_per_day, read_ago) in tracker.reads(now) {
                 let last = by_start.range(..=key).next_back().map(|(_, place)| *place);
                 if let Some(place) = last.filter(|place| ranges[*place].contains(key))
@@ -469,19 +466,19 @@ impl Inner {
 
     fn heat_report(&self, keys: usize, ranges: usize) -> Result<HeatReport> {
         let (top, hottest) =
-            self.heat.with(|tracker, now| (tracker.top_keys(keys, now), tracker.hottest_ranges(ranges, now)));
+            self.placer.heat.with(|tracker, now| (tracker.top_keys(keys, now), tracker.hottest_ranges(ranges, now)));
         let named = |heat: KeyHeat| -> Result<(KeyHeat, String)> {
-            let tier = self.placed_in(&heat)?;
-            Ok((heat, tier.map_or_else(String::new, |tier| self.tiers[tier].name().to_owned())))
+            let tier = self.mover.placed_in(&heat)?;
+            Ok((heat, tier.map_or_else(String::new, |tier| self.storage.tiers[tier].name().to_owned())))
         };
         let sized = |heat: RangeHeat| -> Result<(RangeHeat, Vec<u64>)> {
-            let input = self.range_input(heat)?;
+            let input = self.mover.range_input(heat)?;
             Ok((input.heat, input.bytes))
         };
         Ok(HeatReport {
             keys: top.into_iter().map(named).collect::<Result<_>>()?,
             ranges: hottest.into_iter().map(sized).collect::<Result<_>>()?,
-            tracked_bytes: self.heat.memory_bytes(),
+            tracked_bytes: self.placer.heat.memory_bytes(),
         })
     }
 }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
 
-use super::Inner;
+use super::Components;
 use crate::error::{EngineError, chain};
 use crate::mover::{run_evictor, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
 use crate::prefetch::run_prefetch;
 use crate::read::part_readers::run_part_reader;
+use crate::storage::Storage;
 use crate::write::buffered::MAX_AGE;
 
 /// Once so much was logged space is looked at before its time: a fast writer fills a small device within an interval.
@@ -26,36 +27,37 @@ const BUSY_GLANCE: Duration = Duration::from_millis(10);
 
 /// The running threads.
 pub(super) struct Background {
-    inner: Arc<Inner>,
+    components: Arc<Components>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The last handle was told how closing ended: dropping it does not try again, or what it was told could be wrong.
     told: AtomicBool,
 }
 
 impl Background {
-    pub(super) fn start(inner: &Arc<Inner>, options: &EngineOptions) -> Self {
+    pub(super) fn start(components: &Arc<Components>, options: &EngineOptions) -> Self {
         let interval = options.space_interval;
         let mut threads = vec![
-            spawn("buffered-flush", inner, flush_buffered),
-            spawn("space-watch", inner, move |inner| watch_space(inner, interval)),
+            spawn("buffered-flush", &components.storage, flush_buffered),
+            spawn("space-watch", components, move |components| watch_space(components, interval)),
         ];
-        for _ in 0..inner.part_readers.threads() {
-            threads.push(spawn("multi-get", inner, run_part_reader));
+        for _ in 0..components.reader.part_readers.threads() {
+            threads.push(spawn("multi-get", &components.reader, run_part_reader));
         }
         if options.background_moves {
-            threads.push(spawn("prefetch", inner, run_prefetch));
-            threads.push(spawn("mover", inner, run_mover));
-            threads.push(spawn("sweep", inner, run_sweep));
-            threads.push(spawn("reclaimer", inner, run_reclaimer));
-            for tier in 0..inner.tiers.len() - 1 {
-                threads.push(spawn(&format!("evictor-{tier}"), inner, move |inner| run_evictor(inner, tier)));
+            threads.push(spawn("prefetch", &components.reader, run_prefetch));
+            threads.push(spawn("mover", &components.mover, run_mover));
+            threads.push(spawn("sweep", &components.mover, run_sweep));
+            threads.push(spawn("reclaimer", &components.mover, run_reclaimer));
+            for tier in 0..components.storage.tiers.len() - 1 {
+                threads
+                    .push(spawn(&format!("evictor-{tier}"), &components.mover, move |mover| run_evictor(mover, tier)));
             }
-            if inner.tiers.len() > 1 {
-                threads.push(spawn("promoter", inner, run_promoter));
+            if components.storage.tiers.len() > 1 {
+                threads.push(spawn("promoter", &components.mover, run_promoter));
             }
         }
         Self {
-            inner: Arc::clone(inner),
+            components: Arc::clone(components),
             threads: Mutex::new(threads.into_iter().flatten().collect()),
             told: AtomicBool::new(false),
         }
@@ -70,22 +72,21 @@ impl Background {
 
     /// Ends the threads and writes what is only in memory: as much of it as can be, whatever fails.
     fn stop(&self) -> crate::Result<()> {
-        self.inner.closing.store(true, Ordering::SeqCst);
+        self.components.storage.begin_closing();
         // The threads may wait for a compaction of a large range.
-        self.inner.database.raw().disable_manual_compaction();
+        self.components.storage.database.raw().disable_manual_compaction();
         for thread in self.threads.lock().drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a background thread of the engine panicked");
             }
         }
-        let flushed = self.inner.buffered.flush(&self.inner.database).map_err(|source| EngineError::BufferLost {
-            entries: self.inner.buffered.pending(),
-            source: Box::new(source),
+        let flushed = self.components.storage.buffered.flush(&self.components.storage.database).map_err(|source| {
+            EngineError::BufferLost { entries: self.components.storage.buffered.pending(), source: Box::new(source) }
         });
-        let stored = self.inner.heat.store();
+        let stored = self.components.placer.heat.store();
         let synced = match flushed {
-            Ok(()) => self.inner.sync().map(|_| ()),
-            Err(_) => self.inner.database.sync_wal(),
+            Ok(()) => self.components.writer.sync().map(|_| ()),
+            Err(_) => self.components.storage.database.sync_wal(),
         };
         flushed.and(stored).and(synced)
     }
@@ -103,65 +104,53 @@ impl Drop for Background {
     }
 }
 
-fn spawn(name: &str, inner: &Arc<Inner>, body: impl FnOnce(&Inner) + Send + 'static) -> Option<JoinHandle<()>> {
-    let inner = Arc::clone(inner);
-    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || body(&inner));
+fn spawn<T: Send + Sync + 'static>(
+    name: &str,
+    component: &Arc<T>,
+    body: impl FnOnce(&T) + Send + 'static,
+) -> Option<JoinHandle<()>> {
+    let component = Arc::clone(component);
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || body(&component));
     spawned.inspect_err(|error| tracing::error!(name, %error, "a background thread could not be started")).ok()
 }
 
-fn flush_buffered(inner: &Inner) {
-    while !inner.is_closing() {
-        if !inner.buffered.wait(GLANCE) {
+fn flush_buffered(storage: &Storage) {
+    while !storage.is_closing() {
+        if !storage.buffered.wait(GLANCE) {
             continue;
         }
-        inner.environment.clock.sleep(MAX_AGE);
-        if let Err(error) = inner.buffered.flush(&inner.database) {
+        storage.environment.clock.sleep(MAX_AGE);
+        if let Err(error) = storage.buffered.flush(&storage.database) {
             tracing::warn!(error = %chain(&error), "cannot flush buffered writes; they stay queued");
-            inner.environment.clock.sleep(GLANCE);
+            storage.environment.clock.sleep(GLANCE);
         }
     }
 }
 
-fn watch_space(inner: &Inner, interval: Duration) {
+fn watch_space(components: &Components, interval: Duration) {
     let (mut slept, mut looked_at) = (interval, 0);
-    while !inner.is_closing() {
-        inner.database.watch_damage();
+    while !components.storage.is_closing() {
+        components.storage.database.watch_damage();
         // Here, since it always runs: the rings of samples are bounded, and a round of moves may take hours.
-        inner.heat.absorb();
-        (0..inner.tiers.len()).for_each(|tier| _ = inner.database.release_replaced_files(tier));
+        components.placer.heat.absorb();
+        (0..components.storage.tiers.len())
+            .for_each(|tier| _ = components.storage.database.release_replaced_files(tier));
         // An eviction frees space in steps, and a store with one tier has no evictor.
-        inner.refresh_backpressure();
-        let logged = inner.database.options().get_ticker_count(Ticker::WalFileBytes);
-        if logged.saturating_sub(looked_at) >= BYTES_PER_LOOK && inner.space.refusing().is_none() {
+        components.capacity.refresh_backpressure();
+        let logged = components.storage.database.options().get_ticker_count(Ticker::WalFileBytes);
+        if logged.saturating_sub(looked_at) >= BYTES_PER_LOOK && components.storage.space.refusing().is_none() {
             looked_at = logged;
             // Nothing is resumed here: space that comes back is for the next interval.
-            inner.space.refresh();
+            components.storage.space.refresh();
         }
         if slept < interval {
-            let nap = if inner.backpressure.is_limiting() { BUSY_GLANCE } else { GLANCE }.min(interval);
-            inner.environment.clock.sleep(nap);
+            let nap = if components.capacity.backpressure.is_limiting() { BUSY_GLANCE } else { GLANCE }.min(interval);
+            components.storage.environment.clock.sleep(nap);
             slept += nap;
             continue;
         }
         slept = Duration::ZERO;
-        inner.refresh_space();
-        inner.fit_caches();
-    }
-}
-
-impl Inner {
-    /// Asks the devices for their space; resumes RocksDB when it came back.
-    pub(crate) fn refresh_space(&self) {
-        let returned = self.space.refresh();
-        let stopped = self.database.events.out_of_space.swap(0, Ordering::SeqCst) > 0;
-        if (returned || stopped) && self.space.refusing().is_none() {
-            match self.database.raw().resume() {
-                Ok(()) => tracing::info!("free space is available again; writes resume"),
-                Err(error) => {
-                    self.database.events.out_of_space.fetch_add(1, Ordering::SeqCst);
-                    tracing::warn!(%error, "free space is available again, but RocksDB has not resumed writes yet");
-                }
-            }
-        }
+        components.storage.refresh_space();
+        components.reader.fit_caches();
     }
 }

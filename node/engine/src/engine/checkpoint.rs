@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::Inner;
+use super::Components;
 use crate::error::{EngineError, IoContext, Result, RocksContext};
 use crate::lease::Holder;
 use crate::limits::STRIPES;
@@ -20,7 +20,7 @@ use crate::tier::{Codecs, Profile, RootLayout, StoreIdentity, TierId, TierIdenti
 /// How long a checkpoint waits for a move or range operation under way.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-impl Inner {
+impl Components {
     pub(crate) fn checkpoint(&self, folder: &Path) -> Result<()> {
         if !is_vacant(folder)? {
             return Err(EngineError::Invalid(format!(
@@ -28,9 +28,11 @@ impl Inner {
                 folder.display()
             )));
         }
-        let _lease = self.leases.acquire(&self.database, &KeyRange::all(), Holder::RangeOperation, PATIENCE)?;
+        let _lease =
+            self.locks.leases.acquire(&self.storage.database, &KeyRange::all(), Holder::RangeOperation, PATIENCE)?;
         let root = RootLayout(folder.join("root"));
         let tiers: Vec<TierIdentity> = self
+            .storage
             .tiers
             .iter()
             .map(|t| TierIdentity { path: folder.join("tiers").join(t.name()), ..t.identity.clone() })
@@ -41,21 +43,21 @@ impl Inner {
             identity::create_folder(&TierLayout(tier.path.clone()).data())?;
         }
         let exported = |index: usize| tiers[index].path.join("export");
-        let no_range_delete = self.tier_capture.lock();
-        let slower: Vec<_> = (1..tiers.len()).map(|i| self.database.keep_tier(i)).collect::<Result<_>>()?;
+        let no_range_delete = self.locks.tier_capture.lock();
+        let slower: Vec<_> = (1..tiers.len()).map(|i| self.storage.database.keep_tier(i)).collect::<Result<_>>()?;
         // Most of the fastest tier is flushed before writers are held up.
-        self.buffered.flush(&self.database)?;
-        self.database.raw().flush_cf(self.database.tier(0)).attempting("flush the fastest tier")?;
+        self.storage.buffered.flush(&self.storage.database)?;
+        self.storage.database.raw().flush_cf(self.storage.database.tier(0)).attempting("flush the fastest tier")?;
         let (fastest, meta) = {
             let mut all = (0..STRIPES as u32).collect();
-            let _no_writers = self.stripes.hold(&mut all);
-            self.buffered.flush(&self.database)?;
-            (self.database.keep_tier(0)?, self.database.meta_records()?)
+            let _no_writers = self.locks.stripes.hold(&mut all);
+            self.storage.buffered.flush(&self.storage.database)?;
+            (self.storage.database.keep_tier(0)?, self.storage.database.meta_records()?)
         };
         drop(no_range_delete);
         // With writers at work again: to another file system the whole tier is copied.
-        let fastest = fastest.export(exported(0), &self.environment)?;
-        let slower = slower.into_iter().zip(1..).map(|(kept, i)| kept.export(exported(i), &self.environment));
+        let fastest = fastest.export(exported(0), &self.storage.environment)?;
+        let slower = slower.into_iter().zip(1..).map(|(kept, i)| kept.export(exported(i), &self.storage.environment));
         let slower: Vec<_> = slower.collect::<Result<_>>()?;
         let handles = tiers.iter().map(|identity| TierHandle {
             size_bytes: u64::MAX,
@@ -65,14 +67,14 @@ impl Inner {
             codecs: Codecs::from(&Profile::for_medium(identity.medium)),
         });
         let parts = handles.zip(std::iter::once(fastest).chain(slower)).collect();
-        self.database.assemble(&root.database(), &root.wal(), parts, &meta)?;
+        self.storage.database.assemble(&root.database(), &root.wal(), parts, &meta)?;
 
-        self.heat.store_at(&root.heat())?;
+        self.placer.heat.store_at(&root.heat())?;
         for tier in &tiers {
             identity::write(&TierLayout(tier.path.clone()).identity(), tier)?;
         }
         let store = tiers.first().map_or(TierId(0), |t| t.store);
-        let format = self.profiles.lock().format();
+        let format = self.storage.format.version();
         // Last: a folder without it is no finished checkpoint.
         identity::write(&root.identity(), &StoreIdentity { format, store, tiers })
     }

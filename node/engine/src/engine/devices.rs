@@ -25,7 +25,7 @@ impl Engine {
     #[doc(hidden)]
     #[must_use]
     pub fn devices(&self) -> Vec<Device> {
-        let (space, tiers) = (&self.inner.space, self.inner.tiers.len());
+        let (space, tiers) = (&self.components.storage.space, self.components.storage.tiers.len());
         let device = |(index, (name, path)): (usize, (&str, &std::path::Path))| Device {
             name: name.to_owned(),
             directory: if index < tiers { TierLayout(path.to_owned()).data() } else { path.to_owned() },

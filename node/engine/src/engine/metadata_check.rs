@@ -10,7 +10,7 @@ impl Engine {
     /// When a block of it is corrupt or cannot be read.
     #[doc(hidden)]
     pub fn check_metadata(&self) -> Result<(), EngineError> {
-        let database = &self.inner.database;
+        let database = &self.components.storage.database;
         let mut options = rocksdb::ReadOptions::default();
         options.fill_cache(false);
         let mut iterator = database.raw().raw_iterator_cf_opt(database.meta(), options);

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -12,37 +11,31 @@ use super::lost;
 use super::open_error::OpenError;
 use super::plan::{self, Plan};
 use super::profiles::{Configured, Profiles};
-use super::{Engine, Inner};
+use super::{Components, Engine};
+use crate::capacity::Capacity;
 use crate::classify::{Policy, ValidPolicy};
 use crate::environment::Environment;
 use crate::error::{EngineError, IoContext, Result};
-use crate::format::meta;
-use crate::lease::{Fences, Leases};
-use crate::mover::{Bucket, MoverControl, chunk_bytes, forget_swept};
+use crate::lease::Leases;
+use crate::locks::Locks;
+use crate::mover::{Mover, forget_swept};
 use crate::options::EngineOptions;
-use crate::placement::Placement;
-use crate::prefetch::Prefetch;
+use crate::placement::{Placement, Placer};
 use crate::quarantine::Quarantine;
+use crate::read::Reader;
 use crate::read::cache_split::CacheSplit;
-use crate::read::held::HeldRanges;
-use crate::read::part_readers::PartReaders;
-use crate::read::readers::Readers;
 use crate::read::row_cache::RowCache;
-use crate::replica::ObserverSlot;
+use crate::replica::Replicas;
 use crate::rocks::{Database, Opened, Opening, TierHandle};
-use crate::scrub::{ScrubState, correct_named_file};
+use crate::scrub::{Scrubber, correct_named_file};
 use crate::space::{Space, Watched};
-use crate::stats::{LiveKeys, Stats};
+use crate::storage::{Storage, StoreFormat, copy_identity};
 use crate::temperature::Temperature;
 use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::lock::FolderLock;
 use crate::tier::{Codecs, Profile, RootLayout, StoreIdentity, TierIdentity, TierLayout, TierSpec, TierState};
 use crate::tuning::{JobLimits, Tuning};
-use crate::write::backpressure::Backpressure;
-use crate::write::buffered::Buffered;
-use crate::write::group_sync::GroupSync;
-use crate::write::loads::Loads;
-use crate::write::stripes::Stripes;
+use crate::write::Writer;
 use crate::write::versions::Versions;
 
 impl Engine {
@@ -68,18 +61,18 @@ impl Engine {
         let root = plan::root(&options, &specs);
         // Before anything is looked at: of two processes that begin a store at once, one has it and the other changes
         // nothing.
-        let mut locks = vec![plan::lock(&root.0, &root.lock())?];
+        let mut folder_locks = vec![plan::lock(&root.0, &root.lock())?];
         let plan = plan::plan(root, specs, &environment)?;
         let policy = valid_policy(&options.policy, &plan.tiers)?;
-        locks.extend(plan::lock_tiers(&plan)?);
-        let inner = Arc::new(open_inner(&options, tuning, environment, plan, policy, locks)?);
-        inner.recover()?;
-        inner.database.set_stall_triggers(true)?;
-        inner.space.refresh();
-        inner.tune_placement();
-        inner.refresh_backpressure();
-        let background = Background::start(&inner, &options);
-        Ok(Self { background: Arc::new(background), inner })
+        folder_locks.extend(plan::lock_tiers(&plan)?);
+        let components = Arc::new(open_components(&options, tuning, environment, plan, policy, folder_locks)?);
+        components.mover.recover()?;
+        components.storage.database.set_stall_triggers(true)?;
+        components.storage.space.refresh();
+        components.placer.tune_placement();
+        components.capacity.refresh_backpressure();
+        let background = Background::start(&components, &options);
+        Ok(Self { background: Arc::new(background), components })
     }
 }
 
@@ -97,14 +90,14 @@ pub(super) fn fitted(policy: &Policy, names: &[&str]) -> Policy {
     policy
 }
 
-fn open_inner(
+fn open_components(
     options: &EngineOptions,
     tuning: &Tuning,
     environment: Environment,
     plan: Plan,
     policy: ValidPolicy,
-    locks: Vec<FolderLock>,
-) -> Result<Inner, OpenError> {
+    folder_locks: Vec<FolderLock>,
+) -> Result<Components, OpenError> {
     let on_disk = lost::column_families(&plan)?;
     let Plan { root, mut store, tiers, leaving } = plan;
     for folder in [root.database(), root.wal()] {
@@ -216,54 +209,25 @@ fn open_inner(
             TierState::new(identity, layout, spec.settings)
         })
         .collect();
-    let records: Vec<u64> = (0..sizes.len()).map(|tier| database.property(tier, "rocksdb.estimate-num-keys")).collect();
-    Ok(Inner {
-        versions: Versions::open(&database)?,
-        leases: Leases::open(&database)?,
-        quarantine: Quarantine::open(&database)?,
-        scrub: ScrubState::default(),
-        database,
-        tiers: states,
-        stripes: Stripes::new(),
-        loading: Fences::default(),
-        buffered: Buffered::new(environment.clone()),
-        group_sync: GroupSync::default(),
-        loads: Loads::default(),
-        row_cache: RowCache::new(cache_split.rows),
-        cache_split,
-        readers: Readers::default(),
-        held_ranges: HeldRanges::default(),
-        fences: Fences::default(),
-        space: Space::new(Arc::clone(&environment.probe), watched),
-        stats: Stats::default(),
-        live_keys: Mutex::new(LiveKeys::new(&records)),
-        heat,
-        placement: Placement::new(&sizes, options.memory_bytes, environment.clock.monotonic()),
-        backpressure: Backpressure::new(options.background_moves),
-        prefetch: Prefetch::default(),
-        part_readers: PartReaders::new(std::thread::available_parallelism().map_or(1, usize::from)),
-        policy: ArcSwap::from_pointee(policy),
-        move_budget: Bucket::default(),
-        mover: MoverControl::new(sizes.len()),
-        chunk_bytes: chunk_bytes(options.memory_bytes),
-        profiles: Mutex::new(Profiles::new(configured, jobs, root.identity(), now_known)),
-        observer: ObserverSlot::default(),
-        tier_capture: Mutex::new(()),
-        allows_attributes: AtomicBool::new(false),
-        file_number: AtomicU64::new(0),
-        synced_version: AtomicU64::new(0),
-        classified_at: Mutex::new(None),
-        closing: AtomicBool::new(false),
-        environment,
-        _locks: locks,
-    })
-}
+    let versions = Versions::open(&database)?;
+    let locks = Arc::new(Locks::new(Leases::open(&database)?));
+    let quarantine = Quarantine::open(&database)?;
+    let space = Space::new(Arc::clone(&environment.probe), watched);
+    let format = StoreFormat::new(root.identity(), now_known);
+    let placement = Placement::new(&sizes, options.memory_bytes, environment.clock.monotonic());
+    let policy = Arc::new(ArcSwap::from_pointee(policy));
+    let row_cache = Arc::new(RowCache::new(cache_split.rows));
 
-/// Stores a copy of `store.json` in the database.
-pub(super) fn copy_identity(database: &Database, store: &StoreIdentity) -> Result<()> {
-    let encoded =
-        serde_json::to_vec(store).map_err(|error| EngineError::Invalid(format!("cannot encode the tiers: {error}")))?;
-    database.put_meta(meta::STORE, &encoded, true)
+    let storage = Arc::new(Storage::new(database, states, space, quarantine, format, environment, folder_locks));
+    let capacity = Arc::new(Capacity::new(&storage, Arc::clone(&policy), options.background_moves));
+    let placer = Arc::new(Placer::new(&storage, &capacity, &row_cache, policy, heat, placement));
+    let reader = Arc::new(Reader::new(&storage, &locks, &placer, &row_cache, cache_split));
+    let writer = Arc::new(Writer::new(&storage, &locks, &capacity, &placer, &reader, versions));
+    let mover = Arc::new(Mover::new(&storage, &locks, &capacity, &placer, &row_cache, options.memory_bytes));
+    let replicas = Replicas::new(&storage, &locks, &capacity, &placer, &reader, &writer, &mover);
+    let scrubber = Scrubber::new(&storage);
+    let profiles = Mutex::new(Profiles::new(configured, jobs));
+    Ok(Components { storage, locks, capacity, placer, reader, writer, mover, replicas, scrubber, profiles })
 }
 
 /// Files that were being made for ingestion when the process ended are of no use.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Engine;
+use super::{Components, Engine};
 use crate::error::Result;
 use crate::mover::{HintCursor, Moved, Reclaimer, Step};
 use crate::range::KeyRange;
@@ -17,27 +17,30 @@ impl Engine {
     /// # Errors
     /// [`Full`](crate::EngineError::Full) when the fastest tier has reached its size and nothing can leave it.
     pub fn admit(&self, bytes: u64) -> Result<Duration> {
-        self.inner.write_delay(bytes)
+        self.components.capacity.write_delay(bytes)
     }
 
     /// Whether the fastest tier is at its limit and writers are to wait until eviction has made room.
     #[must_use]
     pub fn is_write_stalled(&self) -> bool {
-        self.inner.backpressure.is_stalled()
+        self.components.capacity.backpressure.is_stalled()
     }
 
     /// Announces that data is leaving the store for the next `relief`, during which writers are slowed instead of refused. A
     /// `remedy` that is not empty replaces the store's own in refusals. Does no I/O.
     #[doc(hidden)]
     pub fn advise_capacity(&self, relief: Duration, remedy: &str) {
-        self.inner.backpressure.advise(self.inner.environment.clock.monotonic().saturating_add(relief), remedy);
+        self.components
+            .capacity
+            .backpressure
+            .advise(self.components.storage.environment.clock.monotonic().saturating_add(relief), remedy);
     }
 
     /// The error of a put, if the tiers are full or were in the last seconds. Does no I/O.
     #[doc(hidden)]
     #[must_use]
     pub fn recent_refusal(&self) -> Option<crate::EngineError> {
-        self.inner.recent_refusal()
+        self.components.capacity.recent_refusal()
     }
 
     /// The hot keys in the next page of a range's faster tiers, as a message for [`follow_placement`](Self::follow_placement) on
@@ -47,7 +50,7 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read.
     pub fn placement_hints(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
-        self.inner.placement_hints(range, cursor)
+        self.components.mover.placement_hints(range, cursor)
     }
 
     /// Promotes the keys that [`placement_hints`](Self::placement_hints) named on another replica. Reads each missing record
@@ -56,7 +59,7 @@ impl Engine {
     /// # Errors
     /// When the message is damaged, a tier cannot be read, or storage fails.
     pub fn follow_placement(&self, hints: &[u8]) -> Result<()> {
-        self.inner.follow_placement(hints)
+        self.components.mover.follow_placement(hints)
     }
 
     /// Does now what the background threads do continually: promotes the records that reads have queued, evicts from tiers over
@@ -66,14 +69,14 @@ impl Engine {
     /// # Errors
     /// When a move fails; what was moved stays moved.
     pub fn place(&self) -> Result<Moved> {
-        let inner = &*self.inner;
-        let mut moved = inner.promote_queued()?;
-        for tier in 0..inner.tiers.len() - 1 {
-            while let Step::Evicted(step) = inner.evict_once(tier)? {
+        let Components { storage, placer, mover, .. } = &*self.components;
+        let mut moved = mover.promote_queued()?;
+        for tier in 0..storage.tiers.len() - 1 {
+            while let Step::Evicted(step) = mover.evict_once(tier)? {
                 moved += step;
             }
         }
-        inner.tune_placement();
+        placer.tune_placement();
         Ok(moved)
     }
 
@@ -82,8 +85,8 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read or written.
     pub fn reclaim(&self) -> Result<()> {
-        self.inner.reclaim_dead_ranges()?;
-        Reclaimer::new(&self.inner).run()
+        self.components.mover.reclaim_dead_ranges()?;
+        Reclaimer::new(&self.components.mover).run()
     }
 
     /// As [`reclaim`](Self::reclaim) for one range, which it reads in every tier. It skips parts that a tier move holds.
@@ -91,6 +94,6 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read or written.
     pub fn reclaim_range(&self, range: &KeyRange) -> Result<()> {
-        Reclaimer::new(&self.inner).run_within(std::slice::from_ref(range)).map(drop)
+        Reclaimer::new(&self.components.mover).run_within(std::slice::from_ref(range)).map(drop)
     }
 }

@@ -1,17 +1,16 @@
 //! The reads of the request core, which are internal to Thermocline. See [`crate::read::probe`] for `reach`.
 
-use super::{Engine, Inner};
+use super::Engine;
 use crate::error::Result;
 use crate::read::point::Record;
 use crate::read::probe::Probe;
-use crate::write::stripes::{Stripes, WRITING};
 
 #[doc(hidden)]
 impl Engine {
     /// The number of tiers.
     #[must_use]
     pub fn tier_count(&self) -> usize {
-        self.inner.database.tier_count()
+        self.components.storage.database.tier_count()
     }
 
     /// As [`get`](Self::get), using only the devices of the `reach` fastest tiers. Only a complete read is counted and adds heat.
@@ -19,7 +18,7 @@ impl Engine {
     /// # Errors
     /// When the key is not allowed or its tier cannot be read.
     pub fn probe(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
-        self.inner.probe(key, reach)
+        self.components.reader.probe(key, reach)
     }
 
     /// As [`probe`](Self::probe), but is not counted, adds no heat and does not fill the row cache.
@@ -27,19 +26,19 @@ impl Engine {
     /// # Errors
     /// When the key is not allowed or its tier cannot be read.
     pub fn probe_unheated(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
-        self.inner.probe_unheated(key, reach)
+        self.components.reader.probe_unheated(key, reach)
     }
 
     /// Adds the heat of a read that another replica has served in place of `tier`. The key's next local read may promote it.
     pub fn note_remote_read(&self, key: &[u8], value_bytes: usize, tier: usize) {
-        self.inner.heat.record_tier_read(key, value_bytes, tier);
-        self.inner.placement.count_read(key, value_bytes, tier);
+        self.components.placer.heat.record_tier_read(key, value_bytes, tier);
+        self.components.placer.placement.count_read(key, value_bytes, tier);
     }
 
     /// A logical time to compare [`last_written`](Self::last_written) with.
     #[must_use]
     pub fn write_stamp(&self) -> u64 {
-        self.inner.stripes.write_stamp()
+        self.components.locks.stripes.write_stamp()
     }
 
     /// If this is at most an earlier [`write_stamp`](Self::write_stamp), the key has not changed since that stamp was taken.
@@ -47,16 +46,6 @@ impl Engine {
     /// Writes of other keys in its stripe raise it too; tier moves do not. It is `u64::MAX` during a write.
     #[must_use]
     pub fn last_written(&self, key: &[u8]) -> u64 {
-        self.inner.last_written(key)
-    }
-}
-
-impl Inner {
-    pub(crate) fn last_written(&self, key: &[u8]) -> u64 {
-        // In this order: a fence stamps every stripe before it is removed.
-        if self.fences.covers(key) || self.loading.covers(key) {
-            return WRITING;
-        }
-        self.stripes.last_written(Stripes::of(key))
+        self.components.locks.last_written(key)
     }
 }

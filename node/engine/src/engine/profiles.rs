@@ -1,14 +1,8 @@
 //! The profiles of an open store's tiers. They share its memory, so a change of one may change the others.
 
-use std::path::PathBuf;
-use std::sync::atomic::Ordering;
-
-use super::open::copy_identity;
-use super::{Engine, Inner};
+use super::{Components, Engine};
 use crate::error::Result;
-use crate::rocks::Database;
-use crate::tier::identity::{self, EXTENDED_FORMAT};
-use crate::tier::{Codecs, Profile, StoreIdentity, TierSpec};
+use crate::tier::{Codecs, Profile, TierSpec};
 use crate::tuning::{BackgroundJobs, JobLimits, Tuning};
 
 /// The profiles of all tiers, fastest first.
@@ -29,39 +23,16 @@ impl Configured {
     }
 }
 
-/// The RocksDB settings that can change while the store is open, and the format version that they require.
+/// The RocksDB settings that can change while the store is open.
 pub(super) struct Profiles {
     tiers: Configured,
     jobs: JobLimits,
     jobs_at_opening: JobLimits,
-    identity_path: PathBuf,
-    identity: StoreIdentity,
 }
 
 impl Profiles {
-    pub(super) const fn new(
-        tiers: Configured,
-        jobs: JobLimits,
-        identity_path: PathBuf,
-        identity: StoreIdentity,
-    ) -> Self {
-        Self { tiers, jobs, jobs_at_opening: jobs, identity_path, identity }
-    }
-
-    /// The store's on-disk format version.
-    pub(super) const fn format(&self) -> u32 {
-        self.identity.format
-    }
-
-    /// Records durably that the store may hold Snappy blocks or record attributes. It must precede the first of them.
-    fn extend_format(&mut self, database: &Database) -> Result<()> {
-        if self.identity.format < EXTENDED_FORMAT {
-            let raised = StoreIdentity { format: EXTENDED_FORMAT, ..self.identity.clone() };
-            identity::write(&self.identity_path, &raised)?;
-            copy_identity(database, &raised)?;
-            self.identity = raised;
-        }
-        Ok(())
+    pub(super) const fn new(tiers: Configured, jobs: JobLimits) -> Self {
+        Self { tiers, jobs, jobs_at_opening: jobs }
     }
 }
 
@@ -76,17 +47,6 @@ fn scaled(wanted: &[(Profile, u64)], memory_bytes: u64) -> Vec<Profile> {
         fastest.write_buffer_bytes = fastest.write_buffer_bytes.min((memory_bytes / 20).max(1 << 20));
     }
     fitted
-}
-
-impl Inner {
-    /// Raises the format version. It must precede each write of a record with attributes.
-    pub(crate) fn allow_attributes(&self) -> Result<()> {
-        if !self.allows_attributes.load(Ordering::Acquire) {
-            self.profiles.lock().extend_format(&self.database)?;
-            self.allows_attributes.store(true, Ordering::Release);
-        }
-        Ok(())
-    }
 }
 
 impl Engine {
@@ -105,20 +65,20 @@ impl Engine {
     /// # Errors
     /// As `set_tier_profile`, and if the format version that Snappy requires cannot be recorded.
     pub fn set_tier_profile_with(&self, tier: &str, profile: Profile, codecs: &Codecs) -> Result<()> {
-        let inner = self.inner();
-        let changed = inner.tier_named(tier)?;
-        let mut profiles = inner.profiles.lock();
+        let Components { storage, profiles, .. } = &*self.components;
+        let changed = storage.tier_named(tier)?;
+        let mut profiles = profiles.lock();
         if codecs.uses_snappy() {
-            profiles.extend_format(&inner.database)?;
+            storage.format.extend(&storage.database)?;
         }
         let tiers = &mut profiles.tiers;
         let mut wanted = tiers.wanted.clone();
-        wanted[changed] = (profile, inner.tiers[changed].settings().size_bytes);
+        wanted[changed] = (profile, storage.tiers[changed].settings().size_bytes);
         for (index, scaled) in scaled(&wanted, tiers.memory_bytes).into_iter().enumerate() {
             let codecs = if index == changed { codecs } else { &tiers.in_force[index].1 };
             let next = (scaled, codecs.clone());
             if next != tiers.in_force[index] {
-                inner.database.retune(index, &next.0, &next.1, &inner.tiers[index].layout.data())?;
+                storage.database.retune(index, &next.0, &next.1, &storage.tiers[index].layout.data())?;
                 tiers.in_force[index] = next;
             }
         }
@@ -131,11 +91,11 @@ impl Engine {
     /// # Errors
     /// If RocksDB cannot store its options.
     pub fn set_background_jobs(&self, jobs: Option<BackgroundJobs>) -> Result<()> {
-        let inner = self.inner();
-        let mut profiles = inner.profiles.lock();
-        let limits = if jobs.is_some() { JobLimits::of(jobs, inner.tiers.len()) } else { profiles.jobs_at_opening };
+        let Components { storage, profiles, .. } = &*self.components;
+        let mut profiles = profiles.lock();
+        let limits = if jobs.is_some() { JobLimits::of(jobs, storage.tiers.len()) } else { profiles.jobs_at_opening };
         if limits != profiles.jobs {
-            inner.database.set_job_limits(limits)?;
+            storage.database.set_job_limits(limits)?;
             profiles.jobs = limits;
         }
         Ok(())

@@ -15,7 +15,7 @@ impl Engine {
     /// it then restores writes. `false` for a healthy store and after a device error.
     #[must_use]
     pub fn recovers_by_reopening(&self) -> bool {
-        let Some(reason) = self.inner.database.events.failure.reason() else { return false };
+        let Some(reason) = self.components.storage.database.events.failure.reason() else { return false };
         is_out_of_descriptors(reason) || ((is_out_of_space(reason) || is_over_quota(reason)) && self.has_space())
     }
 
@@ -27,7 +27,8 @@ impl Engine {
             let written = File::create(&probe).and_then(|mut file| file.write_all(&[1]).and_then(|()| file.sync_all()));
             fs::remove_file(&probe).and(written).is_ok()
         };
-        self.inner.space.refusing().is_none() && self.inner.space.directories().all(can_create_file)
+        self.components.storage.space.refusing().is_none()
+            && self.components.storage.space.directories().all(can_create_file)
     }
 }
 
@@ -50,7 +51,7 @@ mod tests {
             tier.settings.reserve_bytes = 1 << 20;
             let engine = Engine::open(EngineOptions::new(vec![tier], 64 << 20), Environment::system(1)).unwrap();
             let reason = format!("IO error: While appending to file: 000004.log: {}", std::io::Error::from(errno));
-            engine.inner.database.events.failure.set(reason);
+            engine.storage().database.events.failure.set(reason);
             assert_eq!(engine.recovers_by_reopening(), recovers, "{errno}");
         }
     }

@@ -39,7 +39,7 @@ impl Engine {
         records: impl FnOnce(&[WriteOutcome]) -> Vec<CallerRecord>,
         durability: Durability,
     ) -> Result<Vec<WriteOutcome>> {
-        self.inner.apply(entries, records, durability)
+        self.components.replicas.apply(entries, records, durability)
     }
 
     /// Applies changes in order, with the caller's own records, as one atomic WAL batch. Deletes and stubs add no heat.
@@ -49,7 +49,7 @@ impl Engine {
     /// # Errors
     /// When a key, value or version is not allowed, the range is fenced, or storage fails. Nothing is written then.
     pub fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {
-        self.inner.apply_changes(changes, records)
+        self.components.replicas.apply_changes(changes, records)
     }
 
     /// As [`get`](Self::get), but adds no heat and bypasses the row cache.
@@ -58,7 +58,7 @@ impl Engine {
     /// When the key is not allowed or its tier cannot be read.
     pub fn peek(&self, key: &[u8]) -> Result<Option<Record>> {
         check_key(key)?;
-        self.inner.read_tiers(key)
+        self.components.reader.read_tiers(key)
     }
 
     /// Deletes a range from all tiers in one WAL batch of bounded size. Open snapshots keep their view, and a background thread
@@ -77,7 +77,7 @@ impl Engine {
     /// # Errors
     /// As there.
     pub fn delete_range_with(&self, range: &KeyRange, records: &[CallerRecord]) -> Result<()> {
-        self.inner.delete_range(range, records)
+        self.components.replicas.delete_range(range, records)
     }
 
     /// Reports all later writes to `observer`. It must not own the engine, or the store never closes.
@@ -85,7 +85,7 @@ impl Engine {
     /// # Errors
     /// When the store already has an observer.
     pub fn observe_writes(&self, observer: Arc<dyn WriteObserver>) -> Result<()> {
-        self.inner.observer.set(observer)
+        self.components.writer.observer.set(observer)
     }
 
     /// Inserts records directly into the tiers of their ranks, or the nearest ones with room. A key that exists keeps its value.
@@ -96,7 +96,7 @@ impl Engine {
     /// # Errors
     /// When the keys do not ascend, a record is too large, the range is fenced, or storage fails.
     pub fn load(&self, records: &[TieredRecord], version: u64) -> Result<()> {
-        self.inner.load(records, version)
+        self.components.replicas.load(records, version)
     }
 
     /// One of the caller's own records.
@@ -104,7 +104,7 @@ impl Engine {
     /// # Errors
     /// When it cannot be read.
     pub fn caller_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.inner.caller_meta(key)
+        self.components.replicas.caller_meta(key)
     }
 
     /// All of the caller's own records whose keys begin with `prefix`, in the order of their keys.
@@ -112,7 +112,7 @@ impl Engine {
     /// # Errors
     /// When they cannot be read.
     pub fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-        self.inner.caller_records(prefix)
+        self.components.replicas.caller_records(prefix)
     }
 
     /// Takes a range for a wipe or an install; the mover leaves it.
@@ -120,7 +120,7 @@ impl Engine {
     /// # Errors
     /// When another range operation holds it.
     pub fn lease_range(&self, range: &KeyRange) -> Result<RangeLease> {
-        self.inner.leases.acquire(&self.inner.database, range, Holder::RangeOperation, PATIENCE)
+        self.components.locks.leases.acquire(&self.components.storage.database, range, Holder::RangeOperation, PATIENCE)
     }
 
     /// Removes the leased range from every tier.
@@ -128,7 +128,7 @@ impl Engine {
     /// # Errors
     /// When the lease is another store's, or storage fails; the journal then finishes it when the store opens next.
     pub fn wipe(&self, lease: &RangeLease) -> Result<()> {
-        self.inner.wipe(lease)
+        self.components.replicas.wipe(lease)
     }
 
     /// Writes what a range holds into a new folder: SST files of plain values with tier hints, and its heat.
@@ -145,7 +145,7 @@ impl Engine {
     /// # Errors
     /// When buffered writes cannot be written first.
     pub fn hold_snapshot(&self) -> Result<HeldSnapshot> {
-        HeldSnapshot::take(Arc::clone(&self.inner))
+        HeldSnapshot::take(Arc::clone(&self.components.reader))
     }
 
     /// Replaces the leased range by an export, with the caller's records, atomically.
@@ -154,7 +154,7 @@ impl Engine {
     /// When the lease is another store's, the export is damaged, or the range is a part of one whose wipe or install
     /// failed: nothing was changed then. When storage fails; the range is then empty once the store opens next.
     pub fn install(&self, lease: &RangeLease, folder: &Path, meta: &[CallerRecord]) -> Result<ExportManifest> {
-        self.inner.install(lease, folder, meta)
+        self.components.replicas.install(lease, folder, meta)
     }
 
     /// The first part of an [`install`](Self::install), which takes long and changes nothing: brings the files of an export to the
@@ -163,7 +163,7 @@ impl Engine {
     /// # Errors
     /// Where a device has no room for them, or the export is damaged.
     pub fn stage(&self, folder: &Path, effort: Effort) -> Result<StagedExport> {
-        self.inner.stage_export(folder, ExportManifest::read(folder)?, effort)
+        self.components.replicas.stage_export(folder, ExportManifest::read(folder)?, effort)
     }
 
     /// The second part of an [`install`](Self::install).
@@ -171,7 +171,7 @@ impl Engine {
     /// # Errors
     /// As there, and where the export was staged by another store or is installed already.
     pub fn install_staged(&self, lease: &RangeLease, export: &StagedExport, meta: &[CallerRecord]) -> Result<()> {
-        self.inner.install_staged(lease, export, meta)
+        self.components.replicas.install_staged(lease, export, meta)
     }
 
     /// The hash of what a range holds, whatever tier it is in.
@@ -179,25 +179,25 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read.
     pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.inner.logical_hash(range)
+        self.components.reader.logical_hash(range)
     }
 
     /// How hot a range is and its hottest keys, to be told to its other replicas: those that are not read learn from it what
     /// belongs to their fastest tier. At most about a mebibyte.
     #[must_use]
     pub fn heat_digest(&self, range: &KeyRange) -> Vec<u8> {
-        self.inner.heat.told(range)
+        self.components.placer.heat.told(range)
     }
 
     /// Takes in what [`heat_digest`](Self::heat_digest) said elsewhere, where it knows of more heat; once or again. What cannot be
     /// read is left out with a warning.
     pub fn take_heat(&self, digest: &[u8]) {
-        self.inner.heat.import(digest);
+        self.components.placer.heat.import(digest);
     }
 
     /// The last version that survives a power loss for certain, as of the last [`sync`](Self::sync).
     #[must_use]
     pub fn synced_version(&self) -> u64 {
-        self.inner.synced_version.load(std::sync::atomic::Ordering::SeqCst)
+        self.components.writer.synced_version.load(std::sync::atomic::Ordering::SeqCst)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rocksdb::statistics::Ticker;
 
-use super::{Engine, Inner};
+use super::{Components, Engine};
 use crate::stats::{EngineStats, Health, LsmStats, MoveTotal, TierReport};
 
 /// RocksDB's default number of levels, which every tier has.
@@ -15,92 +15,88 @@ impl Engine {
     /// The SST files, flushes and compactions of each tier, fastest first.
     #[must_use]
     pub fn lsm_stats(&self) -> Vec<LsmStats> {
-        (0..self.inner.tiers.len()).map(|tier| self.inner.lsm_stats(tier)).collect()
+        (0..self.components.storage.tiers.len()).map(|tier| self.components.lsm_stats(tier)).collect()
     }
 }
 
-impl Inner {
-    pub(crate) fn note_classified(&self) {
-        *self.classified_at.lock() = Some(self.environment.clock.monotonic());
-    }
-
+impl Components {
     pub(crate) fn health(&self) -> Health {
-        if let Some(reason) = self.database.events.failure.reason() {
+        if let Some(reason) = self.storage.database.events.failure.reason() {
             return Health::Failed { reason: reason.to_owned() };
         }
-        if let Some(reason) = self.database.refusing_damage() {
-            return Health::Damaged { tier: self.tiers[0].name().to_owned(), reason: String::clone(&reason) };
+        if let Some(reason) = self.storage.database.refusing_damage() {
+            return Health::Damaged { tier: self.storage.tiers[0].name().to_owned(), reason: String::clone(&reason) };
         }
-        match self.space.refusing() {
+        match self.storage.space.refusing() {
             Some(device) => Health::ReadOnly { device },
             None => Health::Serving,
         }
     }
 
     pub(crate) fn stats(&self) -> EngineStats {
-        let ticker = |t: Ticker| self.database.options().get_ticker_count(t);
-        let now = self.environment.clock.monotonic();
-        let prefetch = self.prefetch.statistics();
+        let ticker = |t: Ticker| self.storage.database.options().get_ticker_count(t);
+        let now = self.storage.environment.clock.monotonic();
+        let prefetch = self.reader.prefetch.statistics();
         let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         EngineStats {
             health: self.health(),
             tiers: self.tier_reports(now),
             moves: self.move_totals(),
-            reads: self.stats.reads.sum() + self.row_cache.hits(),
-            writes: self.stats.writes.sum(),
-            deletes: self.stats.deletes.sum(),
-            scans: self.stats.scans.sum(),
-            refused: self.space.refused() + self.backpressure.refused(),
-            read_latency: self.stats.read_latency(now),
-            write_latency: self.stats.write_latency(now),
-            row_cache_hits: self.row_cache.hits(),
-            row_cache_misses: self.row_cache.misses(),
-            row_cache_used_bytes: self.row_cache.used_bytes(),
-            row_cache_capacity_bytes: self.row_cache.capacity_bytes(),
+            reads: self.storage.stats.reads.sum() + self.reader.row_cache.hits(),
+            writes: self.storage.stats.writes.sum(),
+            deletes: self.storage.stats.deletes.sum(),
+            scans: self.storage.stats.scans.sum(),
+            refused: self.storage.space.refused() + self.capacity.backpressure.refused(),
+            read_latency: self.storage.stats.read_latency(now),
+            write_latency: self.storage.stats.write_latency(now),
+            row_cache_hits: self.reader.row_cache.hits(),
+            row_cache_misses: self.reader.row_cache.misses(),
+            row_cache_used_bytes: self.reader.row_cache.used_bytes(),
+            row_cache_capacity_bytes: self.reader.row_cache.capacity_bytes(),
             block_cache_hits: ticker(Ticker::BlockCacheHit),
             block_cache_misses: ticker(Ticker::BlockCacheMiss),
-            block_cache_used_bytes: self.database.caches.used_bytes(),
-            block_cache_capacity_bytes: self.database.caches.capacities().iter().sum(),
+            block_cache_used_bytes: self.storage.database.caches.used_bytes(),
+            block_cache_capacity_bytes: self.storage.database.caches.capacities().iter().sum(),
             filter_hits: ticker(Ticker::BloomFilterUseful),
             filter_misses: ticker(Ticker::BloomFilterFullPositive)
                 .saturating_sub(ticker(Ticker::BloomFilterFullTruePositive)),
             stall: Duration::from_micros(ticker(Ticker::StallMicros)),
-            stall_events: load(&self.database.events.stalls),
-            corrupt_compactions: load(&self.database.events.corrupt_compactions),
-            throttled: Duration::from_micros(load(&self.stats.throttled_micros)),
+            stall_events: load(&self.storage.database.events.stalls),
+            corrupt_compactions: load(&self.storage.database.events.corrupt_compactions),
+            throttled: Duration::from_micros(load(&self.storage.stats.throttled_micros)),
             wal_bytes: ticker(Ticker::WalFileBytes),
             prefetched_bytes: prefetch.prefetched_bytes,
             prefetch_used_bytes: prefetch.used_bytes,
             prefetch_enabled: prefetch.enabled,
-            heat_bytes: self.heat.memory_bytes() + self.placement.memory_bytes(),
-            policy_generation: self.policy.load().generation,
-            moves_running: self.mover.running(),
-            last_classified: self.classified_at.lock().map(|at| now.saturating_sub(at)),
+            heat_bytes: self.placer.heat.memory_bytes() + self.placer.placement.memory_bytes(),
+            policy_generation: self.placer.policy.load().generation,
+            moves_running: self.mover.control.running(),
+            last_classified: self.mover.classified_at.lock().map(|at| now.saturating_sub(at)),
         }
     }
 
     fn tier_reports(&self, now: Duration) -> Vec<TierReport> {
-        let load = |tier: usize| self.tiers[tier].stats.reads.sum();
-        let all_reads: u64 = (0..self.tiers.len()).map(load).sum();
+        let load = |tier: usize| self.storage.tiers[tier].stats.reads.sum();
+        let all_reads: u64 = (0..self.storage.tiers.len()).map(load).sum();
         // The counters are read first, so that the records include every counted put.
-        let changes = self.stats.changed_records();
-        let records: Vec<u64> = (0..self.tiers.len()).map(|tier| self.database.records(tier)).collect();
-        let keys = self.live_keys.lock().estimate(&records, changes);
+        let changes = self.storage.stats.changed_records();
+        let records: Vec<u64> = (0..self.storage.tiers.len()).map(|tier| self.storage.database.records(tier)).collect();
+        let keys = self.mover.live_keys.lock().estimate(&records, changes);
         let report = |tier: usize| {
-            let state = &self.tiers[tier];
+            let state = &self.storage.tiers[tier];
             let settings = state.settings();
-            let used_bytes = self.database.tier_bytes(tier);
-            let stored = self.database.property(tier, "rocksdb.live-sst-files-size");
-            let logical_in_files = self.database.raw_file_bytes(tier);
+            let used_bytes = self.storage.database.tier_bytes(tier);
+            let stored = self.storage.database.property(tier, "rocksdb.live-sst-files-size");
+            let logical_in_files = self.storage.database.raw_file_bytes(tier);
             let compression_ratio = if stored == 0 { 0.0 } else { logical_in_files as f64 / stored as f64 };
-            let buffers = self.database.property(tier, "rocksdb.cur-size-all-mem-tables");
+            let buffers = self.storage.database.property(tier, "rocksdb.cur-size-all-mem-tables");
             let reads = load(tier);
             TierReport {
                 name: state.name().to_owned(),
                 id: state.id(),
                 rank: state.identity.rank,
                 medium: state.identity.medium,
-                capacity_bytes: self.space.capacity(tier, settings.size_bytes, used_bytes),
+                capacity_bytes: self.storage.space.capacity(tier, settings.size_bytes, used_bytes),
                 used_bytes,
                 logical_bytes: logical_in_files + buffers,
                 keys: keys[tier],
@@ -108,31 +104,32 @@ impl Inner {
                 read_share: if all_reads == 0 { 0.0 } else { reads as f64 / all_reads as f64 },
                 read_latency: state.stats.latency(now),
                 compression_ratio,
-                under_reserve: self.space.under_reserve(tier),
-                backlog: self.backlog(tier),
-                damage: self.database.damage(tier),
+                under_reserve: self.storage.space.under_reserve(tier),
+                backlog: self.storage.backlog(tier),
+                damage: self.storage.database.damage(tier),
                 settings: (*settings).clone(),
             }
         };
-        (0..self.tiers.len()).map(report).collect()
+        (0..self.storage.tiers.len()).map(report).collect()
     }
 
     fn lsm_stats(&self, tier: usize) -> LsmStats {
-        let state = &self.tiers[tier];
-        let jobs = self.database.events.jobs.of(&state.identity.column_family());
-        let files = |level| self.database.property(tier, &format!("rocksdb.num-files-at-level{level}"));
+        let state = &self.storage.tiers[tier];
+        let jobs = self.storage.database.events.jobs.of(&state.identity.column_family());
+        let files = |level| self.storage.database.property(tier, &format!("rocksdb.num-files-at-level{level}"));
         LsmStats {
             tier: state.name().to_owned(),
             files_per_level: (0..LEVELS).map(files).collect(),
-            sst_bytes: self.database.property(tier, "rocksdb.live-sst-files-size"),
+            sst_bytes: self.storage.database.property(tier, "rocksdb.live-sst-files-size"),
             flushes: jobs.flushes,
             compactions: jobs.compactions,
         }
     }
 
     fn move_totals(&self) -> Vec<MoveTotal> {
-        let name = |tier: usize| self.tiers[tier].name().to_owned();
-        self.stats
+        let name = |tier: usize| self.storage.tiers[tier].name().to_owned();
+        self.storage
+            .stats
             .moves()
             .into_iter()
             .map(|(key, count)| MoveTotal {
@@ -153,14 +150,15 @@ impl Inner {
         let stats = self.stats();
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{stats:#?}");
-        for tier in 0..self.tiers.len() {
-            let _ = writeln!(text, "\n== tier {} ==", self.tiers[tier].name());
-            if let Ok(Some(lines)) = self.database.raw().property_value_cf(self.database.tier(tier), "rocksdb.cfstats")
+        for tier in 0..self.storage.tiers.len() {
+            let _ = writeln!(text, "\n== tier {} ==", self.storage.tiers[tier].name());
+            if let Ok(Some(lines)) =
+                self.storage.database.raw().property_value_cf(self.storage.database.tier(tier), "rocksdb.cfstats")
             {
                 text.push_str(&lines);
             }
         }
-        if let Some(lines) = self.database.options().get_statistics() {
+        if let Some(lines) = self.storage.database.options().get_statistics() {
             let _ = writeln!(text, "\n== RocksDB ==\n{lines}");
         }
         text

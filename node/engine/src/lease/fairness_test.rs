@@ -24,8 +24,7 @@ fn the_mover_gets_no_part_of_a_range_that_a_range_operation_waits_for() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path());
     let mover = |range: &KeyRange| {
-        let inner = engine.inner();
-        inner.leases.acquire(&inner.database, range, Holder::Mover, Duration::ZERO)
+        engine.locks().leases.acquire(&engine.storage().database, range, Holder::Mover, Duration::ZERO)
     };
     let first = engine.lease_range(&range("a", "b")).unwrap();
     std::thread::scope(|scope| {
@@ -56,9 +55,13 @@ fn the_mover_gets_no_part_of_a_range_that_a_range_operation_waits_for() {
 fn who_waits_for_a_range_gives_up_in_time_whatever_comes_and_goes_beside_it() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path());
-    let inner = engine.inner();
     let take = |range: &KeyRange, patience| {
-        inner.leases.acquire(&inner.database, range, Holder::RangeOperation, Duration::from_millis(patience))
+        engine.locks().leases.acquire(
+            &engine.storage().database,
+            range,
+            Holder::RangeOperation,
+            Duration::from_millis(patience),
+        )
     };
     let held = take(&range("a", "b"), 0).unwrap();
     let gave_up = std::sync::atomic::AtomicBool::new(false);

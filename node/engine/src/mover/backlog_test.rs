@@ -9,7 +9,7 @@ use crate::Durability;
 fn a_move_waits_until_its_target_has_caught_up() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let (database, cold) = (&engine.inner().database, 1);
+    let (database, cold) = (&engine.storage().database, 1);
     let compactions = |off: &str| {
         database.raw().set_options_cf(database.tier(cold), &[("disable_auto_compactions", off)]).unwrap();
     };

@@ -2,7 +2,7 @@
 
 use rocksdb::{DBRawIterator, ReadOptions};
 
-use crate::engine::Inner;
+use super::Mover;
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
@@ -69,7 +69,7 @@ impl Candidate {
     }
 }
 
-impl Inner {
+impl Mover {
     /// Stands on the first record of a range in a tier, to pass through it once. Reads past the block cache: what the
     /// mover passes is not what should be cached.
     pub(super) fn passing(&self, tier: usize, range: &KeyRange) -> DBRawIterator<'_> {
@@ -79,7 +79,7 @@ impl Inner {
         read.set_iterate_upper_bound(end);
         read.fill_cache(false);
         read.set_readahead_size(if tier == 0 { FASTEST_READAHEAD_BYTES } else { SLOWER_READAHEAD_BYTES });
-        let mut iterator = self.database.raw().raw_iterator_cf_opt(self.database.tier(tier), read);
+        let mut iterator = self.storage.database.raw().raw_iterator_cf_opt(self.storage.database.tier(tier), read);
         iterator.seek_to_first();
         iterator
     }
@@ -102,7 +102,7 @@ impl Inner {
                 break;
             }
             seen += 1;
-            let decoded = record::decode(value).map_err(|e| self.corrupt(tier, user_key, e.to_string()))?;
+            let decoded = record::decode(value).map_err(|e| self.storage.corrupt(tier, user_key, e.to_string()))?;
             if keep(user_key, decoded.kind) {
                 chunk.keeps_some = true;
             } else {
@@ -119,7 +119,7 @@ impl Inner {
             iterator.next();
         }
         let near = chunk.records.last().map_or_else(|| range.start(), Candidate::user_key);
-        iterator.status().map_err(|error| self.read_error(tier, near, error))?;
+        iterator.status().map_err(|error| self.storage.read_error(tier, near, error))?;
         Ok(chunk)
     }
 
@@ -128,7 +128,7 @@ impl Inner {
         let mut unchanged = Vec::with_capacity(records.len());
         for group in records.chunks(LOOKED_UP) {
             let data_keys: Vec<&[u8]> = group.iter().map(|record| record.data_key.as_slice()).collect();
-            let now = group.iter().zip(self.headers_in_tier(tier, &data_keys)?);
+            let now = group.iter().zip(self.storage.headers_in_tier(tier, &data_keys)?);
             unchanged.extend(now.filter(|(was, is)| *is == Some((was.kind, was.version))).map(|(record, _)| record));
         }
         Ok(unchanged)

@@ -38,8 +38,8 @@ fn evict(engine: &Engine, from: usize) -> Moved {
         progress: &|_| (),
         enough: u64::MAX,
     };
-    let lease = engine.inner().lease_into(from + 1, &KeyRange::all()).unwrap();
-    let moved = engine.inner().demote(&lease, &demotion).unwrap();
+    let lease = engine.mover().lease_into(from + 1, &KeyRange::all()).unwrap();
+    let moved = engine.mover().demote(&lease, &demotion).unwrap();
     // A snapshot bypasses the row cache.
     assert_eq!(engine.snapshot().unwrap().get(b"k").unwrap().unwrap().value.to_vec(), b"v");
     moved
@@ -51,7 +51,7 @@ fn a_copy_and_its_own_copy_are_evicted_in_either_order_without_a_write() {
         let directory = tempfile::tempdir().unwrap();
         let engine = moved_along(directory.path(), 3, &["cold", "warm", "hot"]);
         engine.flush().unwrap();
-        Reclaimer::new(engine.inner()).run().unwrap();
+        Reclaimer::new(engine.mover()).run().unwrap();
         assert_eq!(order.map(|from| evict(&engine, from)), [DROPPED; 2], "{order:?}");
     }
 }

@@ -1,13 +1,12 @@
 //! Downward moves (I3): copy, clear in between, drop above.
 
-use rocksdb::{BottommostLevelCompaction, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
 use super::deletes::Left;
 use super::journal::JournalEntry;
-use super::{Cancel, Interrupts, MoveReason, Moved, Pace, Part};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace, Part};
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
@@ -46,7 +45,7 @@ pub(crate) struct Demotion<'a> {
     pub(crate) enough: u64,
 }
 
-impl Inner {
+impl Mover {
     /// Moves what `from` has of the leased range down to `to`.
     pub(crate) fn demote(&self, lease: &RangeLease, demotion: &Demotion<'_>) -> Result<Moved> {
         let (moved, read, ended) = self.demote_counted(lease, demotion);
@@ -69,7 +68,7 @@ impl Inner {
     pub(super) fn count_move(&self, demotion: &Demotion<'_>, moved: Moved) {
         if moved != Moved::default() {
             let key = MoveKey { from: demotion.from, to: demotion.to, reason: demotion.reason };
-            self.stats.moved(key, moved.records, moved.bytes);
+            self.storage.stats.moved(key, moved.records, moved.bytes);
         }
     }
 
@@ -82,7 +81,7 @@ impl Inner {
         read: &mut u64,
     ) -> Result<()> {
         let Demotion { from, to, .. } = *demotion;
-        if from >= to || to >= self.database.tier_count() {
+        if from >= to || to >= self.storage.database.tier_count() {
             return Err(EngineError::Invalid(format!(
                 "a demotion must target a slower tier; cannot demote from tier {from} to tier {to}"
             )));
@@ -94,7 +93,7 @@ impl Inner {
             if *read >= demotion.enough {
                 break;
             }
-            self.space.admit_move(to)?;
+            self.storage.space.admit_move(to)?;
             // An eviction knows how much is enough; the classifier only has estimates of its ranges.
             let wanted = if demotion.lookups == Lookups::Avoided { demotion.enough - *read } else { u64::MAX };
             let mut step = Moved::default();
@@ -135,10 +134,10 @@ impl Inner {
     ) -> Result<()> {
         let Demotion { from, to, .. } = *demotion;
         let generation = lease.generation();
-        let (source, target) = (self.tiers[from].id(), self.tiers[to].id());
+        let (source, target) = (self.storage.tiers[from].id(), self.storage.tiers[to].id());
         let range = chunk.covered.clone();
         self.journal(generation, &JournalEntry::Copying { range, from: source, to: target }, false)?;
-        self.environment.pass(CrashPoint::MoveJournaled)?;
+        self.storage.environment.pass(CrashPoint::MoveJournaled)?;
 
         let copies = self.plan_copies(demotion, &chunk.records)?;
         if Guard::LevelBetween.on() {
@@ -151,13 +150,13 @@ impl Inner {
 
     /// Drops the records of a chunk whose copies are durable below.
     fn drop_above(&self, lease: &RangeLease, from: usize, chunk: &Chunk, step: &mut Moved) -> Result<()> {
-        let (generation, source, range) = (lease.generation(), self.tiers[from].id(), &chunk.covered);
+        let (generation, source, range) = (lease.generation(), self.storage.tiers[from].id(), &chunk.covered);
         // Recovery drops the whole range of a slower tier, so the entry must not name one in which records stay.
         // Nor may it name the fastest tier, which is a slower one if the store reopens with a faster tier.
         if from > 0 && !chunk.keeps_some {
             self.journal(generation, &JournalEntry::Dropping { range: range.clone(), from: source }, false)?;
         }
-        self.environment.pass(CrashPoint::DropJournaled)?;
+        self.storage.environment.pass(CrashPoint::DropJournaled)?;
         if from == 0 {
             self.drop_by_version(lease, &chunk.records, &mut step.records)?;
         } else if chunk.keeps_some {
@@ -165,12 +164,12 @@ impl Inner {
             step.records = chunk.records.len() as u64;
         } else {
             let _effect = lease.effect("dropping a range")?;
-            self.drop_range(from, range)?;
+            self.storage.drop_range(from, range)?;
             step.records = chunk.records.len() as u64;
         }
-        self.environment.pass(CrashPoint::Dropped)?;
+        self.storage.environment.pass(CrashPoint::Dropped)?;
         self.journal_done(generation, false)?;
-        self.environment.pass(CrashPoint::MoveDone)
+        self.storage.environment.pass(CrashPoint::MoveDone)
     }
 
     /// What has to be written below before the chunk may leave `from`.
@@ -197,8 +196,8 @@ impl Inner {
                 (is_needed && Guard::CleanSourceCheck.on()).then_some(CopyAs::Value)
             }
             RecordKind::Tombstone if !Guard::TombstoneTravels.on() => None,
-            RecordKind::Tombstone if to + 1 == self.database.tier_count() => {
-                let hides = || self.header_in_tier(to, &candidate.data_key).map(|below| below.is_some());
+            RecordKind::Tombstone if to + 1 == self.storage.database.tier_count() => {
+                let hides = || self.storage.header_in_tier(to, &candidate.data_key).map(|below| below.is_some());
                 (Guard::TombstoneDeletesLast.on() && (blind || hides()?)).then_some(CopyAs::Delete)
             }
             RecordKind::Tombstone => Some(CopyAs::Tombstone),
@@ -208,14 +207,14 @@ impl Inner {
     /// Whether known corruption may have destroyed the source of a clean copy. Nothing else does (`docs/architecture.md`).
     fn source_may_be_lost(&self, from: usize, candidate: &Candidate) -> bool {
         // In this order, because a repair quarantines the keys before it clears the damage.
-        (from + 1..self.database.tier_count()).any(|tier| self.database.damage(tier).is_some())
-            || self.quarantine.view().check(candidate.user_key(), None).is_err()
+        (from + 1..self.storage.database.tier_count()).any(|tier| self.storage.database.damage(tier).is_some())
+            || self.storage.quarantine.view().check(candidate.user_key(), None).is_err()
     }
 
     /// Whether a slower tier has the very version of a clean copy.
     fn source_is_below(&self, from: usize, candidate: &Candidate) -> Result<bool> {
-        for tier in from + 1..self.database.tier_count() {
-            if let Some((kind, version)) = self.header_in_tier(tier, &candidate.data_key)? {
+        for tier in from + 1..self.storage.database.tier_count() {
+            if let Some((kind, version)) = self.storage.header_in_tier(tier, &candidate.data_key)? {
                 return Ok(version == candidate.version && kind != RecordKind::Tombstone);
             }
         }
@@ -229,15 +228,15 @@ impl Inner {
         for tier in from + 1..to {
             let mut batch = WriteBatch::default();
             for candidate in records.iter().filter(|c| c.kind != RecordKind::CleanCopy) {
-                let present = self.header_in_tier(tier, &candidate.data_key)?;
+                let present = self.storage.header_in_tier(tier, &candidate.data_key)?;
                 if present.is_some_and(|(_, version)| version < candidate.version) {
                     candidate.encode_as(candidate.kind, &mut buffer);
-                    batch.put_cf(self.database.tier(tier), &candidate.data_key, &buffer);
+                    batch.put_cf(self.storage.database.tier(tier), &candidate.data_key, &buffer);
                 }
             }
             if !batch.is_empty() {
                 let _effect = lease.effect("updating an intermediate tier")?;
-                self.database.write(&batch, &self.database.wal, "update an intermediate tier")?;
+                self.storage.database.write(&batch, &self.storage.database.wal, "update an intermediate tier")?;
             }
         }
         Ok(())
@@ -248,13 +247,13 @@ impl Inner {
         for tier in from + 1..to {
             let mut batch = WriteBatch::default();
             for candidate in records.iter().filter(|c| c.kind != RecordKind::CleanCopy) {
-                if self.header_in_tier(tier, &candidate.data_key)?.is_some() {
-                    batch.delete_cf(self.database.tier(tier), &candidate.data_key);
+                if self.storage.header_in_tier(tier, &candidate.data_key)?.is_some() {
+                    batch.delete_cf(self.storage.database.tier(tier), &candidate.data_key);
                 }
             }
             if !batch.is_empty() {
                 let _effect = lease.effect("clearing an intermediate tier")?;
-                self.database.write(&batch, &self.database.wal, "clear an intermediate tier")?;
+                self.storage.database.write(&batch, &self.storage.database.wal, "clear an intermediate tier")?;
             }
         }
         Ok(())
@@ -266,13 +265,13 @@ impl Inner {
         for group in records.chunks(GROUP) {
             let _effect = lease.effect("dropping copies from the fastest tier")?;
             let mut stripes = group.iter().map(|c| Stripes::of(c.user_key())).collect();
-            let held = Guard::DemoteRecheck.on().then(|| self.stripes.hold(&mut stripes));
+            let held = Guard::DemoteRecheck.on().then(|| self.locks.stripes.hold(&mut stripes));
             // A flush takes no stripe: what is queued of these keys is written now, not between the check and the delete.
-            self.buffered.flush_before(&self.database, group.iter().map(Candidate::user_key))?;
+            self.storage.buffered.flush_before(&self.storage.database, group.iter().map(Candidate::user_key))?;
             let mut batch = WriteBatch::default();
             let leaving = if Guard::DemoteRecheck.on() { self.unchanged(0, group)? } else { group.iter().collect() };
-            leaving.iter().for_each(|candidate| batch.delete_cf(self.database.tier(0), &candidate.data_key));
-            self.database.write(&batch, &self.database.wal, "drop copies from the fastest tier")?;
+            leaving.iter().for_each(|candidate| batch.delete_cf(self.storage.database.tier(0), &candidate.data_key));
+            self.storage.database.write(&batch, &self.storage.database.wal, "drop copies from the fastest tier")?;
             drop(held);
             *dropped += batch.len() as u64;
         }
@@ -281,35 +280,30 @@ impl Inner {
 
     fn note_left(&self, tier: usize, range: &KeyRange, left: Left) {
         let capacity = self.tier_state(tier).capacity_bytes;
-        let due = self.mover.deletes.lock().entry(tier).or_default().note(range, left, capacity);
-        self.mover.due.lock().extend(due.into_iter().map(|range| (tier, range)));
+        let due = self.control.deletes.lock().entry(tier).or_default().note(range, left, capacity);
+        self.control.due.lock().extend(due.into_iter().map(|range| (tier, range)));
     }
 
     /// Has all that moves left in a tier compacted, however little it is.
     pub(crate) fn all_left_is_due(&self, tier: usize) {
-        let due = self.mover.deletes.lock().entry(tier).or_default().take();
-        self.mover.due.lock().extend(due.into_iter().map(|range| (tier, range)));
+        let due = self.control.deletes.lock().entry(tier).or_default().take();
+        self.control.due.lock().extend(due.into_iter().map(|range| (tier, range)));
     }
 
     /// Compacts the ranges in which moves have left much behind, after the move that ended so. Under no lease: nothing
     /// of the content changes, and range operations would wait for all of it.
     pub(crate) fn compact_due(&self, moved: Result<Moved>) -> Result<Moved> {
         loop {
-            let due = self.mover.due.lock().pop();
+            let due = self.control.due.lock().pop();
             match due {
-                Some((tier, range)) if self.check_open().is_ok() => {
-                    let passed = self.environment.pass(CrashPoint::DeletesDue);
-                    if let Err(error) = passed.and_then(|()| self.compact(tier, &range)) {
+                Some((tier, range)) if self.storage.check_open().is_ok() => {
+                    let passed = self.storage.environment.pass(CrashPoint::DeletesDue);
+                    if let Err(error) = passed.and_then(|()| self.storage.compact(tier, &range)) {
                         return moved.and(Err(error));
                     }
                 }
                 _ => return moved,
             }
         }
-    }
-
-    /// Rewrites a range of a tier so that its deletes are gone.
-    pub(crate) fn compact(&self, tier: usize, range: &KeyRange) -> Result<()> {
-        self.database.compact_range(tier, range, BottommostLevelCompaction::Skip)
     }
 }

@@ -7,8 +7,7 @@ use rocksdb::WriteBatch;
 
 use super::chunk::Candidate;
 use super::demote::{Demotion, Lookups};
-use super::{Cancel, Interrupts, MoveReason, Moved};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, MoveReason, Moved, Mover};
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
@@ -17,10 +16,10 @@ use crate::lease::RangeLease;
 use crate::stats::MoveKey;
 use crate::write::stripes::Stripes;
 
-impl Inner {
+impl Mover {
     /// Moves everything out of a tier. The lease is on the whole key space.
     pub(crate) fn empty_tier(&self, lease: &RangeLease, tier: usize, cancel: &Cancel) -> Result<Moved> {
-        let last = self.database.tier_count() - 1;
+        let last = self.storage.database.tier_count() - 1;
         if tier == 0 {
             return Err(EngineError::Invalid(
                 "the fastest tier receives all writes and cannot be drained; add a faster tier first".to_owned(),
@@ -47,7 +46,7 @@ impl Inner {
         // However it ended, what it did is done.
         if moved.records > 0 {
             let key = MoveKey { from: tier, to: tier - 1, reason: MoveReason::Drain };
-            self.stats.moved(key, moved.records, moved.bytes);
+            self.storage.stats.moved(key, moved.records, moved.bytes);
         }
         ended.map(|()| moved)
     }
@@ -59,19 +58,19 @@ impl Inner {
         let mut rest = Some(lease.range().clone());
         while let Some(range) = rest {
             self.check_interrupts(&interrupts)?;
-            self.space.admit_move(tier - 1)?;
+            self.storage.space.admit_move(tier - 1)?;
             let chunk = self.chunk(tier, &range)?;
             self.throttle(tier - 1, chunk.bytes, None, &interrupts)?;
             for group in chunk.records.chunks(64) {
                 *moved += self.lift_logged(lease, tier, group)?;
             }
-            self.database.sync_wal()?;
-            self.environment.pass(CrashPoint::EmptyCopied)?;
+            self.storage.database.sync_wal()?;
+            self.storage.environment.pass(CrashPoint::EmptyCopied)?;
             if Guard::ReadersMoveOn.on() {
-                self.readers.wait_for_current(&*self.environment.clock);
+                self.locks.readers.wait_for_current(&*self.storage.environment.clock);
             }
             let _effect = lease.effect("dropping from the slowest tier")?;
-            self.drop_range(tier, &chunk.covered)?;
+            self.storage.drop_range(tier, &chunk.covered)?;
             rest = chunk.rest;
         }
         Ok(())
@@ -82,25 +81,25 @@ impl Inner {
         let to = tier - 1;
         let mut stripes = group.iter().map(|c| Stripes::of(c.user_key())).collect();
         // The next faster tier may be the fastest, where users write.
-        let _held = self.stripes.hold(&mut stripes);
+        let _held = self.locks.stripes.hold(&mut stripes);
         // A flush takes no stripe: what is queued of these keys is written now, not over or under the copies.
-        self.buffered.flush_before(&self.database, group.iter().map(Candidate::user_key))?;
+        self.storage.buffered.flush_before(&self.storage.database, group.iter().map(Candidate::user_key))?;
         let mut batch = WriteBatch::default();
         let (mut buffer, mut moved) = (Vec::new(), Moved::default());
         for candidate in group.iter().filter(|c| c.kind != RecordKind::Tombstone) {
             // A clean copy above is not enough: its source is what leaves.
             let shadowed = (0..=to).try_fold(false, |found, above| {
-                let header = self.header_in_tier(above, &candidate.data_key)?;
+                let header = self.storage.header_in_tier(above, &candidate.data_key)?;
                 Ok::<_, EngineError>(found || header.is_some_and(|(kind, _)| kind != RecordKind::CleanCopy))
             })?;
             if !shadowed {
                 candidate.encode_as(RecordKind::Value, &mut buffer);
-                batch.put_cf(self.database.tier(to), &candidate.data_key, &buffer);
+                batch.put_cf(self.storage.database.tier(to), &candidate.data_key, &buffer);
                 moved += Moved { records: 1, bytes: candidate.bytes() };
             }
         }
         let _effect = lease.effect("promoting from the slowest tier")?;
-        self.database.write(&batch, &self.database.wal, "promote from the slowest tier")?;
+        self.storage.database.write(&batch, &self.storage.database.wal, "promote from the slowest tier")?;
         Ok(moved)
     }
 }

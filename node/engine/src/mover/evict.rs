@@ -11,8 +11,7 @@ use super::demote::{Demotion, Lookups};
 use super::levels::{self, SlowerTier};
 use super::segment::{Outcome, demote_segment};
 use super::stream::FILE_BYTES;
-use super::{Cancel, MoveReason, Moved};
-use crate::engine::Inner;
+use super::{Cancel, MoveReason, Moved, Mover};
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
@@ -100,18 +99,18 @@ pub(crate) enum Step {
 }
 
 /// Runs until the store closes.
-pub(crate) fn run_evictor(store: &Inner, tier: usize) {
+pub(crate) fn run_evictor(mover: &Mover, tier: usize) {
     let mut pause = Duration::ZERO;
-    while !store.is_closing() {
+    while !mover.storage.is_closing() {
         if tier == 0 {
-            store.refresh_backpressure();
+            mover.capacity.refresh_backpressure();
         }
         if !pause.is_zero() {
-            store.environment.clock.sleep(LOOK_EVERY);
+            mover.storage.environment.clock.sleep(LOOK_EVERY);
             pause = pause.saturating_sub(LOOK_EVERY);
             continue;
         }
-        pause = match store.evict_once(tier) {
+        pause = match mover.evict_once(tier) {
             Ok(Step::Evicted(_)) => Duration::ZERO,
             Ok(Step::Idle) | Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => LOOK_EVERY,
             // A failure of storage was reported when it happened.
@@ -119,17 +118,17 @@ pub(crate) fn run_evictor(store: &Inner, tier: usize) {
                 BACK_OFF
             }
             Err(error) => {
-                tracing::warn!(tier = store.tiers[tier].name(), error = %chain(&error), "an eviction failed");
+                tracing::warn!(tier = mover.storage.tiers[tier].name(), error = %chain(&error), "an eviction failed");
                 BACK_OFF
             }
         };
     }
 }
 
-impl Inner {
+impl Mover {
     /// Evicts one segment if the tier is too full.
     pub(crate) fn evict_once(&self, tier: usize) -> Result<Step> {
-        self.mover.evictors[tier].lock().step(self)
+        self.control.evictors[tier].lock().step(self)
     }
 }
 
@@ -138,40 +137,43 @@ impl Evictor {
         Self { tier, ..Self::default() }
     }
 
-    fn step(&mut self, store: &Inner) -> Result<Step> {
-        let started = store.environment.clock.monotonic();
-        let occupancy = self.observe(store);
-        self.watch_inflow(store, &occupancy, started);
-        let in_flood = store.backpressure.is_flooded(started);
+    fn step(&mut self, mover: &Mover) -> Result<Step> {
+        let started = mover.storage.environment.clock.monotonic();
+        let occupancy = self.observe(mover);
+        self.watch_inflow(mover, &occupancy, started);
+        let in_flood = mover.capacity.backpressure.is_flooded(started);
         if self.tier == 0 {
-            self.pace_compactions(store, &occupancy, in_flood)?;
+            self.pace_compactions(mover, &occupancy, in_flood)?;
         }
-        self.pace_compactions_below(store, &occupancy)?;
+        self.pace_compactions_below(mover, &occupancy)?;
         let is_flooded = in_flood && !self.found_little && self.tier == 0 && occupancy.used >= occupancy.flood_mark();
         // Promotions into a tier without room compete with the sampled records too.
         if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
-            self.sample(store, &occupancy)?;
+            self.sample(mover, &occupancy)?;
         }
-        if store.policy.load().paused || !(self.is_over || is_flooded) || self.is_stuck(store, &occupancy, started) {
+        if mover.placer.policy.load().paused
+            || !(self.is_over || is_flooded)
+            || self.is_stuck(mover, &occupancy, started)
+        {
             return Ok(Step::Idle);
         }
-        let Some(plan) = self.plan(store, occupancy, is_flooded)? else { return Ok(Step::Idle) };
+        let Some(plan) = self.plan(mover, occupancy, is_flooded)? else { return Ok(Step::Idle) };
         self.has_no_surplus = !plan.has_surplus;
-        let _running = store.mover.run();
-        let moved = if self.tier == 0 { self.evict_fastest(store, &plan, started) } else { self.evict(store, &plan) }?;
+        let _running = mover.control.run();
+        let moved = if self.tier == 0 { self.evict_fastest(mover, &plan, started) } else { self.evict(mover, &plan) }?;
         if self.hand.is_empty() {
-            self.end_turn(store, &occupancy, &plan);
+            self.end_turn(mover, &occupancy, &plan);
         }
         Ok(Step::Evicted(moved))
     }
 
     /// Measures the tier, and notes whether it is too full and whether a snapshot holds what was evicted.
-    fn observe(&mut self, store: &Inner) -> Occupancy {
+    fn observe(&mut self, mover: &Mover) -> Occupancy {
         if self.sampled_at.is_none() && self.is_over {
             // The capacity of a tier on a small device includes the space that the last eviction freed.
-            store.refresh_space();
+            mover.storage.refresh_space();
         }
-        let occupancy = store.occupancy(self.tier);
+        let occupancy = mover.capacity.occupancy(self.tier);
         // New versions that arrived during a compaction are no reason for the next one.
         let goes_on = self.is_over && !(self.found_little && self.hand.is_empty() && self.has_no_surplus);
         self.is_over = occupancy.used > if goes_on { occupancy.low_mark() } else { occupancy.high_mark() };
@@ -179,65 +181,66 @@ impl Evictor {
             (self.evicted_in_turn, self.least_cutoff, self.stuck) = (None, 0, None);
         }
         if let Some((sequence, _)) = self.pinned
-            && !store.database.has_snapshot_from(sequence)
+            && !mover.storage.database.has_snapshot_from(sequence)
         {
             (self.pinned, self.stuck) = (None, None);
         }
         if self.tier == 0 {
-            store.backpressure.set_pinned(self.pinned.is_some());
+            mover.capacity.backpressure.set_pinned(self.pinned.is_some());
         }
         occupancy
     }
 
     /// Once the tier has filled up, heavy writes count as a flood even if no writer waits. Evicting only the gap between the
     /// watermarks would rewrite both tiers for every few records.
-    fn watch_inflow(&mut self, store: &Inner, occupancy: &Occupancy, now: Duration) {
-        self.inflow.observe(now, store.backpressure.written.sum());
-        self.has_filled |= self.is_over || store.backpressure.is_flooded(now);
+    fn watch_inflow(&mut self, mover: &Mover, occupancy: &Occupancy, now: Duration) {
+        self.inflow.observe(now, mover.capacity.backpressure.written.sum());
+        self.has_filled |= self.is_over || mover.capacity.backpressure.is_flooded(now);
         if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark()) {
-            store.backpressure.note_flood(now);
+            mover.capacity.backpressure.note_flood(now);
         }
     }
 
-    fn state(&self, store: &Inner, occupancy: &Occupancy) -> Stuck {
+    fn state(&self, mover: &Mover, occupancy: &Occupancy) -> Stuck {
         let low_mark = occupancy.low_mark() / (occupancy.capacity / RESAMPLE_SHARE).max(1);
-        (store.stats.changes(), store.eviction_target(self.tier).map(|(to, _)| to), low_mark)
+        (mover.storage.stats.changes(), mover.capacity.eviction_target(self.tier).map(|(to, _)| to), low_mark)
     }
 
-    fn is_stuck(&self, store: &Inner, occupancy: &Occupancy, now: Duration) -> bool {
+    fn is_stuck(&self, mover: &Mover, occupancy: &Occupancy, now: Duration) -> bool {
         self.stuck.is_some_and(|(since, then)| {
             let waited = now.saturating_sub(since);
-            waited < BACK_OFF || (waited < RETRY_STUCK && then == self.state(store, occupancy))
+            waited < BACK_OFF || (waited < RETRY_STUCK && then == self.state(mover, occupancy))
         })
     }
 
     /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone.
-    fn pace_compactions(&mut self, store: &Inner, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
+    fn pace_compactions(&mut self, mover: &Mover, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
         let is_small = occupancy.capacity <= LARGEST_SEGMENT;
-        let evicts = (self.has_filled || in_flood) && self.stuck.is_none() && !store.policy.load().paused;
+        let evicts = (self.has_filled || in_flood) && self.stuck.is_none() && !mover.placer.policy.load().paused;
         let compactions = if !evicts {
             Compactions::Usual
         } else if in_flood && is_small {
             Compactions::Manual
         } else {
-            let largest = if is_small { u64::MAX } else { store.database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
+            let largest =
+                if is_small { u64::MAX } else { mover.storage.database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
             Compactions::Batched(levels::fastest(occupancy.flood_mark().min(largest)))
         };
         self.was_manual &= compactions == Compactions::Manual;
-        store.database.set_compactions(0, compactions)
+        mover.storage.database.set_compactions(0, compactions)
     }
 
     /// The next tier collects several evictions for one compaction.
-    fn pace_compactions_below(&mut self, store: &Inner, occupancy: &Occupancy) -> Result<()> {
-        let (database, next) = (&store.database, self.tier + 1);
-        let (below, seeks) = (store.occupancy(next), database.take_seeks(next));
+    fn pace_compactions_below(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
+        let (database, next) = (&mover.storage.database, self.tier + 1);
+        let (below, seeks) = (mover.capacity.occupancy(next), database.take_seeks(next));
         let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
         self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
         if !self.has_filled && below.used < FILE_BYTES {
             return Ok(());
         }
         let tier = SlowerTier {
-            is_slowest: next + 1 == store.tiers.len(),
+            is_slowest: next + 1 == mover.storage.tiers.len(),
             stored_bytes: below.used,
             room_bytes: below.room(),
             file_bytes: occupancy.flood_mark().min(FILE_BYTES),
@@ -248,27 +251,27 @@ impl Evictor {
     }
 
     /// Samples the tier's records, unless the last sample is still true to it.
-    fn sample(&mut self, store: &Inner, occupancy: &Occupancy) -> Result<()> {
+    fn sample(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
         let is_fresh = |then: u64| then.abs_diff(occupancy.used) <= occupancy.capacity / RESAMPLE_SHARE;
         if !self.sampled_at.is_some_and(is_fresh) {
-            store.sample_residents(self.tier, &store.database.files(self.tier)?)?;
+            mover.placer.sample_residents(self.tier, &mover.storage.database.files(self.tier)?)?;
             self.sampled_at = Some(occupancy.used);
         }
         Ok(())
     }
 
-    fn plan(&self, store: &Inner, occupancy: Occupancy, is_flooded: bool) -> Result<Option<Plan>> {
-        let files = store.database.files(self.tier)?;
+    fn plan(&self, mover: &Mover, occupancy: Occupancy, is_flooded: bool) -> Result<Option<Plan>> {
+        let files = mover.storage.database.files(self.tier)?;
         let sorted_bytes = last_level(&files).map(|file| file.bytes).sum();
-        let residents = store.placement.residents(self.tier);
+        let residents = mover.placer.placement.residents(self.tier);
         let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded };
         let Some(mut eviction) = pressure.eviction() else { return Ok(None) };
         eviction.cutoff = eviction.cutoff.max(self.least_cutoff);
-        let target = store.eviction_target(self.tier);
+        let target = mover.capacity.eviction_target(self.tier);
         if target.is_none() && occupancy.room() == 0 {
             // In a full store, promoted copies give way to writes.
             eviction.cutoff = MAX_COUNT + 1;
-        } else if let Some((_, before)) = self.pinned.filter(|_| !store.backpressure.is_at_limit()) {
+        } else if let Some((_, before)) = self.pinned.filter(|_| !mover.capacity.backpressure.is_at_limit()) {
             // Evicting hotter records frees nothing while a snapshot holds them.
             eviction.cutoff = eviction.cutoff.min(before);
         }
@@ -276,7 +279,7 @@ impl Evictor {
             (u64::MAX, u64::MAX)
         } else {
             let bytes = eviction.bytes as f64;
-            let ratio = store.database.compression_ratio(self.tier);
+            let ratio = mover.storage.database.compression_ratio(self.tier);
             ((bytes * ratio) as u64, (bytes / residents.share_below(eviction.cutoff)) as u64)
         };
         let segment = segment(&files, &self.hand, passed.min(LARGEST_SEGMENT));
@@ -287,7 +290,7 @@ impl Evictor {
         let has_few_cold = self.found_little && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
         Ok(Some(Plan {
             eviction,
-            segment: store.leases.free_part(&segment).unwrap_or(segment),
+            segment: mover.locks.leases.free_part(&segment).unwrap_or(segment),
             to: target.map(|(to, _)| to),
             enough: target.map_or(enough, |(_, room)| enough.min(room)),
             has_surplus,
@@ -296,43 +299,45 @@ impl Evictor {
                 && has_unsorted
                 && !has_surplus
                 && target.is_some()
-                && store.database.damage(self.tier).is_none(),
+                && mover.storage.database.damage(self.tier).is_none(),
         }))
     }
 
     /// Writers pace themselves by the size and the duration of these evictions.
-    fn evict_fastest(&mut self, store: &Inner, plan: &Plan, started: Duration) -> Result<Moved> {
+    fn evict_fastest(&mut self, mover: &Mover, plan: &Plan, started: Duration) -> Result<Moved> {
         // An automatic compaction rewrites the records that are leaving too, and one may outlast the switch to manual ones.
-        let is_manual = store.database.is_manual(0);
+        let is_manual = mover.storage.database.is_manual(0);
         let is_alone = std::mem::replace(&mut self.was_manual, is_manual) && is_manual;
         let leaving = if is_alone && !self.found_little { plan.eviction.bytes.min(LARGEST_SEGMENT) } else { 0 };
-        store.backpressure.set_leaving(leaving);
-        let moved = self.evict(store, plan);
-        store.backpressure.set_leaving(0);
-        let now = store.environment.clock.monotonic();
+        mover.capacity.backpressure.set_leaving(leaving);
+        let moved = self.evict(mover, plan);
+        mover.capacity.backpressure.set_leaving(0);
+        let now = mover.storage.environment.clock.monotonic();
         if moved.as_ref().is_ok_and(|moved| moved.records > 0 || plan.only_compacts) {
             let steps = if self.found_little { COMPACTION_STEPS } else { 1 };
-            store.backpressure.evicted_in(now.saturating_sub(started) / steps);
+            mover.capacity.backpressure.evicted_in(now.saturating_sub(started) / steps);
             if plan.eviction.takes_all {
-                store.backpressure.note_flood(now);
+                mover.capacity.backpressure.note_flood(now);
             }
         }
         moved
     }
 
     /// Demotes the cold records of the segment, gives their space back, and moves the hand on.
-    fn evict(&mut self, store: &Inner, plan: &Plan) -> Result<Moved> {
+    fn evict(&mut self, mover: &Mover, plan: &Plan) -> Result<Moved> {
         let from = self.tier;
-        let to = plan.to.unwrap_or(store.tiers.len() - 1);
-        let sequence = store.database.raw().latest_sequence_number();
+        let to = plan.to.unwrap_or(mover.storage.tiers.len() - 1);
+        let sequence = mover.storage.database.raw().latest_sequence_number();
         // A segment that cannot be moved is left for the next turn: it must not stop the hand.
         self.hand = plan.segment.end().unwrap_or_default().to_vec();
-        let lease = self.lease(store, to, &plan.segment)?;
+        let lease = self.lease(mover, to, &plan.segment)?;
         // Copies and tombstones need no room below.
         let keep = |key: &[u8], kind: RecordKind| match kind {
             RecordKind::Tombstone => false,
             RecordKind::Value if plan.to.is_none() => true,
-            RecordKind::Value | RecordKind::CleanCopy => store.placement.count(from, key) >= plan.eviction.cutoff,
+            RecordKind::Value | RecordKind::CleanCopy => {
+                mover.placer.placement.count(from, key) >= plan.eviction.cutoff
+            }
         };
         let demotion = Demotion {
             from,
@@ -340,14 +345,14 @@ impl Evictor {
             reason: MoveReason::Watermark,
             keep: &keep,
             lookups: if plan.to.is_some() { Lookups::Avoided } else { Lookups::Made },
-            pace: store.policy_pace(),
+            pace: mover.policy_pace(),
             cancel: &Cancel::default(),
             progress: &|_| (),
             enough: plan.enough,
         };
         let streams = plan.to == Some(from + 1);
         let outcome =
-            (!plan.only_compacts).then(|| demote_segment(store, &lease, &demotion, streams, plan.eviction.takes_all));
+            (!plan.only_compacts).then(|| demote_segment(mover, &lease, &demotion, streams, plan.eviction.takes_all));
         let Outcome { moved, bytes, rest, is_compacted, error } = outcome.unwrap_or_default();
         drop(lease);
         let mut passed = plan.segment.clone();
@@ -357,14 +362,14 @@ impl Evictor {
         }
         self.sampled_at = None;
         self.evicted_in_turn = self.evicted_in_turn.map(|before| before + bytes);
-        let passed_bytes = store.tier_bytes(&passed)?[from] + if is_compacted { bytes } else { 0 };
+        let passed_bytes = mover.storage.tier_bytes(&passed)?[from] + if is_compacted { bytes } else { 0 };
         self.found_little = bytes < plan.enough.min(plan.eviction.bytes).min(passed_bytes) / 2;
-        if (moved.records > 0 || (plan.has_unsorted && plan.to.is_some())) && store.check_open().is_ok() {
+        if (moved.records > 0 || (plan.has_unsorted && plan.to.is_some())) && mover.storage.check_open().is_ok() {
             if !is_compacted {
-                store.compact_overwritten(from, &passed)?;
+                mover.compact_overwritten(from, &passed)?;
             }
-            store.database.release_replaced_files(from);
-            if store.database.has_snapshot_from(sequence) {
+            mover.storage.database.release_replaced_files(from);
+            if mover.storage.database.has_snapshot_from(sequence) {
                 self.pinned = self.pinned.or(Some((sequence, plan.eviction.cutoff)));
             }
         }
@@ -372,19 +377,19 @@ impl Evictor {
     }
 
     /// A paced move may hold its range for hours. It is revoked if it stops writers, and its caller starts it again.
-    fn lease(&mut self, store: &Inner, to: usize, segment: &KeyRange) -> Result<RangeLease> {
-        let now = store.environment.clock.monotonic();
+    fn lease(&mut self, mover: &Mover, to: usize, segment: &KeyRange) -> Result<RangeLease> {
+        let now = mover.storage.environment.clock.monotonic();
         let since = *self.locked_out_at.get_or_insert(now);
-        if now.saturating_sub(since) >= REVOKE_AFTER && store.backpressure.is_at_limit() {
-            drop(store.leases.acquire(&store.database, segment, Holder::RangeOperation, BACK_OFF)?);
+        if now.saturating_sub(since) >= REVOKE_AFTER && mover.capacity.backpressure.is_at_limit() {
+            drop(mover.locks.leases.acquire(&mover.storage.database, segment, Holder::RangeOperation, BACK_OFF)?);
         }
-        let lease = store.lease_into(to, segment)?;
+        let lease = mover.lease_into(to, segment)?;
         self.locked_out_at = None;
         Ok(lease)
     }
 
     /// The hand has reached the end of the key space.
-    fn end_turn(&mut self, store: &Inner, occupancy: &Occupancy, plan: &Plan) {
+    fn end_turn(&mut self, mover: &Mover, occupancy: &Occupancy, plan: &Plan) {
         self.stuck = None;
         let is_fruitless =
             self.evicted_in_turn.replace(0).is_some_and(|bytes| bytes < occupancy.used / FRUITLESS_SHARE);
@@ -396,8 +401,8 @@ impl Evictor {
         } else if can_move && cutoff <= MAX_COUNT {
             self.least_cutoff = (cutoff * 2).min(MAX_COUNT + 1);
         } else {
-            store.mover.reclaim_soon();
-            self.stuck = Some((store.environment.clock.monotonic(), self.state(store, occupancy)));
+            mover.capacity.reclaim_soon();
+            self.stuck = Some((mover.storage.environment.clock.monotonic(), self.state(mover, occupancy)));
         }
     }
 }
@@ -448,12 +453,12 @@ mod tests {
     fn automatic_compactions_stay_on_in_a_flood_while_tiering_is_paused() {
         let folder = tempfile::tempdir().unwrap();
         let engine = crate::mover::race_test::open(folder.path(), 2);
-        let store = engine.inner();
-        let small = Occupancy { capacity: LARGEST_SEGMENT, ..store.occupancy(0) };
+        let mover = engine.mover();
+        let small = Occupancy { capacity: LARGEST_SEGMENT, ..mover.capacity.occupancy(0) };
         for paused in [false, true] {
             engine.set_policy(&crate::classify::Policy { paused, ..Default::default() }).unwrap();
-            Evictor::new(0).pace_compactions(store, &small, true).unwrap();
-            assert_eq!(store.database.is_manual(0), !paused);
+            Evictor::new(0).pace_compactions(mover, &small, true).unwrap();
+            assert_eq!(mover.storage.database.is_manual(0), !paused);
         }
     }
 }

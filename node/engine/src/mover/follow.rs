@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::Inner;
+use super::Mover;
 use crate::error::Result;
 use crate::format::keys;
 use crate::placement::{Admitted, Hints};
@@ -39,10 +39,10 @@ struct Page {
     next: Option<Vec<u8>>,
 }
 
-impl Inner {
+impl Mover {
     /// The hot keys of the next page of a range, encoded.
     pub(crate) fn placement_hints(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
-        let faster_tiers = self.tiers.len() - 1;
+        let faster_tiers = self.storage.tiers.len() - 1;
         // An empty tier costs no call of its own.
         for _ in 0..faster_tiers {
             let tier = cursor.tier % faster_tiers;
@@ -71,14 +71,14 @@ impl Inner {
                 return Ok(Page { hot, next: Some(key.to_vec()) });
             }
             passed += data_key.len() + value.len();
-            let count = self.placement.count(tier, key);
+            let count = self.placer.placement.count(tier, key);
             if count >= HOT_FROM {
                 named += key.len() + 3;
                 hot.push((Bytes::copy_from_slice(key), count));
             }
             iterator.next();
         }
-        iterator.status().map_err(|error| self.read_error(tier, range.start(), error))?;
+        iterator.status().map_err(|error| self.storage.read_error(tier, range.start(), error))?;
         Ok(Page { hot, next: None })
     }
 
@@ -87,7 +87,8 @@ impl Inner {
         let mut hinted: Vec<_> = hinted.iter().map(|(key, _)| (keys::encode(key), *key)).collect();
         hinted.sort_unstable();
         let data_keys: Vec<&[u8]> = hinted.iter().map(|(data_key, _)| &data_key[..]).collect();
-        let missing = hinted.iter().zip(self.headers_in_tier(tier, &data_keys)?).filter(|(_, header)| header.is_none());
+        let missing =
+            hinted.iter().zip(self.storage.headers_in_tier(tier, &data_keys)?).filter(|(_, header)| header.is_none());
         Ok(missing.map(|((_, key), _)| Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }).collect())
     }
 
@@ -95,16 +96,16 @@ impl Inner {
     pub(crate) fn follow_placement(&self, hints: &[u8]) -> Result<()> {
         let Hints { tier, keys } = Hints::decode(hints)?;
         // The leader may have more tiers.
-        if tier + 1 >= self.tiers.len() {
+        if tier + 1 >= self.storage.tiers.len() {
             return Ok(());
         }
-        keys.iter().for_each(|(key, count)| self.placement.follow(tier, key, *count));
-        let clock = &self.environment.clock;
+        keys.iter().for_each(|(key, count)| self.placer.placement.follow(tier, key, *count));
+        let clock = &self.storage.environment.clock;
         for batch in keys.chunks(BATCH) {
             let (missing, started) = (self.missing_from(tier, batch)?, clock.monotonic());
             let lookups = missing.len() as u32;
             let moved = self.promote_admitted(missing)?;
-            self.placement.followed(tier, moved.bytes);
+            self.placer.placement.followed(tier, moved.bytes);
             if lookups > 0 && clock.monotonic().saturating_sub(started) > QUEUED_LOOKUP * lookups {
                 break;
             }

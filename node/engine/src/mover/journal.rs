@@ -9,9 +9,9 @@
 use rocksdb::WriteBatch;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::Inner;
+use super::Mover;
 use crate::error::{EngineError, Result};
-use crate::format::{keys, meta};
+use crate::format::meta;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
@@ -42,17 +42,17 @@ impl JournalEntry {
     }
 }
 
-impl Inner {
+impl Mover {
     /// Notes a step. None begins while the entry of an ended move cannot be closed.
     pub(crate) fn journal(&self, generation: u64, entry: &JournalEntry, durable: bool) -> Result<()> {
         self.close_abandoned()?;
         let bytes = serde_json::to_vec(entry)
             .map_err(|error| EngineError::Invalid(format!("cannot encode a journal entry: {error}")))?;
-        self.database.put_meta(&meta::journal(generation), &bytes, durable)
+        self.storage.database.put_meta(&meta::journal(generation), &bytes, durable)
     }
 
     pub(crate) fn journal_done(&self, generation: u64, durable: bool) -> Result<()> {
-        self.database.delete_meta(&meta::journal(generation), durable)
+        self.storage.database.delete_meta(&meta::journal(generation), durable)
     }
 
     /// Closes the entry of a move that ended early. Data that comes into the range later would be dropped with it when
@@ -65,14 +65,14 @@ impl Inner {
                 "cannot close the journal entry of an ended tier move; no tier move starts until it is closed"
             );
             if Guard::AbandonedEntry.on() {
-                self.mover.abandoned.lock().push(generation);
+                self.control.abandoned.lock().push(generation);
             }
         }
     }
 
     /// Closes the entries that [`abandon_journal`](Self::abandon_journal) could not.
     pub(crate) fn close_abandoned(&self) -> Result<()> {
-        let mut abandoned = self.mover.abandoned.lock();
+        let mut abandoned = self.control.abandoned.lock();
         while let Some(generation) = abandoned.last() {
             self.journal_done(*generation, false)?;
             abandoned.pop();
@@ -83,10 +83,10 @@ impl Inner {
     /// Removes the entry of a lease whose range was cleared wholly, and those that earlier operations left within it:
     /// recovery must not clear the range again after it has new data.
     pub(crate) fn close_journal(&self, lease: &RangeLease, batch: &mut WriteBatch) -> Result<()> {
-        batch.delete_cf(self.database.meta(), meta::journal(lease.generation()));
+        batch.delete_cf(self.storage.database.meta(), meta::journal(lease.generation()));
         for (key, entry) in self.journal_entries()? {
             if lease.covers(entry.range()) {
-                batch.delete_cf(self.database.meta(), key);
+                batch.delete_cf(self.storage.database.meta(), key);
             }
         }
         Ok(())
@@ -99,16 +99,17 @@ impl Inner {
             if Guard::JournalRecovery.on() {
                 self.redo(&entry)?;
             }
-            self.database
+            self.storage
+                .database
                 .raw()
-                .delete_cf_opt(self.database.meta(), &key, &self.database.sync)
+                .delete_cf_opt(self.storage.database.meta(), &key, &self.storage.database.sync)
                 .map_err(|source| EngineError::Rocks { attempt: "close a journal entry", source })?;
         }
         Ok(())
     }
 
     fn journal_entries(&self) -> Result<Vec<(Vec<u8>, JournalEntry)>> {
-        let mut iterator = self.database.raw().raw_iterator_cf(self.database.meta());
+        let mut iterator = self.storage.database.raw().raw_iterator_cf(self.storage.database.meta());
         iterator.seek(meta::journal(0));
         let mut entries = Vec::new();
         while let (Some(key), Some(value)) = (iterator.key(), iterator.value()) {
@@ -128,25 +129,18 @@ impl Inner {
         match entry {
             JournalEntry::Copying { range: _, from: _, to: _ } => Ok(()),
             JournalEntry::Dropping { range, from } => {
-                match self.tiers.iter().position(|t| t.id() == *from) {
+                match self.storage.tiers.iter().position(|t| t.id() == *from) {
                     // The fastest tier is emptied key by key, by version: the next demotion does the rest.
                     None | Some(0) => Ok(()),
-                    Some(tier) => self.drop_range(tier, range),
+                    Some(tier) => self.storage.drop_range(tier, range),
                 }
             }
             JournalEntry::Wiping { range } | JournalEntry::Installing { range } => {
-                for tier in 0..self.database.tier_count() {
-                    self.drop_range(tier, range)?;
+                for tier in 0..self.storage.database.tier_count() {
+                    self.storage.drop_range(tier, range)?;
                 }
-                self.database.sync_wal()
+                self.storage.database.sync_wal()
             }
         }
-    }
-
-    /// Deletes a range of one tier.
-    pub(crate) fn drop_range(&self, tier: usize, range: &KeyRange) -> Result<()> {
-        let (start, end) = keys::bounds(range);
-        let dropped = self.database.raw().delete_range_cf_opt(self.database.tier(tier), start, end, &self.database.wal);
-        self.database.judge(dropped, "drop a range of a tier")
     }
 }

@@ -24,8 +24,6 @@ mod evict;
 mod follow;
 pub(crate) mod journal;
 mod levels;
-mod load;
-mod occupancy;
 #[cfg(test)]
 mod order_test;
 mod progress;
@@ -46,7 +44,8 @@ mod sweep;
 mod throttle;
 mod worker;
 
-pub(crate) use chunk::chunk_bytes;
+pub(crate) use chunk::Candidate;
+pub(crate) use copy::CopyAs;
 pub(crate) use demote::{Demotion, Lookups};
 pub(crate) use evict::{Step, run_evictor};
 pub use follow::HintCursor;
@@ -60,11 +59,73 @@ pub use throttle::Backlog;
 pub(crate) use throttle::{Bucket, Pace};
 pub(crate) use worker::{MoverControl, run_mover};
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use crate::engine::Inner;
+use parking_lot::Mutex;
+
+use crate::capacity::Capacity;
 use crate::error::{EngineError, Result};
 use crate::lease::RangeLease;
+use crate::locks::Locks;
+use crate::placement::Placer;
+use crate::read::row_cache::RowCache;
+use crate::stats::LiveKeys;
+use crate::storage::Storage;
+
+/// Moves records between tiers and reclaims their space.
+pub(crate) struct Mover {
+    storage: Arc<Storage>,
+    locks: Arc<Locks>,
+    capacity: Arc<Capacity>,
+    placer: Arc<Placer>,
+    row_cache: Arc<RowCache>,
+    pub(crate) control: MoverControl,
+    pub(crate) live_keys: Mutex<LiveKeys>,
+    pub(crate) classified_at: Mutex<Option<Duration>>,
+    move_budget: Bucket,
+    /// The most bytes of records that one move holds in memory.
+    chunk_bytes: u64,
+}
+
+impl Mover {
+    pub(crate) fn new(
+        storage: &Arc<Storage>,
+        locks: &Arc<Locks>,
+        capacity: &Arc<Capacity>,
+        placer: &Arc<Placer>,
+        row_cache: &Arc<RowCache>,
+        memory_bytes: u64,
+    ) -> Self {
+        let tiers = storage.tiers.len();
+        let records: Vec<u64> =
+            (0..tiers).map(|tier| storage.database.property(tier, "rocksdb.estimate-num-keys")).collect();
+        Self {
+            storage: Arc::clone(storage),
+            locks: Arc::clone(locks),
+            capacity: Arc::clone(capacity),
+            placer: Arc::clone(placer),
+            row_cache: Arc::clone(row_cache),
+            control: MoverControl::new(tiers),
+            live_keys: Mutex::new(LiveKeys::new(&records)),
+            classified_at: Mutex::new(None),
+            move_budget: Bucket::default(),
+            chunk_bytes: chunk::chunk_bytes(memory_bytes),
+        }
+    }
+
+    fn note_classified(&self) {
+        *self.classified_at.lock() = Some(self.storage.environment.clock.monotonic());
+    }
+
+    /// Ends a move that was cancelled, whose lease was taken, or whose store closes or has failed.
+    pub(crate) fn check_interrupts(&self, interrupts: &Interrupts<'_>) -> Result<()> {
+        interrupts.cancel.check()?;
+        self.storage.check_open()?;
+        interrupts.lease.map_or(Ok(()), |lease| lease.effect("moving the next part").map(drop))
+    }
+}
 
 /// Why data moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -120,15 +181,6 @@ pub(crate) struct Interrupts<'a> {
     pub(crate) cancel: &'a Cancel,
     /// Its lease, where it has one: a range operation may take it.
     pub(crate) lease: Option<&'a RangeLease>,
-}
-
-impl Inner {
-    /// Ends a move that was cancelled, whose lease was taken, or whose store closes or has failed.
-    pub(crate) fn check_interrupts(&self, interrupts: &Interrupts<'_>) -> Result<()> {
-        interrupts.cancel.check()?;
-        self.check_open()?;
-        interrupts.lease.map_or(Ok(()), |lease| lease.effect("moving the next part").map(drop))
-    }
 }
 
 /// Asks a move or a scan to end.

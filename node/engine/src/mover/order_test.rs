@@ -18,20 +18,20 @@ fn a_copy_up_that_was_looked_up_behind_a_fence_happens_neither_behind_it_nor_aft
         let engine = open(folder.path(), 2);
         engine.put(b"k", b"v", Durability::Wal).unwrap();
         move_all(&engine, "cold");
-        let (inner, all) = (engine.inner(), KeyRange::all());
+        let all = KeyRange::all();
         // A wipe: its fence rises, the key is looked up, the range is cleared.
-        let fence = inner.fences.raise(&inner.stripes, &all, "wiped");
-        let rising = inner.look_up_below(&Bytes::from_static(b"k")).unwrap().unwrap();
+        let fence = engine.locks().fences.raise(&engine.locks().stripes, &all, "wiped");
+        let rising = engine.mover().look_up_below(&Bytes::from_static(b"k")).unwrap().unwrap();
         for tier in 0..2 {
-            inner.drop_range(tier, &all).unwrap();
+            engine.storage().drop_range(tier, &all).unwrap();
         }
-        inner.row_cache.renew(&all);
+        engine.reader().row_cache.renew(&all);
         if behind {
-            inner.raise(vec![rising]).unwrap();
+            engine.mover().raise(vec![rising]).unwrap();
             drop(fence);
         } else {
             drop(fence);
-            inner.raise(vec![rising]).unwrap();
+            engine.mover().raise(vec![rising]).unwrap();
         }
         assert_eq!(engine.get(b"k").unwrap(), None, "a wiped key came back, behind the fence: {behind}");
     }
@@ -41,16 +41,15 @@ fn a_copy_up_that_was_looked_up_behind_a_fence_happens_neither_behind_it_nor_aft
 fn written_later_than(other: &(dyn Fn(&crate::Engine) + Sync)) {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let inner = engine.inner();
-    let writer = inner.stripes.write_one(Stripes::of(b"k"));
+    let writer = engine.locks().stripes.write_one(Stripes::of(b"k"));
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| other(&engine));
         linger(&waiting);
         assert!(!waiting.is_finished(), "two writers are in one stripe");
-        let version = inner.versions.next(&inner.database).unwrap();
+        let version = engine.writer().versions.next(&engine.storage().database).unwrap();
         let (mut batch, mut buffer) = (WriteBatch::default(), Vec::new());
-        inner.database.stage(&mut batch, &keys::encode(b"k"), version, Some(b"first"), &mut buffer);
-        inner.database.write(&batch, &inner.database.wal, "write a record").unwrap();
+        engine.storage().database.stage(&mut batch, &keys::encode(b"k"), version, Some(b"first"), &mut buffer);
+        engine.storage().database.write(&batch, &engine.storage().database.wal, "write a record").unwrap();
         drop(writer);
         waiting.join().unwrap();
         engine.sync().unwrap();
@@ -79,17 +78,16 @@ fn whoever_waits_for_a_stripe_takes_its_version_after_the_one_before() {
 fn no_sync_claims_a_version_that_is_being_written() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let inner = engine.inner();
     let running = AtomicBool::new(true);
     let writing: [AtomicU64; 3] = std::array::from_fn(|_| AtomicU64::new(0));
     let mut met = 0;
     std::thread::scope(|scope| {
         for (writer, writing) in (0_u32..).zip(&writing) {
-            let running = &running;
+            let (engine, running) = (&engine, &running);
             scope.spawn(move || {
                 while running.load(Ordering::Relaxed) {
-                    let _in = inner.stripes.write_one(writer * 1000);
-                    writing.store(inner.versions.next(&inner.database).unwrap(), Ordering::SeqCst);
+                    let _in = engine.locks().stripes.write_one(writer * 1000);
+                    writing.store(engine.writer().versions.next(&engine.storage().database).unwrap(), Ordering::SeqCst);
                     std::thread::yield_now();
                     writing.store(0, Ordering::SeqCst);
                 }

@@ -2,10 +2,10 @@
 //! records of any size and compression.
 
 use super::Moved;
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::keys;
 use crate::range::KeyRange;
+use crate::storage::Storage;
 
 /// What is told when a part of a move is done: before its end no share of 100.
 const LARGEST: u64 = 99;
@@ -36,15 +36,15 @@ pub(crate) struct Course {
 
 impl Course {
     /// Of a move of this range to a tier, before its first part.
-    pub(crate) fn of(inner: &Inner, range: &KeyRange, to: usize) -> Result<Self> {
-        let sources = (0..inner.database.tier_count()).filter(|tier| *tier != to);
-        Ok(Self { sources: sources.map(|tier| Ok((tier, bytes(inner, tier, range)?))).collect::<Result<_>>()? })
+    pub(crate) fn of(storage: &Storage, range: &KeyRange, to: usize) -> Result<Self> {
+        let sources = (0..storage.database.tier_count()).filter(|tier| *tier != to);
+        Ok(Self { sources: sources.map(|tier| Ok((tier, bytes(storage, tier, range)?))).collect::<Result<_>>()? })
     }
 
     /// What is told of a part that is done.
-    pub(crate) fn step(&self, inner: &Inner, part: &Part<'_>) -> MoveStep {
+    pub(crate) fn step(&self, storage: &Storage, part: &Part<'_>) -> MoveStep {
         // Only figures depend on the estimate: where it fails the tier counts as done.
-        let rest = part.rest.map_or(0, |rest| bytes(inner, part.from, rest).unwrap_or(0));
+        let rest = part.rest.map_or(0, |rest| bytes(storage, part.from, rest).unwrap_or(0));
         MoveStep { moved: part.moved, percent: self.percent(part.from, rest) }
     }
 
@@ -63,9 +63,9 @@ impl Course {
     }
 }
 
-fn bytes(inner: &Inner, tier: usize, range: &KeyRange) -> Result<u64> {
+fn bytes(storage: &Storage, tier: usize, range: &KeyRange) -> Result<u64> {
     let (start, end) = keys::bounds(range);
-    inner.database.approximate_bytes(tier, &start, &end)
+    storage.database.approximate_bytes(tier, &start, &end)
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
-use super::{Cancel, Interrupts, MoveReason, Moved, Pace, Part};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace, Part};
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
@@ -55,7 +54,7 @@ impl Rising {
     }
 }
 
-impl Inner {
+impl Mover {
     /// Copies keys into the fastest tier. Keys that are there already, are gone, or are written meanwhile are left.
     pub(crate) fn promote_keys(
         &self,
@@ -67,7 +66,7 @@ impl Inner {
         let mut moved = Moved::default();
         for group in user_keys.chunks(GROUP) {
             self.check_interrupts(interrupts)?;
-            self.space.admit_move(0)?;
+            self.storage.space.admit_move(0)?;
             let mut rising = Vec::with_capacity(group.len());
             for key in group {
                 rising.extend(self.look_up_below(key)?);
@@ -85,13 +84,13 @@ impl Inner {
     /// The value of a key, if it is in a tier slower than `to`.
     pub(super) fn look_up_under(&self, to: usize, key: &Bytes) -> Result<Option<Rising>> {
         let stripe = Stripes::of(key);
-        let before = self.stripes.sequence(stripe);
+        let before = self.locks.stripes.sequence(stripe);
         let data_key = keys::encode(key);
         if self.is_at_or_above(to, &data_key)? {
             return Ok(None);
         }
-        for tier in to + 1..self.database.tier_count() {
-            if let Some(found) = self.find_in_tier(tier, &data_key)? {
+        for tier in to + 1..self.storage.database.tier_count() {
+            if let Some(found) = self.storage.find_in_tier(tier, &data_key)? {
                 let rising = Rising { data_key, stripe, before, found };
                 return Ok((rising.found.kind != RecordKind::Tombstone).then_some(rising));
             }
@@ -101,7 +100,7 @@ impl Inner {
 
     /// Probes downwards like a reader, so that a record that is being demoted is not missed.
     fn is_at_or_above(&self, tier: usize, data_key: &[u8]) -> Result<bool> {
-        (0..=tier).try_fold(false, |found, tier| Ok(found || self.header_in_tier(tier, data_key)?.is_some()))
+        (0..=tier).try_fold(false, |found, tier| Ok(found || self.storage.header_in_tier(tier, data_key)?.is_some()))
     }
 
     #[cfg(test)]
@@ -112,24 +111,24 @@ impl Inner {
     /// Copies values into the fastest tier, under their stripes.
     pub(super) fn raise_for(&self, reason: MoveReason, rising: Vec<Rising>) -> Result<Moved> {
         let mut stripes = rising.iter().map(|r| r.stripe).collect();
-        let held = Guard::PromoteRecheck.on().then(|| self.stripes.hold(&mut stripes));
+        let held = Guard::PromoteRecheck.on().then(|| self.locks.stripes.hold(&mut stripes));
         // A flush takes no stripe: what is queued of these keys is written now, so that it is seen below.
-        self.buffered.flush_before(&self.database, rising.iter().map(Rising::key))?;
+        self.storage.buffered.flush_before(&self.storage.database, rising.iter().map(Rising::key))?;
         let moved = self.write_copies(0, &rising, reason)?;
         drop(held);
-        self.note_inflow(moved.bytes);
+        self.capacity.note_inflow(moved.bytes);
         Ok(moved)
     }
 
     /// Copies values into a middle tier. It needs no stripes: a later write stays above it while the lease is held.
     pub(super) fn raise_to_middle(&self, lease: &RangeLease, to: usize, rising: &[Rising]) -> Result<Moved> {
-        if self.tiers[to].is_leaving() {
+        if self.storage.tiers[to].is_leaving() {
             return Ok(Moved::default());
         }
         let effect = lease.effect("promoting between slower tiers")?;
         let moved = self.write_copies(to, rising, MoveReason::Promote)?;
         drop(effect);
-        self.tiers[to].medium_write(&*self.environment.clock, moved.bytes);
+        self.storage.tiers[to].medium_write(&*self.storage.environment.clock, moved.bytes);
         Ok(moved)
     }
 
@@ -144,18 +143,18 @@ impl Inner {
             }
             let Found { version, attributes, value, .. } = &rise.found;
             record::encode_with(RecordKind::CleanCopy, *version, *attributes, value, &mut buffer);
-            batch.put_cf(self.database.tier(to), &rise.data_key, &buffer);
+            batch.put_cf(self.storage.database.tier(to), &rise.data_key, &buffer);
             if !Guard::PromoteCopies.on() {
-                batch.delete_cf(self.database.tier(rise.found.tier), &rise.data_key);
+                batch.delete_cf(self.storage.database.tier(rise.found.tier), &rise.data_key);
             }
             by_source[rise.found.tier] += Moved { records: 1, bytes: rise.bytes() };
         }
         if !batch.is_empty() {
-            self.database.write(&batch, &self.database.no_wal, "promote keys")?;
+            self.storage.database.write(&batch, &self.storage.database.no_wal, "promote keys")?;
         }
         let mut moved = Moved::default();
         for (from, step) in by_source.into_iter().enumerate().filter(|(_, step)| step.records > 0) {
-            self.stats.moved(MoveKey { from, to, reason }, step.records, step.bytes);
+            self.storage.stats.moved(MoveKey { from, to, reason }, step.records, step.bytes);
             moved += step;
         }
         Ok(moved)
@@ -166,9 +165,9 @@ impl Inner {
         if !Guard::PromoteRecheck.on() {
             return Ok(true);
         }
-        let unchanged = rise.before.quiet() && self.stripes.sequence(rise.stripe) == rise.before;
+        let unchanged = rise.before.quiet() && self.locks.stripes.sequence(rise.stripe) == rise.before;
         // A range that is wiped or installed meanwhile: its fence disturbs every stripe when it rises and when it goes.
-        let fenced = self.fences.check(rise.key()).is_err();
+        let fenced = self.locks.fences.check(rise.key()).is_err();
         Ok(unchanged && !fenced && !self.is_at_or_above(to, &rise.data_key)?)
     }
 
@@ -177,7 +176,7 @@ impl Inner {
         let Promotion { reason, pace, cancel, progress } = *promotion;
         let interrupts = Interrupts { cancel, lease: Some(lease) };
         let mut moved = Moved::default();
-        for from in to + 1..self.database.tier_count() {
+        for from in to + 1..self.storage.database.tier_count() {
             let mut rest = Some(lease.range().clone());
             while let Some(range) = rest {
                 // Copies into the fastest tier need no lease: without this a range operation would wait for all of them.
@@ -187,7 +186,7 @@ impl Inner {
                     let keys: Vec<Bytes> = chunk.records.iter().map(|c| Bytes::copy_from_slice(c.user_key())).collect();
                     self.promote_keys(&keys, reason, pace, &interrupts)?
                 } else {
-                    self.space.admit_move(to)?;
+                    self.storage.space.admit_move(to)?;
                     self.throttle(to, chunk.bytes, pace, &interrupts)?;
                     self.raise_between(lease, to, from, &chunk.records, reason)?
                 };
@@ -214,19 +213,19 @@ impl Inner {
         for candidate in records.iter().filter(|c| c.kind != RecordKind::Tombstone) {
             let mut above = false;
             for tier in to..from {
-                above |= self.header_in_tier(tier, &candidate.data_key)?.is_some();
+                above |= self.storage.header_in_tier(tier, &candidate.data_key)?.is_some();
             }
             if !above {
                 candidate.encode_as(RecordKind::CleanCopy, &mut buffer);
-                batch.put_cf(self.database.tier(to), &candidate.data_key, &buffer);
+                batch.put_cf(self.storage.database.tier(to), &candidate.data_key, &buffer);
                 moved += Moved { records: 1, bytes: candidate.bytes() };
             }
         }
         if moved.records > 0 {
             let _effect = lease.effect("promoting between slower tiers")?;
-            self.database.write(&batch, &self.database.no_wal, "promote between slower tiers")?;
-            self.tiers[to].medium_write(&*self.environment.clock, moved.bytes);
-            self.stats.moved(MoveKey { from, to, reason }, moved.records, moved.bytes);
+            self.storage.database.write(&batch, &self.storage.database.no_wal, "promote between slower tiers")?;
+            self.storage.tiers[to].medium_write(&*self.storage.environment.clock, moved.bytes);
+            self.storage.stats.moved(MoveKey { from, to, reason }, moved.records, moved.bytes);
         }
         Ok(moved)
     }

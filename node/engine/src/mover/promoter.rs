@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use super::promote::Rising;
-use super::{Cancel, Interrupts, MoveReason, Moved};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, MoveReason, Moved, Mover};
 use crate::error::{EngineError, Result, chain};
 use crate::lease::Holder;
 use crate::placement::Admitted;
@@ -25,29 +24,29 @@ const GROUP: usize = 64;
 const SPLITS: u32 = 3;
 
 /// Runs until the store closes.
-pub(crate) fn run_promoter(store: &Inner) {
-    let clock = &*store.environment.clock;
+pub(crate) fn run_promoter(mover: &Mover) {
+    let clock = &*mover.storage.environment.clock;
     let (mut tuned_at, mut reads_then) = (clock.monotonic(), 0);
-    while !store.is_closing() {
-        if store.placement.queue.wait(TUNE_EVERY) {
+    while !mover.storage.is_closing() {
+        if mover.placer.placement.queue.wait(TUNE_EVERY) {
             clock.sleep(LINGER);
-            match store.promote_queued() {
+            match mover.promote_queued() {
                 Ok(_) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => {}
                 Err(error) => tracing::warn!(error = %chain(&error), "cannot promote a batch of records"),
             }
         }
-        let (now, reads) = (clock.monotonic(), store.stats.reads.sum() + store.row_cache.hits());
+        let (now, reads) = (clock.monotonic(), mover.storage.stats.reads.sum() + mover.row_cache.hits());
         if now.saturating_sub(tuned_at) >= if reads == reads_then { IDLE_TUNE_EVERY } else { TUNE_EVERY } {
             (tuned_at, reads_then) = (now, reads);
-            store.tune_placement();
+            mover.placer.tune_placement();
         }
     }
 }
 
-impl Inner {
+impl Mover {
     /// Promotes what is queued now.
     pub(crate) fn promote_queued(&self) -> Result<Moved> {
-        self.promote_admitted(self.placement.queue.take())
+        self.promote_admitted(self.placer.placement.queue.take())
     }
 
     /// Copies records to their tiers. A record for a tier without room is dropped: its next read offers it again.
@@ -59,7 +58,10 @@ impl Inner {
         let mut moved = Moved::default();
         while let Some(to) = records.last().map(|record| record.to) {
             let batch = records.split_off(records.partition_point(|record| record.to < to));
-            if !self.policy.load().paused && self.accepts_moves(to) && self.occupancy(to).room() > 0 {
+            if !self.placer.policy.load().paused
+                && self.storage.accepts_moves(to)
+                && self.capacity.occupancy(to).room() > 0
+            {
                 moved += self.promote_batch(to, batch)?;
             }
         }
@@ -75,7 +77,7 @@ impl Inner {
         for (number, Admitted { key, read, to: _ }) in (1..).zip(batch) {
             let found = match read {
                 Some(read) => Some(Rising::of_read(&key, read)),
-                None => self.check_open().and_then(|()| self.look_up_under(to, &key))?,
+                None => self.storage.check_open().and_then(|()| self.look_up_under(to, &key))?,
             };
             bytes += found.as_ref().map_or(0, Rising::bytes);
             rising.extend(found);
@@ -98,7 +100,7 @@ impl Inner {
     fn raise_where_free(&self, to: usize, rising: &[Rising], splits: u32) -> Result<Moved> {
         let (Some(first), Some(last)) = (rising.first(), rising.last()) else { return Ok(Moved::default()) };
         let range = KeyRange::single(first.key()).hull(&KeyRange::single(last.key()));
-        let lease = self.leases.acquire(&self.database, &range, Holder::Mover, Duration::ZERO);
+        let lease = self.locks.leases.acquire(&self.storage.database, &range, Holder::Mover, Duration::ZERO);
         match lease.and_then(|lease| self.raise_to_middle(&lease, to, rising)) {
             Err(EngineError::RangeHeld { .. }) if splits > 0 && rising.len() > 1 => {
                 let (left, right) = rising.split_at(rising.len() / 2);

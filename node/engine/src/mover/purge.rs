@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use rocksdb::WriteBatch;
 
-use super::Moved;
 use super::chunk::Candidate;
 use super::stream::Streamed;
-use crate::engine::Inner;
+use super::{Moved, Mover};
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result, chain};
 use crate::lease::RangeLease;
@@ -37,7 +36,7 @@ pub(super) struct Source<'a> {
     pub(super) takes_all: bool,
 }
 
-impl Inner {
+impl Mover {
     /// Drops the streamed records that have not been written since. Returns what moved, and whether its space is free.
     ///
     /// The lease must outlast the compactions: a wipe and an install could bring the same versions back without their copies.
@@ -48,28 +47,29 @@ impl Inner {
         mut streamed: Streamed,
     ) -> Result<(Moved, bool)> {
         let records = Arc::new(std::mem::take(&mut streamed.records));
-        self.environment.pass(CrashPoint::DropJournaled)?;
+        self.storage.environment.pass(CrashPoint::DropJournaled)?;
         drop(lease.effect("dropping evicted records")?);
         // A compaction that meets a damaged block drops nothing.
-        let is_intact = || self.database.damage(source.tier).is_none();
+        let is_intact = || self.storage.database.damage(source.tier).is_none();
         let mut purged = None;
         if let Some(purge) = is_intact().then(|| self.begin_purge(source.tier, &records)).flatten() {
             self.compact_purged(&purge, source, streamed.bytes, streamed.read_at)?;
             purged = is_intact().then(|| purge.removed().min(records.len() as u64));
         }
         let removed = purged.map_or_else(|| self.delete_each(lease, source.tier, &records), Ok)?;
-        self.environment.pass(CrashPoint::Dropped)?;
-        self.environment.pass(CrashPoint::MoveDone)?;
+        self.storage.environment.pass(CrashPoint::Dropped)?;
+        self.storage.environment.pass(CrashPoint::MoveDone)?;
         Ok((streamed.moved(removed), purged.is_some()))
     }
 
     fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>) -> Option<Purge<'_>> {
-        let (clock, copied_at) = (&self.environment.clock, self.database.raw().latest_sequence_number());
-        let waits = if self.backpressure.is_flooded(clock.monotonic()) { SNAPSHOT_WAITS } else { 0 };
-        self.database.begin_purge(tier, records, copied_at).or_else(|| {
+        let (clock, copied_at) =
+            (&self.storage.environment.clock, self.storage.database.raw().latest_sequence_number());
+        let waits = if self.capacity.backpressure.is_flooded(clock.monotonic()) { SNAPSHOT_WAITS } else { 0 };
+        self.storage.database.begin_purge(tier, records, copied_at).or_else(|| {
             (0..waits).find_map(|_| {
                 clock.sleep(SNAPSHOT_WAIT);
-                self.database.begin_purge(tier, records, copied_at)
+                self.storage.database.begin_purge(tier, records, copied_at)
             })
         })
     }
@@ -100,16 +100,21 @@ impl Inner {
 
     /// Whether the last level exceeds what the tier keeps. Superseded values in it would then cause evictions of live ones.
     fn has_surplus(&self, tier: usize) -> Result<bool> {
-        let bytes: u64 = last_level(&self.database.files(tier)?).map(|file| file.bytes).sum();
-        Ok(bytes > self.occupancy(tier).kept_bytes())
+        let bytes: u64 = last_level(&self.storage.database.files(tier)?).map(|file| file.bytes).sum();
+        Ok(bytes > self.capacity.occupancy(tier).kept_bytes())
     }
 
     /// Drops overwritten records only.
     pub(super) fn compact_overwritten(&self, tier: usize, range: &KeyRange) -> Result<()> {
-        let now = self.database.raw().latest_sequence_number();
-        match self.database.begin_purge(tier, &Arc::default(), 0).filter(|_| self.database.is_manual(tier)) {
+        let now = self.storage.database.raw().latest_sequence_number();
+        match self
+            .storage
+            .database
+            .begin_purge(tier, &Arc::default(), 0)
+            .filter(|_| self.storage.database.is_manual(tier))
+        {
             Some(purge) => self.compact_purged(&purge, Source { tier, range, takes_all: false }, 0, now),
-            None => self.compact(tier, range),
+            None => self.storage.compact(tier, range),
         }
     }
 
@@ -133,8 +138,8 @@ impl Inner {
     /// Deletes records from a slower tier, which only the holder of the lease writes.
     pub(super) fn drop_each(&self, lease: &RangeLease, tier: usize, records: &[Candidate]) -> Result<()> {
         let mut batch = WriteBatch::default();
-        records.iter().for_each(|record| batch.delete_cf(self.database.tier(tier), &record.data_key));
+        records.iter().for_each(|record| batch.delete_cf(self.storage.database.tier(tier), &record.data_key));
         let _effect = lease.effect("dropping records")?;
-        self.database.write(&batch, &self.database.wal, "drop records of a slower tier")
+        self.storage.database.write(&batch, &self.storage.database.wal, "drop records of a slower tier")
     }
 }

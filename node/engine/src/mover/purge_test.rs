@@ -16,8 +16,8 @@ const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];
 
 /// Copies all keys without the prefix `kept` to the cold tier.
 fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
-    let (inner, mut streamed) = (engine.inner(), Streamed::default());
-    let lease = inner.lease_into(1, &KeyRange::all()).unwrap();
+    let mut streamed = Streamed::default();
+    let lease = engine.mover().lease_into(1, &KeyRange::all()).unwrap();
     let demotion = Demotion {
         from: 0,
         to: 1,
@@ -29,7 +29,7 @@ fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
         progress: &|_| (),
         enough: u64::MAX,
     };
-    inner.stream_down(&lease, &demotion, &mut streamed).unwrap();
+    engine.mover().stream_down(&lease, &demotion, &mut streamed).unwrap();
     (lease, streamed)
 }
 
@@ -43,7 +43,7 @@ fn filled(folder: &std::path::Path) -> Engine {
 
 fn purge(engine: &Engine, lease: &RangeLease, streamed: Streamed) -> u64 {
     let source = Source { tier: 0, range: &KeyRange::all(), takes_all: true };
-    engine.inner().purge(lease, source, streamed).unwrap().0.records
+    engine.mover().purge(lease, source, streamed).unwrap().0.records
 }
 
 fn first_tiers(engine: &Engine) -> [String; 4] {
@@ -57,9 +57,9 @@ fn a_record_that_is_written_after_its_copy_survives_the_purge() {
     {
         let folder = tempfile::tempdir().unwrap();
         let engine = filled(folder.path());
-        engine.inner().database.set_compactions(0, compactions).unwrap();
+        engine.storage().database.set_compactions(0, compactions).unwrap();
         if is_sorted {
-            engine.inner().compact(0, &KeyRange::all()).unwrap();
+            engine.storage().compact(0, &KeyRange::all()).unwrap();
         }
         let (lease, streamed) = streamed(&engine);
         engine.put(b"b", b"new", Durability::Wal).unwrap();
@@ -85,10 +85,10 @@ fn a_snapshot_from_before_the_copies_still_reads_every_purged_record() {
 fn a_compaction_after_a_purge_has_ended_drops_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let engine = filled(folder.path());
-    let (inner, (_lease, streamed)) = (engine.inner(), streamed(&engine));
-    let now = inner.database.raw().latest_sequence_number();
-    drop(inner.database.begin_purge(0, &Arc::new(streamed.records), now).unwrap());
-    inner.compact(0, &KeyRange::all()).unwrap();
+    let (_lease, streamed) = streamed(&engine);
+    let now = engine.storage().database.raw().latest_sequence_number();
+    drop(engine.storage().database.begin_purge(0, &Arc::new(streamed.records), now).unwrap());
+    engine.storage().compact(0, &KeyRange::all()).unwrap();
     assert_eq!(first_tiers(&engine), ["hot"; 4]);
 }
 
@@ -96,7 +96,7 @@ fn a_compaction_after_a_purge_has_ended_drops_nothing() {
 fn a_purge_in_a_flood_does_not_compact_the_records_that_arrived_during_the_copy() {
     let folder = tempfile::tempdir().unwrap();
     let engine = filled(folder.path());
-    let database = &engine.inner().database;
+    let database = &engine.storage().database;
     database.set_compactions(0, Compactions::Manual).unwrap();
     let (lease, streamed) = streamed(&engine);
     database.raw().wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
@@ -113,7 +113,7 @@ fn a_purge_of_new_records_does_not_rewrite_the_hot_ones_between_them() {
 
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let (database, mut random) = (&engine.inner().database, rand_chacha::ChaCha8Rng::seed_from_u64(1));
+    let (database, mut random) = (&engine.storage().database, rand_chacha::ChaCha8Rng::seed_from_u64(1));
     let mut put = |key: &str| {
         let mut value = vec![0_u8; 16 << 10];
         random.fill(&mut value[..]);
@@ -122,7 +122,7 @@ fn a_purge_of_new_records_does_not_rewrite_the_hot_ones_between_them() {
     // A last level that is larger than the base level has a level above it.
     database.raw().set_options_cf(database.tier(0), &[("max_bytes_for_level_base", "100000")]).unwrap();
     (0..32).for_each(|number| put(&format!("kept{number}")));
-    engine.inner().compact(0, &KeyRange::all()).unwrap();
+    engine.storage().compact(0, &KeyRange::all()).unwrap();
     assert_eq!(last_level(&database.files(0).unwrap()).map(|file| file.entries).sum::<u64>(), 32);
     let hot_files = || {
         let files = database.raw().live_files().unwrap().into_iter();

@@ -55,11 +55,11 @@ fn a_reader_between_two_probes_finds_a_key_that_moves_up() {
     let engine = open(folder.path(), 2);
     engine.put(b"k", b"v", Durability::Wal).unwrap();
     move_all(&engine, "cold");
-    let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
-    let _reading = inner.readers.enter();
-    assert_eq!(inner.find_in_tier(0, &data_key).unwrap(), None);
+    let data_key = keys::encode(b"k");
+    let _reading = engine.locks().readers.enter();
+    assert_eq!(engine.storage().find_in_tier(0, &data_key).unwrap(), None);
     move_all(&engine, "hot");
-    assert!(inner.find_in_tier(1, &data_key).unwrap().is_some(), "the key vanished between two probes");
+    assert!(engine.storage().find_in_tier(1, &data_key).unwrap().is_some(), "the key vanished between two probes");
 }
 
 #[test]
@@ -69,15 +69,15 @@ fn a_reader_between_two_probes_finds_a_key_whose_tier_is_emptied() {
         let engine = open(folder.path(), tiers);
         engine.put(b"k", b"v", Durability::Wal).unwrap();
         move_all(&engine, "cold");
-        let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
-        let reading = inner.readers.enter();
+        let data_key = keys::encode(b"k");
+        let reading = engine.locks().readers.enter();
         for tier in 0..tiers - 1 {
-            assert_eq!(inner.find_in_tier(tier, &data_key).unwrap(), None);
+            assert_eq!(engine.storage().find_in_tier(tier, &data_key).unwrap(), None);
         }
         std::thread::scope(|scope| {
             let emptying = scope.spawn(|| engine.empty_tier("cold", &Cancel::default()).unwrap());
             linger(&emptying);
-            let found = inner.find_in_tier(tiers - 1, &data_key).unwrap();
+            let found = engine.storage().find_in_tier(tiers - 1, &data_key).unwrap();
             drop(reading);
             emptying.join().unwrap();
             assert!(found.is_some(), "the key vanished between two probes of {tiers} tiers");
@@ -110,11 +110,10 @@ fn a_row_read_before_a_write_is_not_cached_after_it() {
         let folder = tempfile::tempdir().unwrap();
         let engine = open(folder.path(), 2);
         engine.put(b"k", b"old", Durability::Wal).unwrap();
-        let inner = engine.inner();
-        let before = inner.row_cache.before_read(&inner.stripes, b"k");
-        let old = inner.read_tiers(b"k").unwrap().unwrap();
+        let before = engine.reader().row_cache.before_read(&engine.locks().stripes, b"k");
+        let old = engine.reader().read_tiers(b"k").unwrap().unwrap();
         write(&engine);
-        inner.row_cache.insert(&inner.stripes, before, b"k", &old, 0);
+        engine.reader().row_cache.insert(&engine.locks().stripes, before, b"k", &old, 0);
         assert_eq!(value(&engine, b"k").unwrap(), "new");
     }
 }
@@ -176,10 +175,9 @@ fn a_copy_up_that_was_looked_up_before_its_key_changed_does_not_happen() {
         let engine = open(folder.path(), 3);
         engine.put(b"k", b"old", Durability::Wal).unwrap();
         move_all(&engine, "cold");
-        let inner = engine.inner();
-        let rising = inner.look_up_below(&Bytes::from_static(b"k")).unwrap().unwrap();
+        let rising = engine.mover().look_up_below(&Bytes::from_static(b"k")).unwrap().unwrap();
         make(&engine);
-        inner.raise(vec![rising]).unwrap();
+        engine.mover().raise(vec![rising]).unwrap();
         assert_eq!(value(&engine, b"k").as_deref(), expected.map(str::as_bytes), "{change}");
         engine.sync().unwrap();
         assert_eq!(
@@ -195,12 +193,11 @@ fn a_clean_copy_without_its_source_is_written_down_before_it_leaves() {
     for to in ["warm", "cold"] {
         let folder = tempfile::tempdir().unwrap();
         let engine = open(folder.path(), 3);
-        let inner = engine.inner();
         let version = engine.put(b"k", b"v", Durability::Wal).unwrap();
         // No operation leaves this; a device that lost what it had acknowledged might.
         let mut buffer = Vec::new();
         record::encode_into(RecordKind::CleanCopy, version, b"v", &mut buffer);
-        inner.database.raw().put_cf(inner.database.tier(0), keys::encode(b"k"), &buffer).unwrap();
+        engine.storage().database.raw().put_cf(engine.storage().database.tier(0), keys::encode(b"k"), &buffer).unwrap();
         assert_eq!(engine.audit(&KeyRange::all()).unwrap().violation_count, 1, "the audit sees a missing source");
         move_all(&engine, to);
         assert_eq!(value(&engine, b"k").unwrap(), "v");
@@ -212,11 +209,10 @@ fn a_clean_copy_without_its_source_is_written_down_before_it_leaves() {
 fn an_audit_sees_a_faster_tier_that_is_older() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 3);
-    let inner = engine.inner();
     engine.put(b"k", b"old", Durability::Wal).unwrap();
     let mut buffer = Vec::new();
     record::encode_into(RecordKind::Value, u64::MAX, b"newer", &mut buffer);
-    inner.database.raw().put_cf(inner.database.tier(2), keys::encode(b"k"), &buffer).unwrap();
+    engine.storage().database.raw().put_cf(engine.storage().database.tier(2), keys::encode(b"k"), &buffer).unwrap();
     let report = engine.audit(&KeyRange::all()).unwrap();
     assert_eq!((report.keys, report.copies, report.violation_count), (1, 2, 1));
     assert!(report.violations[0].contains("(I2)"), "{report:?}");
@@ -226,7 +222,7 @@ fn an_audit_sees_a_faster_tier_that_is_older() {
 fn a_conditional_write_waits_for_the_writer_in_its_stripe() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let writer = engine.inner().stripes.write_one(Stripes::of(b"k"));
+    let writer = engine.locks().stripes.write_one(Stripes::of(b"k"));
     std::thread::scope(|scope| {
         let conditional = scope.spawn(|| {
             let mut batch = Batch::default();
@@ -245,9 +241,8 @@ fn a_conditional_write_waits_for_the_writer_in_its_stripe() {
 fn the_synced_version_covers_no_write_that_is_still_under_way() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let inner = engine.inner();
-    let writer = inner.stripes.write_one(Stripes::of(b"k"));
-    let version = inner.versions.next(&inner.database).unwrap();
+    let writer = engine.locks().stripes.write_one(Stripes::of(b"k"));
+    let version = engine.writer().versions.next(&engine.storage().database).unwrap();
     std::thread::scope(|scope| {
         let syncing = scope.spawn(|| engine.sync().unwrap());
         linger(&syncing);
@@ -262,15 +257,14 @@ fn the_synced_version_covers_no_write_that_is_still_under_way() {
 fn what_is_queued_of_a_key_is_written_before_a_copy_up_decides() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
-    let inner = engine.inner();
     let mut met = 0;
     for round in 0..50 {
         engine.put(b"k", b"old", Durability::Wal).unwrap();
         move_all(&engine, "cold");
         let version = engine.put(b"k", b"queued", Durability::Buffered).unwrap();
         // The flusher may have been quicker: then there is nothing to decide in this round.
-        if let Some(rising) = inner.look_up_below(&Bytes::from_static(b"k")).unwrap() {
-            inner.raise(vec![rising]).unwrap();
+        if let Some(rising) = engine.mover().look_up_below(&Bytes::from_static(b"k")).unwrap() {
+            engine.mover().raise(vec![rising]).unwrap();
             met += 1;
         }
         let copies = engine.explain(b"k").unwrap().copies;
@@ -285,17 +279,17 @@ fn a_reader_between_two_probes_finds_a_key_whose_older_version_is_reclaimed() {
     let engine = open(folder.path(), 2);
     engine.put(b"k", b"old", Durability::Wal).unwrap();
     move_all(&engine, "cold");
-    let (inner, data_key) = (engine.inner(), keys::encode(b"k"));
-    let reading = inner.readers.enter();
-    assert_eq!(inner.find_in_tier(0, &data_key).unwrap(), None);
+    let data_key = keys::encode(b"k");
+    let reading = engine.locks().readers.enter();
+    assert_eq!(engine.storage().find_in_tier(0, &data_key).unwrap(), None);
     engine.put(b"k", b"new", Durability::Wal).unwrap();
     std::thread::scope(|scope| {
         let reclaiming = scope.spawn(|| engine.reclaim().unwrap());
         linger(&reclaiming);
-        let found = inner.find_in_tier(1, &data_key).unwrap();
+        let found = engine.storage().find_in_tier(1, &data_key).unwrap();
         drop(reading);
         assert!(found.is_some(), "the reader has missed the key in both tiers");
     });
-    assert_eq!(inner.find_in_tier(1, &data_key).unwrap(), None);
+    assert_eq!(engine.storage().find_in_tier(1, &data_key).unwrap(), None);
     assert_eq!(value(&engine, b"k").unwrap(), "new");
 }

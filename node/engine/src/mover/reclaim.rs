@@ -12,8 +12,7 @@ use std::time::Duration;
 use rocksdb::{BottommostLevelCompaction, WriteBatch};
 
 use super::chunk::Candidate;
-use super::{Cancel, Interrupts};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, Mover};
 use crate::error::{EngineError, Result, chain};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
@@ -55,18 +54,18 @@ struct Group {
 }
 
 /// Runs until the store closes.
-pub(crate) fn run_reclaimer(store: &Inner) {
-    let clock = &*store.environment.clock;
-    let changes = || store.stats.changes();
+pub(crate) fn run_reclaimer(mover: &Mover) {
+    let clock = &*mover.storage.environment.clock;
+    let changes = || mover.storage.stats.changes();
     // What was written before the store opened is not known to be reclaimed.
     let (mut seen, mut reclaimed) = (changes(), None);
     let (mut changed_at, mut passed_at) = (clock.monotonic(), clock.monotonic());
     let mut rest = AFTER_PAUSE;
     let mut queue_due_at = clock.monotonic() + AFTER_PAUSE;
-    while !store.is_closing() {
+    while !mover.storage.is_closing() {
         clock.sleep(LOOK_EVERY);
         if clock.monotonic() >= queue_due_at {
-            let pause = drain_queue(store);
+            let pause = drain_queue(mover);
             queue_due_at = clock.monotonic() + pause;
         }
         let now = clock.monotonic();
@@ -76,12 +75,12 @@ pub(crate) fn run_reclaimer(store: &Inner) {
         let since_pass = now.saturating_sub(passed_at);
         let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE
             || since_pass >= AFTER_WRITES
-            || (since_pass >= AFTER_DELETES && needs_census(store));
-        let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && store.mover.take_reclaim_soon();
+            || (since_pass >= AFTER_DELETES && needs_census(mover));
+        let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && mover.capacity.take_reclaim_soon();
         if reclaimed == Some(seen) || !((is_due && since_pass >= rest) || is_needed()) {
             continue;
         }
-        let mut pass = Reclaimer::new(store);
+        let mut pass = Reclaimer::new(mover);
         match pass.run() {
             Ok(()) if pass.skipped => {}
             Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => reclaimed = Some(seen),
@@ -98,14 +97,14 @@ pub(crate) fn run_reclaimer(store: &Inner) {
     }
 }
 
-fn needs_census(store: &Inner) -> bool {
-    let changes = store.stats.changed_records();
-    store.live_keys.lock().is_stale(changes)
+fn needs_census(mover: &Mover) -> bool {
+    let changes = mover.storage.stats.changed_records();
+    mover.live_keys.lock().is_stale(changes)
 }
 
 /// Reclaims the queued dead ranges, and returns the pause before the next attempt.
-fn drain_queue(store: &Inner) -> Duration {
-    match store.reclaim_dead_ranges() {
+fn drain_queue(mover: &Mover) -> Duration {
+    match mover.reclaim_dead_ranges() {
         Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => AFTER_PAUSE,
         Err(error) => {
             tracing::warn!(error = %chain(&error), "cannot reclaim the space of a deleted or archived range");
@@ -116,7 +115,7 @@ fn drain_queue(store: &Inner) -> Duration {
 
 /// One pass over all tiers.
 pub(crate) struct Reclaimer<'a> {
-    store: &'a Inner,
+    mover: &'a Mover,
     /// For each tier, the range that waits for its compaction.
     due: Vec<Option<KeyRange>>,
     /// The time spent on looking for dead records.
@@ -129,24 +128,24 @@ pub(crate) struct Reclaimer<'a> {
 }
 
 impl<'a> Reclaimer<'a> {
-    pub(crate) fn new(store: &'a Inner) -> Self {
+    pub(crate) fn new(mover: &'a Mover) -> Self {
         Self {
-            store,
-            due: vec![None; store.tiers.len()],
+            mover,
+            due: vec![None; mover.storage.tiers.len()],
             read_for: Duration::ZERO,
             skipped: false,
             lacked_space: false,
             census: Census {
-                at_start: store.stats.changed_records(),
+                at_start: mover.storage.stats.changed_records(),
                 values: 0,
                 shadowed: 0,
-                tombstones: vec![0; store.tiers.len()],
+                tombstones: vec![0; mover.storage.tiers.len()],
             },
         }
     }
 
     pub(crate) fn run(&mut self) -> Result<()> {
-        let tiers = self.store.tiers.len();
+        let tiers = self.mover.storage.tiers.len();
         for tier in 0..tiers {
             // The slowest tier is the largest, and RocksDB's own deletes are all that supersedes its records.
             if tier + 1 < tiers || tiers == 1 {
@@ -162,29 +161,29 @@ impl<'a> Reclaimer<'a> {
 
     /// Corrects the estimate of live keys with the counts of a whole pass.
     fn finish_census(&mut self) {
-        let (store, census) = (self.store, &mut self.census);
+        let (mover, census) = (self.mover, &mut self.census);
         // The pass has not read the slowest tier, and has left the ranges in which few records are shadowed.
-        census.values += store.database.property(store.tiers.len() - 1, "rocksdb.estimate-num-keys");
+        census.values += mover.storage.database.property(mover.storage.tiers.len() - 1, "rocksdb.estimate-num-keys");
         census.shadowed += census.tombstones.iter().sum::<u64>().min((census.values as f64 * DEAD_SHARE) as u64);
-        let now = store.stats.changed_records();
-        store.live_keys.lock().correct(census, now);
+        let now = mover.storage.stats.changed_records();
+        mover.live_keys.lock().correct(census, now);
     }
 
     /// A pass over ascending ranges that reads the slowest tier too. Returns whether it was complete.
     pub(crate) fn run_within(&mut self, ranges: &[KeyRange]) -> Result<bool> {
-        (0..self.store.tiers.len()).try_for_each(|tier| self.walk(tier, ranges))?;
+        (0..self.mover.storage.tiers.len()).try_for_each(|tier| self.walk(tier, ranges))?;
         Ok(!self.skipped && !self.lacked_space)
     }
 
     fn walk(&mut self, tier: usize, ranges: &[KeyRange]) -> Result<()> {
-        let store = self.store;
-        let clock = &*store.environment.clock;
-        let ratio = store.database.compression_ratio(tier);
-        let densities = store.densities();
+        let mover = self.mover;
+        let clock = &*mover.storage.environment.clock;
+        let ratio = mover.storage.database.compression_ratio(tier);
+        let densities = mover.storage.densities();
         let mut ranges = ranges.iter().cloned();
         let mut rest = ranges.next();
         while let Some(range) = rest {
-            store.check_open()?;
+            mover.storage.check_open()?;
             let started = clock.monotonic();
             let group = self.group(tier, &range)?;
             let stored = self.stored_bytes(tier, &group.covered)? as f64;
@@ -221,11 +220,11 @@ impl<'a> Reclaimer<'a> {
 
     fn stored_bytes(&self, tier: usize, range: &KeyRange) -> Result<u64> {
         let (start, end) = keys::bounds(range);
-        self.store.database.approximate_bytes(tier, &start, &end)
+        self.mover.storage.database.approximate_bytes(tier, &start, &end)
     }
 
     fn group(&self, tier: usize, range: &KeyRange) -> Result<Group> {
-        let mut iterator = self.store.passing(tier, range);
+        let mut iterator = self.mover.passing(tier, range);
         let mut group = Group { records: Vec::new(), bytes: 0, covered: range.clone(), rest: None };
         while let Some((data_key, value)) = iterator.item() {
             let key = keys::decode(data_key).unwrap_or(data_key);
@@ -234,14 +233,15 @@ impl<'a> Reclaimer<'a> {
                 break;
             }
             group.bytes += (data_key.len() + value.len()) as u64;
-            let found = record::decode(value).map_err(|error| self.store.corrupt(tier, key, error.to_string()))?;
+            let found =
+                record::decode(value).map_err(|error| self.mover.storage.corrupt(tier, key, error.to_string()))?;
             if found.kind != RecordKind::CleanCopy {
                 let (kind, version) = (found.kind, found.version);
                 group.records.push(Candidate::header(data_key, kind, version));
             }
             iterator.next();
         }
-        iterator.status().map_err(|error| self.store.read_error(tier, range.start(), error))?;
+        iterator.status().map_err(|error| self.mover.storage.read_error(tier, range.start(), error))?;
         Ok(group)
     }
 
@@ -269,43 +269,43 @@ impl<'a> Reclaimer<'a> {
     }
 
     fn supersedes(&self, record: &Candidate, lower: usize) -> Result<bool> {
-        let below = self.store.header_in_tier(lower, &record.data_key)?;
+        let below = self.mover.storage.header_in_tier(lower, &record.data_key)?;
         // The same version is the source of a value, or the copy that an interrupted move left.
         Ok(below.is_some_and(|(_, version)| version < record.version || record.kind == RecordKind::Tombstone))
     }
 
     /// Deletes the older versions of the records, and then the tombstones among them. Returns the tiers that lost records.
     fn delete_superseded(&self, tier: usize, span: &KeyRange, records: &[Candidate]) -> Result<Vec<usize>> {
-        let store = self.store;
+        let mover = self.mover;
         let cancel = Cancel::default();
-        let lease = store.lease_for_move(span)?;
+        let lease = mover.lease_for_move(span)?;
         let interrupts = Interrupts { cancel: &cancel, lease: Some(&lease) };
-        store.close_abandoned()?;
+        mover.close_abandoned()?;
         // The records were read before the lease: since then they may have moved down.
-        let records = store.unchanged(tier, records)?;
+        let records = mover.unchanged(tier, records)?;
         if Guard::ReadersMoveOn.on() {
-            store.readers.wait_for_current(&*store.environment.clock);
+            mover.locks.readers.wait_for_current(&*mover.storage.environment.clock);
         }
         let mut changed = Vec::new();
-        for lower in tier + 1..store.tiers.len() {
+        for lower in tier + 1..mover.storage.tiers.len() {
             let mut batch = WriteBatch::default();
             for record in &records {
-                store.check_interrupts(&interrupts)?;
+                mover.check_interrupts(&interrupts)?;
                 if self.supersedes(record, lower)? {
-                    batch.delete_cf(store.database.tier(lower), &record.data_key);
+                    batch.delete_cf(mover.storage.database.tier(lower), &record.data_key);
                 }
             }
             if !batch.is_empty() {
-                store.throttle(lower, 0, None, &interrupts)?;
+                mover.throttle(lower, 0, None, &interrupts)?;
                 let _effect = lease.effect("deleting superseded records")?;
-                store.database.write(&batch, &store.database.wal, "delete superseded records")?;
+                mover.storage.database.write(&batch, &mover.storage.database.wal, "delete superseded records")?;
                 changed.push(lower);
             }
         }
         let tombstones: Vec<Candidate> =
             records.into_iter().filter(|record| record.kind == RecordKind::Tombstone).cloned().collect();
         if !tombstones.is_empty() {
-            store.remove_tombstones(&lease, tier, &tombstones)?;
+            mover.remove_tombstones(&lease, tier, &tombstones)?;
             changed.push(tier);
         }
         Ok(changed)
@@ -323,7 +323,7 @@ impl<'a> Reclaimer<'a> {
 
     /// Compacts the files whose deletes hide a tenth of their range: tombstones that an eviction carried down.
     fn compact_deletes(&mut self, tier: usize) -> Result<()> {
-        let database = &self.store.database;
+        let database = &self.mover.storage.database;
         if database.property(tier, "rocksdb.num-deletes-active-mem-table") > 0 && tier > 0 {
             database.judge(database.raw().flush_cf(database.tier(tier)), "flush the deletes of a tier")?;
         }
@@ -344,11 +344,11 @@ impl<'a> Reclaimer<'a> {
     }
 
     fn compact(&mut self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
-        self.store.check_open()?;
+        self.mover.storage.check_open()?;
         // A compaction needs space before it frees any. For a range without records, it rewrites only the files at the ends.
         let (start, end) = keys::bounds(range);
-        let is_all_dead = || !self.store.database.may_have_records(tier, Some((&start, &end)));
-        let space = &self.store.space;
+        let is_all_dead = || !self.mover.storage.database.may_have_records(tier, Some((&start, &end)));
+        let space = &self.mover.storage.space;
         if space.under_reserve(tier)
             && space.free(tier) < self.stored_bytes(tier, range)?.min(COMPACTION_STEP_BYTES)
             && !is_all_dead()
@@ -356,6 +356,6 @@ impl<'a> Reclaimer<'a> {
             self.lacked_space = true;
             return Ok(());
         }
-        self.store.database.compact_range(tier, range, bottom)
+        self.mover.storage.database.compact_range(tier, range, bottom)
     }
 }

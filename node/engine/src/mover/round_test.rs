@@ -15,11 +15,11 @@ const LONG: Duration = Duration::from_secs(600);
 /// Makes a key hot that was read from a tier, whether or not it is there.
 fn heat(engine: &Engine, key: &[u8], tier: u8) {
     let event = AccessEvent { key: key.into(), bytes: 100, kind: AccessKind::Read(ServedBy::Tier(tier)), weight: 1 };
-    engine.inner().heat.with(|tracker, now| tracker.absorb(&vec![event; 10], now));
+    engine.placer().heat.with(|tracker, now| tracker.absorb(&vec![event; 10], now));
 }
 
 fn surveyed(engine: &Engine, look_up_for: Duration) -> Vec<(Vec<u8>, usize)> {
-    let (_, keys) = engine.inner().survey(look_up_for).unwrap();
+    let (_, keys) = engine.mover().survey(look_up_for).unwrap();
     keys.into_iter().map(|key| (key.heat.key, key.tier)).collect()
 }
 
@@ -49,8 +49,8 @@ fn a_survey_ends_when_the_store_takes_no_more_work() {
     let engine = open(folder.path(), 3);
     heat(&engine, b"k", 0);
     // As closing does.
-    engine.inner().database.events.failure.set("the test asked for it".to_owned());
-    let ended = engine.inner().survey(LONG);
+    engine.storage().database.events.failure.set("the test asked for it".to_owned());
+    let ended = engine.mover().survey(LONG);
     assert!(matches!(ended, Err(EngineError::StorageFailed { .. })), "{ended:?}");
 }
 
@@ -88,7 +88,7 @@ fn a_move_that_fails_does_not_end_the_moves_after_it_and_is_told() {
     fill(&engine, "a");
     fill(&engine, "b");
     break_incoming(folder.path(), "warm");
-    let told = engine.inner().carry_out_all(&[down("a", "b", 1), down("b", "c", 2)]);
+    let told = engine.mover().carry_out_all(&[down("a", "b", 1), down("b", "c", 2)]);
     assert_eq!(tier_of(&engine, "b000"), "cold");
     assert_eq!(tier_of(&engine, "a000"), "hot");
     assert!(matches!(told, Err(EngineError::Rocks { attempt: "create a file for a slower tier", .. })), "{told:?}");
@@ -101,7 +101,7 @@ fn a_move_that_was_chosen_before_its_target_was_emptied_does_not_happen() {
     fill(&engine, "a");
     let chosen = down("a", "b", 2);
     engine.empty_tier("cold", &Cancel::default()).unwrap();
-    engine.inner().carry_out_all(&[chosen]).unwrap();
+    engine.mover().carry_out_all(&[chosen]).unwrap();
     assert_eq!(tier_of(&engine, "a000"), "hot");
 }
 
@@ -114,7 +114,7 @@ fn cold_keys_of_a_range_over_a_bound_count_on_each_side_for_what_is_there() {
     // In files, of which the estimates are good.
     move_all(&engine, "warm");
     let range = |start: &str, end: &str| KeyRange::new(start, end).unwrap();
-    *engine.inner().mover.stuck.lock() = vec![StuckRange { range: range("a", "c"), tier: 1, keys: 800 }];
+    *engine.mover().control.stuck.lock() = vec![StuckRange { range: range("a", "c"), tier: 1, keys: 800 }];
     let counts = engine.cold_keys(&[range("a", "b"), range("b", "c"), range("c", "d"), range("a", "d")]).unwrap();
     assert!((200..=600).contains(&counts[0]) && (200..=600).contains(&counts[1]), "{counts:?}");
     assert_eq!(counts[2..], [0, 800]);
@@ -129,7 +129,7 @@ fn a_tier_whose_emptying_failed_takes_moves_again() {
     let cancel = Cancel::default();
     cancel.cancel();
     assert!(matches!(engine.empty_tier("warm", &cancel), Err(EngineError::Cancelled)));
-    assert!(engine.inner().tier_states()[1].accepts_moves);
+    assert!(engine.mover().tier_states()[1].accepts_moves);
     engine.empty_tier("warm", &Cancel::default()).unwrap();
-    assert!(!engine.inner().tier_states()[1].accepts_moves);
+    assert!(!engine.mover().tier_states()[1].accepts_moves);
 }

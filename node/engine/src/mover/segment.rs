@@ -5,8 +5,7 @@ use std::cell::RefCell;
 use super::demote::Demotion;
 use super::purge::Source;
 use super::stream::Streamed;
-use super::{Moved, Part};
-use crate::engine::Inner;
+use super::{Moved, Mover, Part};
 use crate::error::EngineError;
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
@@ -29,40 +28,40 @@ pub(super) struct Outcome {
 
 /// Only a move into the very next tier `streams`: the tiers that a move skips need the values too.
 pub(super) fn demote_segment(
-    store: &Inner,
+    mover: &Mover,
     lease: &RangeLease,
     demotion: &Demotion<'_>,
     streams: bool,
     takes_all: bool,
 ) -> Outcome {
     if streams && demotion.enough >= STREAMED_BYTES {
-        demote_streamed(store, lease, demotion, takes_all)
+        demote_streamed(mover, lease, demotion, takes_all)
     } else {
-        demote_in_chunks(store, lease, demotion)
+        demote_in_chunks(mover, lease, demotion)
     }
 }
 
-fn demote_in_chunks(store: &Inner, lease: &RangeLease, demotion: &Demotion<'_>) -> Outcome {
+fn demote_in_chunks(mover: &Mover, lease: &RangeLease, demotion: &Demotion<'_>) -> Outcome {
     let rest = RefCell::new(None);
     let progress = |part: Part<'_>| *rest.borrow_mut() = part.rest.cloned();
-    let (moved, bytes, ended) = store.demote_counted(lease, &Demotion { progress: &progress, ..*demotion });
+    let (moved, bytes, ended) = mover.demote_counted(lease, &Demotion { progress: &progress, ..*demotion });
     Outcome { moved, bytes, rest: rest.into_inner(), is_compacted: false, error: ended.err() }
 }
 
 /// Records whose copies are durable are dropped even if the stream ends with an error.
-fn demote_streamed(store: &Inner, lease: &RangeLease, demotion: &Demotion<'_>, takes_all: bool) -> Outcome {
+fn demote_streamed(mover: &Mover, lease: &RangeLease, demotion: &Demotion<'_>, takes_all: bool) -> Outcome {
     let mut streamed = Streamed::default();
-    let mut ended = store.stream_down(lease, demotion, &mut streamed);
+    let mut ended = mover.stream_down(lease, demotion, &mut streamed);
     let (bytes, rest) = (streamed.bytes, streamed.rest.clone());
     let range = rest.as_ref().map_or_else(|| lease.range().clone(), |rest| lease.range().until_key(rest.start()));
     let source = Source { tier: demotion.from, range: &range, takes_all };
     let (mut moved, mut is_compacted) = (streamed.moved(0), false);
-    if !streamed.records.is_empty() && store.check_open().is_ok() {
-        match store.purge(lease, source, streamed) {
+    if !streamed.records.is_empty() && mover.storage.check_open().is_ok() {
+        match mover.purge(lease, source, streamed) {
             Ok(purged) => (moved, is_compacted) = purged,
             Err(error) => ended = ended.and(Err(error)),
         }
     }
-    store.count_move(demotion, moved);
+    mover.count_move(demotion, moved);
     Outcome { moved, bytes, rest, is_compacted, error: ended.err() }
 }

@@ -11,8 +11,7 @@ use rocksdb::{Options, SstFileWriter};
 use super::chunk::Candidate;
 use super::copy::add_to_file;
 use super::demote::Demotion;
-use super::{Interrupts, Moved};
-use crate::engine::Inner;
+use super::{Interrupts, Moved, Mover};
 use crate::environment::CrashPoint;
 use crate::error::{Result, RocksContext};
 use crate::format::{keys, record};
@@ -52,7 +51,7 @@ impl Streamed {
     }
 }
 
-impl Inner {
+impl Mover {
     /// Copies the records that are to leave the leased range into the next tier. `streamed` holds those whose copies are durable,
     /// also after an error.
     pub(super) fn stream_down(
@@ -67,7 +66,7 @@ impl Inner {
             && streamed.records.memory_bytes() < self.chunk_bytes
         {
             self.check_interrupts(&Interrupts { cancel: demotion.cancel, lease: Some(lease) })?;
-            self.space.admit_move(demotion.to)?;
+            self.storage.space.admit_move(demotion.to)?;
             self.close_abandoned()?;
             let before = streamed.records.len();
             let pass = self.stream_file(lease, demotion, &range, streamed);
@@ -87,13 +86,13 @@ impl Inner {
         range: &KeyRange,
         streamed: &mut Streamed,
     ) -> Result<Pass> {
-        let file = self.incoming_file(demotion.to, lease.generation());
+        let file = self.storage.incoming_file(demotion.to, lease.generation());
         let pass = self.write_file(&file, lease, demotion, range, streamed).and_then(|pass| {
             if pass.written > 0 {
                 let interrupts = Interrupts { cancel: demotion.cancel, lease: Some(lease) };
                 self.throttle(demotion.to, pass.written, demotion.pace, &interrupts)?;
-                self.environment.pass(CrashPoint::FileWritten)?;
-                self.ingest_synced(lease, demotion.to, vec![file.clone()])?;
+                self.storage.environment.pass(CrashPoint::FileWritten)?;
+                self.storage.ingest_synced(lease, demotion.to, vec![file.clone()])?;
             }
             Ok(pass)
         });
@@ -120,10 +119,10 @@ impl Inner {
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
         let mut iterator = self.passing(from, range);
-        streamed.read_at = self.database.raw().latest_sequence_number();
-        if self.database.is_manual(from) {
+        streamed.read_at = self.storage.database.raw().latest_sequence_number();
+        if self.storage.database.is_manual(from) {
             // Later writes must not share a file with these records: the purge would carry them into the files of the hot set.
-            self.database.start_flush(from)?;
+            self.storage.database.start_flush(from)?;
         }
         let (mut pass, mut buffer, mut key_buffer) = (Pass::default(), Vec::new(), Vec::new());
         let (mut kept, mut passed) = (0, 0);
@@ -137,7 +136,7 @@ impl Inner {
             if passed % CHECK_EVERY == 0 {
                 self.check_interrupts(&Interrupts { cancel: demotion.cancel, lease: Some(lease) })?;
             }
-            let found = record::decode(value).map_err(|error| self.corrupt(from, key, error.to_string()))?;
+            let found = record::decode(value).map_err(|error| self.storage.corrupt(from, key, error.to_string()))?;
             let bytes = (data_key.len() + found.payload.len()) as u64;
             if (demotion.keep)(key, found.kind) {
                 kept += bytes;
@@ -148,7 +147,7 @@ impl Inner {
                 if let Some(copy_as) = self.plan_copy(demotion, &candidate)? {
                     add_to_file(&mut writer, &candidate, found.payload, copy_as, &mut buffer)?;
                     if pass.written % SAMPLE_BYTES + bytes >= SAMPLE_BYTES {
-                        self.database.sample_incoming(to, data_key);
+                        self.storage.database.sample_incoming(to, data_key);
                     }
                     pass.written += bytes;
                 }
@@ -159,18 +158,22 @@ impl Inner {
             iterator.next();
         }
         let near = keys::decode(&key_buffer).unwrap_or_else(|| range.start());
-        iterator.status().map_err(|error| self.read_error(from, near, error))?;
+        iterator.status().map_err(|error| self.storage.read_error(from, near, error))?;
         drop(iterator);
         if pass.written > 0 {
             writer.finish().attempting("sync a file for a slower tier")?;
-            self.tiers[to].medium_write(&*self.environment.clock, writer.file_size());
+            self.storage.tiers[to].medium_write(&*self.storage.environment.clock, writer.file_size());
         }
         Ok(pass)
     }
 
     /// A file that lands in level 0 is rewritten by its next compaction.
     fn file_options(&self, to: usize) -> Arc<Options> {
-        let is_short_lived = self.database.is_batching(to) && self.database.ingests_into_level0(to);
-        if is_short_lived { self.database.short_lived_options(to) } else { self.database.tier_options(to) }
+        let is_short_lived = self.storage.database.is_batching(to) && self.storage.database.ingests_into_level0(to);
+        if is_short_lived {
+            self.storage.database.short_lived_options(to)
+        } else {
+            self.storage.database.tier_options(to)
+        }
     }
 }

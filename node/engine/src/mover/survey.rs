@@ -2,50 +2,50 @@
 
 use std::time::Duration;
 
+use super::Mover;
 use crate::classify::{KeyInput, RangeInput, TierState};
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::heat::{KeyHeat, RangeHeat, ServedBy};
-use crate::range::KeyRange;
 
-impl Inner {
+impl Mover {
     /// The tiers as the classifier sees them.
     pub(crate) fn tier_states(&self) -> Vec<TierState> {
-        (0..self.tiers.len()).map(|tier| self.tier_state(tier)).collect()
+        (0..self.storage.tiers.len()).map(|tier| self.tier_state(tier)).collect()
     }
 
     pub(super) fn tier_state(&self, tier: usize) -> TierState {
-        let settings = self.tiers[tier].settings();
-        let used_bytes = self.database.tier_bytes(tier);
+        let settings = self.storage.tiers[tier].settings();
+        let used_bytes = self.storage.database.tier_bytes(tier);
         TierState {
-            name: self.tiers[tier].name().to_owned(),
-            capacity_bytes: self.space.capacity(tier, settings.size_bytes, used_bytes),
+            name: self.storage.tiers[tier].name().to_owned(),
+            capacity_bytes: self.storage.space.capacity(tier, settings.size_bytes, used_bytes),
             used_bytes,
             high_watermark: settings.high_watermark,
             low_watermark: settings.low_watermark,
-            accepts_moves: self.accepts_moves(tier),
+            accepts_moves: self.storage.accepts_moves(tier),
         }
     }
 
     /// The ranges, and the admitted keys with the tier each is in. There may be millions of these, and to look one up is
     /// a read of its record: it is done for so long, the hottest first, and the others are where they were last seen.
     pub(super) fn survey(&self, look_up_for: Duration) -> Result<(Vec<RangeInput>, Vec<KeyInput>)> {
-        let (ranges, admitted) = self.heat.with(|tracker, now| (tracker.ranges(now), tracker.admitted_keys(now)));
-        let densities = self.densities();
+        let (ranges, admitted) =
+            self.placer.heat.with(|tracker, now| (tracker.ranges(now), tracker.admitted_keys(now)));
+        let densities = self.storage.densities();
         let ranges =
             ranges.into_iter().map(|heat| self.range_input_at(heat, &densities)).collect::<Result<Vec<_>>>()?;
-        self.heat.with(|tracker, _| {
+        self.placer.heat.with(|tracker, _| {
             for range in &ranges {
                 tracker.set_stored_bytes(range.heat.range.start(), range.bytes.iter().sum());
             }
         });
         let mut keys = Vec::with_capacity(admitted.len());
         let mut seen = Vec::new();
-        let clock = &*self.environment.clock;
+        let clock = &*self.storage.environment.clock;
         let started = clock.monotonic();
         for heat in admitted {
-            self.check_open()?;
+            self.storage.check_open()?;
             let last_seen = self.last_seen_in(&heat);
             let tier = if clock.monotonic().saturating_sub(started) < look_up_for {
                 let found = self.placed_in(&heat)?;
@@ -59,14 +59,14 @@ impl Inner {
                 keys.push(KeyInput { heat, tier, moved_ago: None });
             }
         }
-        self.heat.with(|tracker, _| seen.iter().for_each(|(key, tier)| tracker.note_placed(key, *tier)));
+        self.placer.heat.with(|tracker, _| seen.iter().for_each(|(key, tier)| tracker.note_placed(key, *tier)));
         Ok((ranges, keys))
     }
 
     pub(crate) fn placed_in(&self, heat: &KeyHeat) -> Result<Option<usize>> {
         let data_key = keys::encode(&heat.key);
-        for tier in 0..self.database.tier_count() {
-            match self.header_in_tier(tier, &data_key) {
+        for tier in 0..self.storage.database.tier_count() {
+            match self.storage.header_in_tier(tier, &data_key) {
                 Ok(Some(_)) => return Ok(Some(tier)),
                 Ok(None) => {}
                 // Where it is cannot be read: it is not moved.
@@ -79,32 +79,19 @@ impl Inner {
 
     fn last_seen_in(&self, heat: &KeyHeat) -> Option<usize> {
         match heat.served_by {
-            Some(ServedBy::Tier(tier)) => Some(usize::from(tier)).filter(|tier| *tier < self.tiers.len()),
+            Some(ServedBy::Tier(tier)) => Some(usize::from(tier)).filter(|tier| *tier < self.storage.tiers.len()),
             _ => None,
         }
     }
 
     /// A range's heat with its bytes per tier, as RocksDB estimates them.
     pub(crate) fn range_input(&self, heat: RangeHeat) -> Result<RangeInput> {
-        self.range_input_at(heat, &self.densities())
+        self.range_input_at(heat, &self.storage.densities())
     }
 
     fn range_input_at(&self, heat: RangeHeat, densities: &[f64]) -> Result<RangeInput> {
-        let bytes = self.tier_bytes(&heat.range)?;
+        let bytes = self.storage.tier_bytes(&heat.range)?;
         let records: f64 = bytes.iter().zip(densities).map(|(bytes, density)| *bytes as f64 * density).sum();
         Ok(RangeInput { heat, bytes, clean_bytes: Vec::new(), keys: records.ceil() as u64 })
-    }
-
-    /// Records a byte in each tier, estimated from the whole tier; of bytes as they are estimated of ranges, which leave out what a
-    /// write buffer has reserved: in a small store that is nearly all of it.
-    pub(crate) fn densities(&self) -> Vec<f64> {
-        let (start, end) = keys::bounds(&KeyRange::all());
-        let density = |tier| {
-            let records = self.database.property(tier, "rocksdb.estimate-num-keys") as f64;
-            // Where it cannot be estimated, no range can.
-            let bytes = self.database.approximate_bytes(tier, &start, &end).unwrap_or(0);
-            if bytes == 0 { 0.0 } else { records / bytes as f64 }
-        };
-        (0..self.database.tier_count()).map(density).collect()
     }
 }

@@ -10,8 +10,7 @@ use std::time::Duration;
 use rocksdb::WriteBatch;
 
 use super::chunk::Candidate;
-use super::{Cancel, Interrupts};
-use crate::engine::Inner;
+use super::{Cancel, Interrupts, Mover};
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::{self, RecordKind};
 use crate::format::{keys, meta};
@@ -37,11 +36,11 @@ struct Part {
 }
 
 /// Runs until the last tier has no tombstones left over, or the store closes.
-pub(crate) fn run_sweep(inner: &Inner) {
-    match inner.sweep_last_tier() {
+pub(crate) fn run_sweep(mover: &Mover) {
+    match mover.sweep_last_tier() {
         Ok(0) => {}
         Ok(removed) => tracing::info!(removed, "removed obsolete tombstones from the slowest tier"),
-        Err(_) if inner.is_closing() => {}
+        Err(_) if mover.storage.is_closing() => {}
         Err(error) => {
             tracing::warn!(
                 error = %chain(&error),
@@ -60,12 +59,12 @@ pub(crate) fn forget_swept(database: &Database, last: TierId) -> Result<()> {
     }
 }
 
-impl Inner {
+impl Mover {
     /// Deletes the tombstones of a last tier that has become it since they were moved there; returns how many.
     pub(crate) fn sweep_last_tier(&self) -> Result<u64> {
-        let last = self.database.tier_count() - 1;
-        let id = self.tiers[last].id().0.to_be_bytes();
-        if self.database.get_meta(meta::SWEPT_TIER)?.as_deref() == Some(&id) {
+        let last = self.storage.database.tier_count() - 1;
+        let id = self.storage.tiers[last].id().0.to_be_bytes();
+        if self.storage.database.get_meta(meta::SWEPT_TIER)?.as_deref() == Some(&id) {
             return Ok(0);
         }
         let cancel = Cancel::default();
@@ -81,7 +80,7 @@ impl Inner {
             rest = part.rest;
         }
         // Synced, and with it the deletes before it.
-        self.database.put_meta(meta::SWEPT_TIER, &id, true)?;
+        self.storage.database.put_meta(meta::SWEPT_TIER, &id, true)?;
         Ok(removed)
     }
 
@@ -98,14 +97,14 @@ impl Inner {
             }
             records += 1;
             part.bytes += (data_key.len() + value.len()) as u64;
-            let found = record::decode(value).map_err(|e| self.corrupt(tier, user_key, e.to_string()))?;
+            let found = record::decode(value).map_err(|e| self.storage.corrupt(tier, user_key, e.to_string()))?;
             if found.kind == RecordKind::Tombstone {
                 let (kind, version) = (found.kind, found.version);
                 part.tombstones.push(Candidate::header(data_key, kind, version));
             }
             iterator.next();
         }
-        iterator.status().map_err(|error| self.read_error(tier, range.start(), error))?;
+        iterator.status().map_err(|error| self.storage.read_error(tier, range.start(), error))?;
         Ok(part)
     }
 
@@ -117,8 +116,8 @@ impl Inner {
         let after = KeyRange::single(last.user_key());
         let range = KeyRange::all().from_key(first.user_key()).until_key(after.end().unwrap_or_default());
         loop {
-            self.check_open()?;
-            let lease = self.leases.acquire(&self.database, &range, Holder::Mover, PATIENCE);
+            self.storage.check_open()?;
+            let lease = self.locks.leases.acquire(&self.storage.database, &range, Holder::Mover, PATIENCE);
             match lease.and_then(|lease| self.remove_tombstones(&lease, tier, tombstones)) {
                 Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. }) => {}
                 removed => return removed,
@@ -136,12 +135,12 @@ impl Inner {
         let (mut batch, mut removed) = (WriteBatch::default(), 0);
         for tombstone in tombstones {
             // A value may have been moved over it since it was read.
-            if self.header_in_tier(tier, &tombstone.data_key)? == Some((tombstone.kind, tombstone.version)) {
-                batch.delete_cf(self.database.tier(tier), &tombstone.data_key);
+            if self.storage.header_in_tier(tier, &tombstone.data_key)? == Some((tombstone.kind, tombstone.version)) {
+                batch.delete_cf(self.storage.database.tier(tier), &tombstone.data_key);
                 removed += 1;
             }
         }
-        self.database.write(&batch, &self.database.wal, "delete obsolete tombstones")?;
+        self.storage.database.write(&batch, &self.storage.database.wal, "delete obsolete tombstones")?;
         Ok(removed)
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::Interrupts;
 use super::levels::SLOWEST_LEVEL0_FILES;
-use crate::engine::Inner;
+use super::{Interrupts, Mover};
 use crate::environment::Clock;
 use crate::error::Result;
 use crate::guard::Guard;
+use crate::storage::Storage;
 
 /// What RocksDB still has to do for a tier. The mover waits while it is too much for the tier that data moves to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -136,10 +136,10 @@ fn wait_while(clock: &dyn Clock, is_busy: impl Fn() -> bool, interrupted: &dyn F
     Ok(waited)
 }
 
-impl Inner {
+impl Mover {
     /// The pace of the moves that the policy asks for and of those that say none of their own.
     pub(crate) fn policy_pace(&self) -> Option<Pace<'_>> {
-        let rate = self.policy.load().bytes_per_second;
+        let rate = self.placer.policy.load().bytes_per_second;
         rate.map(|rate| Pace { rate, budget: &self.move_budget })
     }
 
@@ -151,13 +151,13 @@ impl Inner {
         pace: Option<Pace<'_>>,
         interrupts: &Interrupts<'_>,
     ) -> Result<()> {
-        let clock = &*self.environment.clock;
+        let clock = &*self.storage.environment.clock;
         let started = clock.monotonic();
         let waited = self.wait_for_turn(to, bytes, pace, &|| self.check_interrupts(interrupts));
         if !matches!(waited, Ok(false)) {
             let micros = (clock.monotonic().saturating_sub(started)).as_micros();
             let micros = u64::try_from(micros).unwrap_or(u64::MAX);
-            self.stats.throttled_micros.fetch_add(micros, Ordering::Relaxed);
+            self.storage.stats.throttled_micros.fetch_add(micros, Ordering::Relaxed);
         }
         waited.and_then(|_| self.check_interrupts(interrupts))
     }
@@ -170,20 +170,24 @@ impl Inner {
         pace: Option<Pace<'_>>,
         interrupted: &dyn Fn() -> Result<()>,
     ) -> Result<bool> {
-        let clock = &*self.environment.clock;
+        let clock = &*self.storage.environment.clock;
         let for_budget = match pace {
             Some(Pace { rate, budget }) => budget.pass_unless(clock, bytes, rate, interrupted)?,
             None => false,
         };
         let started = clock.monotonic();
-        let is_delayed =
-            || self.takes_batches(to) && clock.monotonic().saturating_sub(started) < self.backlog(to).batched_delay();
-        let is_busy = || Guard::TargetBacklog.on() && (self.target_is_busy(to) || is_delayed());
+        let is_delayed = || {
+            self.storage.takes_batches(to)
+                && clock.monotonic().saturating_sub(started) < self.storage.backlog(to).batched_delay()
+        };
+        let is_busy = || Guard::TargetBacklog.on() && (self.storage.target_is_busy(to) || is_delayed());
         // What only a compaction could relieve, and none does, would be waited for for ever.
-        let for_target = wait_while(clock, is_busy, &|| interrupted().and_then(|()| self.check_damage(to)))?;
+        let for_target = wait_while(clock, is_busy, &|| interrupted().and_then(|()| self.storage.check_damage(to)))?;
         Ok(for_budget || for_target)
     }
+}
 
+impl Storage {
     fn check_damage(&self, to: usize) -> Result<()> {
         match self.database.damage(to) {
             Some(detail) => Err(self.tier_damaged("tier moves are refused", to, &detail)),

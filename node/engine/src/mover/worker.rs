@@ -12,9 +12,8 @@ use super::deletes::Deletes;
 use super::demote::{Demotion, Lookups};
 use super::evict::Evictor;
 use super::promote::Promotion;
-use super::{Cancel, Interrupts, MoveReason, Moved, Pace};
+use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace};
 use crate::classify::{self, Classification, ClassifierInput, MoveChoice, StuckRange, classify};
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
@@ -46,7 +45,6 @@ pub(crate) struct MoverControl {
     pub(super) abandoned: Mutex<Vec<u64>>,
     /// One for each tier but the slowest.
     pub(super) evictors: Vec<Mutex<Evictor>>,
-    reclaim_soon: AtomicBool,
     cancel: Arc<Cancel>,
 }
 
@@ -56,15 +54,6 @@ pub(crate) struct Running<'a>(&'a AtomicU64);
 impl MoverControl {
     pub(crate) fn new(tiers: usize) -> Self {
         Self { evictors: (0..tiers - 1).map(|tier| Mutex::new(Evictor::new(tier))).collect(), ..Self::default() }
-    }
-
-    /// Asks the reclaimer not to wait for a pause in the writes.
-    pub(crate) fn reclaim_soon(&self) {
-        self.reclaim_soon.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn take_reclaim_soon(&self) -> bool {
-        self.reclaim_soon.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn run(&self) -> Running<'_> {
@@ -84,30 +73,30 @@ impl Drop for Running<'_> {
 }
 
 /// Runs until the store closes.
-pub(crate) fn run_mover(inner: &Inner) {
-    let clock = &*inner.environment.clock;
+pub(crate) fn run_mover(mover: &Mover) {
+    let clock = &*mover.storage.environment.clock;
     let started = clock.monotonic();
     let (mut classified, mut stored) = (started, started);
-    while !inner.is_closing() {
-        let interval = inner.policy.load().evaluation_interval;
+    while !mover.storage.is_closing() {
+        let interval = mover.placer.policy.load().evaluation_interval;
         clock.sleep(LOOK_EVERY.min(interval));
         let now = clock.monotonic();
         if now.saturating_sub(classified) >= interval {
             classified = now;
-            log_round(inner, inner.round(Round::BesideEvictors));
+            log_round(mover, mover.round(Round::BesideEvictors));
         }
         if now.saturating_sub(stored) >= STORE_EVERY {
             stored = now;
-            if let Err(error) = inner.heat.store() {
+            if let Err(error) = mover.placer.heat.store() {
                 tracing::warn!(%error, "cannot persist heat statistics");
             }
         }
     }
 }
 
-fn log_round(inner: &Inner, round: Result<Moved>) {
+fn log_round(mover: &Mover, round: Result<Moved>) {
     match round {
-        Err(error) if !inner.is_closing() => {
+        Err(error) if !mover.storage.is_closing() => {
             tracing::warn!(error = %crate::error::chain(&error), "some planned tier moves failed");
         }
         _ => {}
@@ -128,7 +117,7 @@ fn frees_space(choice: &MoveChoice) -> bool {
     matches!(choice, MoveChoice::DemoteRange { reason: Pressure | MakeRoom, .. })
 }
 
-impl Inner {
+impl Mover {
     /// Classifies now and carries out what was chosen.
     pub(crate) fn reclassify(&self) -> Result<Moved> {
         self.round(Round::Full)
@@ -139,25 +128,25 @@ impl Inner {
             let state = self.tier_state(*tier);
             state.used_bytes as f64 > state.capacity_bytes as f64 * state.high_watermark
         };
-        (0..self.tiers.len() - 1).filter(over).collect()
+        (0..self.storage.tiers.len() - 1).filter(over).collect()
     }
 
     fn round(&self, round: Round) -> Result<Moved> {
         self.note_classified();
-        let _one = self.mover.classifying.lock();
-        let policy = self.policy.load_full();
+        let _one = self.control.classifying.lock();
+        let policy = self.placer.policy.load_full();
         if policy.paused {
             // What stays now stays for that.
-            self.mover.stuck.lock().clear();
+            self.control.stuck.lock().clear();
             return Ok(Moved::default());
         }
-        self.tune_placement();
+        self.placer.tune_placement();
         let (ranges, admitted) = self.survey(LOOK_UP_FOR)?;
         let tiers = self.tier_states();
         let choice = classify(&ClassifierInput { tiers: &tiers, policy: &policy, ranges: &ranges, keys: &admitted });
         let Classification { mut moves, evenness: _, frozen, refused: _, stuck } = choice;
-        self.mover.frozen.store(frozen, Ordering::Relaxed);
-        *self.mover.stuck.lock() = stuck;
+        self.control.frozen.store(frozen, Ordering::Relaxed);
+        *self.control.stuck.lock() = stuck;
         moves.retain(|choice| round == Round::Full || !frees_space(choice));
         let moved = self.carry_out_all(&moves);
         // However little left a tier that is still too full: what it hides counts as used, and the next round would move
@@ -170,7 +159,7 @@ impl Inner {
     pub(super) fn carry_out_all(&self, moves: &[MoveChoice]) -> Result<Moved> {
         let (mut moved, mut failed) = (Moved::default(), Ok(()));
         for choice in moves {
-            self.check_open()?;
+            self.storage.check_open()?;
             match self.carry_out(choice) {
                 Ok(step) => moved += step,
                 // Somebody else has the range or took it: the next round looks again.
@@ -189,14 +178,14 @@ impl Inner {
     }
 
     fn carry_out(&self, choice: &MoveChoice) -> Result<Moved> {
-        let _running = self.mover.run();
+        let _running = self.control.run();
         let pace = self.policy_pace();
-        let cancel = &*self.mover.cancel;
+        let cancel = &*self.control.cancel;
         match choice {
             MoveChoice::Promote { keys, to, bytes: _ } => {
                 let keys: Vec<Bytes> = keys.iter().map(|k| Bytes::copy_from_slice(k)).collect();
                 let moved = self.promote_to(&keys, *to, MoveReason::Promote, pace, cancel)?;
-                self.heat.with(|tracker, _| keys.iter().for_each(|key| tracker.note_placed(key, *to)));
+                self.placer.heat.with(|tracker, _| keys.iter().for_each(|key| tracker.note_placed(key, *to)));
                 Ok(moved)
             }
             MoveChoice::PromoteRange { range, from: _, to, bytes: _ } => {
@@ -206,7 +195,7 @@ impl Inner {
                     *to,
                     &Promotion { reason: MoveReason::Promote, pace, cancel, progress: &|_| {} },
                 )?;
-                self.heat.with(|tracker, now| tracker.note_moved(range, now));
+                self.placer.heat.with(|tracker, now| tracker.note_moved(range, now));
                 Ok(moved)
             }
             MoveChoice::DemoteRange { range, from, to, keep, bytes, reason } => {
@@ -223,7 +212,8 @@ impl Inner {
                             classify::MoveReason::Pressure | classify::MoveReason::MakeRoom => MoveReason::Watermark,
                         },
                         keep: &|key, kind| {
-                            let is_read = by_age && kind != RecordKind::Tombstone && self.placement.retains(*from, key);
+                            let is_read =
+                                by_age && kind != RecordKind::Tombstone && self.placer.placement.retains(*from, key);
                             is_read || keep.contains(key)
                         },
                         lookups: Lookups::Made,
@@ -235,7 +225,7 @@ impl Inner {
                 );
                 drop(lease);
                 let moved = self.compact_due(moved)?;
-                self.heat.with(|tracker, now| tracker.note_moved(range, now));
+                self.placer.heat.with(|tracker, now| tracker.note_moved(range, now));
                 Ok(moved)
             }
         }
@@ -243,13 +233,13 @@ impl Inner {
 
     /// A lease for background work, which leaves a range that stays held for later.
     pub(super) fn lease_for_move(&self, range: &KeyRange) -> Result<RangeLease> {
-        self.leases.acquire(&self.database, range, Holder::Mover, PATIENCE)
+        self.locks.leases.acquire(&self.storage.database, range, Holder::Mover, PATIENCE)
     }
 
     /// A lease for a move into a tier, unless that was emptied since the move was chosen.
     pub(super) fn lease_into(&self, to: usize, range: &KeyRange) -> Result<RangeLease> {
         let lease = self.lease_for_move(range)?;
-        if self.tiers[to].is_leaving() {
+        if self.storage.tiers[to].is_leaving() {
             return Err(EngineError::LeaseLost { before: "moving into a drained tier" });
         }
         Ok(lease)

@@ -3,7 +3,7 @@
 //! A row holds a hot record without its cold neighbours, and stays cached through overwrites and compactions. A tenth of a small
 //! node's memory holds few rows, so the row cache borrows from the block cache while indexes and filters leave room there.
 
-use crate::engine::Inner;
+use super::Reader;
 use crate::options::EngineOptions;
 
 /// The row cache borrows until it has this size ...
@@ -62,18 +62,22 @@ const fn metadata_bytes(records: u64, bytes: u64) -> u64 {
     records * FILTER_BYTES + bytes / BYTES_PER_INDEX_BYTE
 }
 
-impl Inner {
+impl Reader {
     /// Fits the caches to the store's current size. A cache that shrinks evicts at its next inserts.
     pub(crate) fn fit_caches(&self) {
         let totals = |first| {
-            ["rocksdb.estimate-num-keys", "rocksdb.live-sst-files-size"]
-                .map(|name| (first..self.tiers.len()).map(|tier| self.database.property(tier, name)).sum())
+            ["rocksdb.estimate-num-keys", "rocksdb.live-sst-files-size"].map(|name| {
+                (first..self.storage.tiers.len()).map(|tier| self.storage.database.property(tier, name)).sum()
+            })
         };
         let ([records, bytes], [slower_records, slower_bytes]) = (totals(0), totals(1));
         let split = self.cache_split.fitted(records, bytes);
         self.row_cache.set_capacity(split.rows);
         let slower_metadata = metadata_bytes(slower_records, slower_bytes);
-        self.database.caches.set_capacities(split.block_capacities(self.database.raw_file_bytes(0), slower_metadata));
+        self.storage
+            .database
+            .caches
+            .set_capacities(split.block_capacities(self.storage.database.raw_file_bytes(0), slower_metadata));
     }
 }
 

@@ -10,16 +10,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use self_cell::self_cell;
 
+use super::Reader;
 use super::merge::TierMerge;
 use super::scan::{Reach, Scan, ScanOptions, Snapshot};
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::range::KeyRange;
 use crate::replica::{Effort, LogicalHash};
 
 self_cell!(
     struct Held {
-        owner: Arc<Inner>,
+        owner: Arc<Reader>,
         #[covariant]
         dependent: Snapshot,
     }
@@ -39,8 +39,8 @@ pub struct RangeSnapshot {
 pub(crate) struct HeldRanges(Mutex<Vec<KeyRange>>);
 
 impl HeldSnapshot {
-    pub(crate) fn take(inner: Arc<Inner>) -> Result<Self> {
-        Held::try_new(inner, |inner| inner.snapshot()).map(Self)
+    pub(crate) fn take(reader: Arc<Reader>) -> Result<Self> {
+        Held::try_new(reader, |reader| reader.snapshot()).map(Self)
     }
 
     /// As [`Snapshot::caller_records`].
@@ -65,7 +65,7 @@ impl RangeSnapshot {
     /// # Errors
     /// When a tier cannot be read.
     pub fn logical_hash(&self, effort: Effort) -> Result<LogicalHash> {
-        self.inner().logical_hash_at(self.held.borrow_dependent(), &self.range, effort)
+        self.reader().logical_hash_at(self.held.borrow_dependent(), &self.range, effort)
     }
 
     /// As [`Snapshot::peek_scan`], for the part of `range` that lies in this snapshot.
@@ -82,7 +82,7 @@ impl RangeSnapshot {
         &self.range
     }
 
-    pub(crate) fn inner(&self) -> &Inner {
+    pub(crate) fn reader(&self) -> &Reader {
         self.held.borrow_owner()
     }
 
@@ -94,19 +94,19 @@ impl RangeSnapshot {
 
 impl Drop for RangeSnapshot {
     fn drop(&mut self) {
-        let mut ranges = self.inner().held_ranges.0.lock();
+        let mut ranges = self.reader().held_ranges.0.lock();
         if let Some(own) = ranges.iter().position(|range| *range == self.range) {
             ranges.swap_remove(own);
         }
     }
 }
 
-impl Inner {
+impl Reader {
     /// Whether a snapshot is open that may read something of a range.
     pub(crate) fn is_under_a_snapshot(&self, range: &KeyRange) -> bool {
         // Locked while RocksDB is asked: none that is counted here goes meanwhile, to have another one count in its place.
         let ranges = self.held_ranges.0.lock();
         let elsewhere = ranges.iter().filter(|held| !held.overlaps(range)).count();
-        self.database.property(0, "rocksdb.num-snapshots") > elsewhere as u64
+        self.storage.database.property(0, "rocksdb.num-snapshots") > elsewhere as u64
     }
 }

@@ -17,3 +17,47 @@ mod row_table;
 pub(crate) mod scan;
 mod slab;
 pub(crate) mod value;
+
+use std::sync::Arc;
+
+use self::cache_split::CacheSplit;
+use self::held::HeldRanges;
+use self::part_readers::PartReaders;
+use self::row_cache::RowCache;
+use crate::locks::Locks;
+use crate::placement::Placer;
+use crate::prefetch::Prefetch;
+use crate::storage::Storage;
+
+/// The read path: point reads, snapshots and prefetch.
+pub(crate) struct Reader {
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) locks: Arc<Locks>,
+    pub(crate) placer: Arc<Placer>,
+    pub(crate) row_cache: Arc<RowCache>,
+    pub(crate) prefetch: Prefetch,
+    pub(crate) part_readers: PartReaders,
+    cache_split: CacheSplit,
+    held_ranges: HeldRanges,
+}
+
+impl Reader {
+    pub(crate) fn new(
+        storage: &Arc<Storage>,
+        locks: &Arc<Locks>,
+        placer: &Arc<Placer>,
+        row_cache: &Arc<RowCache>,
+        cache_split: CacheSplit,
+    ) -> Self {
+        Self {
+            storage: Arc::clone(storage),
+            locks: Arc::clone(locks),
+            placer: Arc::clone(placer),
+            row_cache: Arc::clone(row_cache),
+            prefetch: Prefetch::default(),
+            part_readers: PartReaders::new(std::thread::available_parallelism().map_or(1, usize::from)),
+            cache_split,
+            held_ranges: HeldRanges::default(),
+        }
+    }
+}

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
+use super::Reader;
 use super::point::{Found, Record};
 use super::row_cache::BeforeRead;
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
@@ -30,7 +30,7 @@ impl Wanted {
     }
 }
 
-impl Inner {
+impl Reader {
     /// Reads keys; answers in the order asked.
     pub(crate) fn multi_get(&self, user_keys: &[&[u8]]) -> Result<Vec<Option<Record>>> {
         let mut answers = Vec::with_capacity(user_keys.len());
@@ -38,11 +38,11 @@ impl Inner {
         if wanted.is_empty() {
             return Ok(answers);
         }
-        let timer = self.stats.read_timer(&self.environment);
+        let timer = self.storage.stats.read_timer(&self.storage.environment);
         for (position, record) in self.find_all(wanted)? {
             answers[position] = record;
         }
-        self.stats.read(timer, &self.environment);
+        self.storage.stats.read(timer, &self.storage.environment);
         Ok(answers)
     }
 
@@ -59,7 +59,7 @@ impl Inner {
             let (at_once, first) = (left.div_ceil(MAX_VALUE_BYTES).clamp(1, rest.len()), answers.len());
             let wanted = self.look_in_row_cache(&rest[..at_once], &mut answers)?;
             if !wanted.is_empty() {
-                timer.get_or_insert_with(|| self.stats.read_timer(&self.environment));
+                timer.get_or_insert_with(|| self.storage.stats.read_timer(&self.storage.environment));
                 for (position, record) in self.find_all(wanted)? {
                     answers[position] = record;
                 }
@@ -68,7 +68,7 @@ impl Inner {
             left = left.saturating_sub(read);
         }
         if let Some(timer) = timer {
-            self.stats.read(timer, &self.environment);
+            self.storage.stats.read(timer, &self.storage.environment);
         }
         Ok(answers)
     }
@@ -80,7 +80,7 @@ impl Inner {
             check_key(key)?;
             let cached = self.get_cached(key);
             if cached.is_none() {
-                let before = self.row_cache.before_read(&self.stripes, key);
+                let before = self.row_cache.before_read(&self.locks.stripes, key);
                 wanted.push(Wanted { position: answers.len(), data_key: keys::encode(key), before });
             }
             answers.push(cached);
@@ -91,9 +91,9 @@ impl Inner {
     }
 
     pub(super) fn find_some(&self, mut wanted: Vec<Wanted>) -> Result<Answers> {
-        let _reading = self.readers.enter();
+        let _reading = self.locks.readers.enter();
         let mut answers = Vec::with_capacity(wanted.len());
-        wanted.retain(|want| match self.buffered.get(want.key()) {
+        wanted.retain(|want| match self.storage.buffered.get(want.key()) {
             None => true,
             Some(queued) => {
                 let version = queued.version;
@@ -101,8 +101,8 @@ impl Inner {
                 false
             }
         });
-        let quarantine = self.quarantine.view();
-        for tier in 0..self.database.tier_count() {
+        let quarantine = self.storage.quarantine.view();
+        for tier in 0..self.storage.database.tier_count() {
             if wanted.is_empty() {
                 break;
             }
@@ -126,23 +126,23 @@ impl Inner {
     }
 
     fn find_in(&self, tier: usize, wanted: &[Wanted]) -> Result<Vec<Option<Found>>> {
-        let timer = self.stats.tier_timer(&self.environment);
-        let pinned = self.tiers[tier].medium_read(&*self.environment.clock, || {
-            self.database.raw().batched_multi_get_cf_opt(
-                self.database.tier(tier),
+        let timer = self.storage.stats.tier_timer(&self.storage.environment);
+        let pinned = self.storage.tiers[tier].medium_read(&*self.storage.environment.clock, || {
+            self.storage.database.raw().batched_multi_get_cf_opt(
+                self.storage.database.tier(tier),
                 wanted.iter().map(|w| w.data_key.as_slice()),
                 SORTED,
-                &self.database.point_read,
+                &self.storage.database.point_read,
             )
         });
         let mut found = Vec::with_capacity(wanted.len());
         for (want, answer) in wanted.iter().zip(pinned) {
-            let answer = answer.map_err(|error| self.read_error(tier, want.key(), error))?;
+            let answer = answer.map_err(|error| self.storage.read_error(tier, want.key(), error))?;
             let Some(bytes) = answer else {
                 found.push(None);
                 continue;
             };
-            let decoded = record::decode(&bytes).map_err(|e| self.corrupt(tier, want.key(), e.to_string()))?;
+            let decoded = record::decode(&bytes).map_err(|e| self.storage.corrupt(tier, want.key(), e.to_string()))?;
             found.push(Some(Found {
                 tier,
                 kind: decoded.kind,
@@ -153,7 +153,7 @@ impl Inner {
         }
         let answers = found.iter().flatten().count() as u64;
         if answers > 0 {
-            self.tiers[tier].stats.answered(answers, timer, &self.environment);
+            self.storage.tiers[tier].stats.answered(answers, timer, &self.storage.environment);
         }
         Ok(found)
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use parking_lot::Mutex;
 
+use super::Reader;
 use super::multi::{Answers, Wanted};
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 
 /// More threads for one call find too little to do.
@@ -50,7 +50,7 @@ impl PartReaders {
     }
 }
 
-impl Inner {
+impl Reader {
     /// Reads what the row cache did not have, with the help of threads that are free.
     pub(super) fn find_all(&self, mut wanted: Vec<Wanted>) -> Result<Answers> {
         if wanted.len() < WORTH_HELP || self.part_readers.threads == 0 {
@@ -85,12 +85,12 @@ fn take(chunks: &Chunks) -> Option<Vec<Wanted>> {
 }
 
 /// Runs until the store closes.
-pub(crate) fn run_part_reader(inner: &Inner) {
-    while !inner.is_closing() {
-        let Ok(Call { chunks, answers }) = inner.part_readers.asked.recv_timeout(GLANCE) else { continue };
+pub(crate) fn run_part_reader(reader: &Reader) {
+    while !reader.storage.is_closing() {
+        let Ok(Call { chunks, answers }) = reader.part_readers.asked.recv_timeout(GLANCE) else { continue };
         while let Some(chunk) = take(&chunks) {
             // Nobody waits any more if the caller's own chunk failed.
-            if answers.send(inner.find_some(chunk)).is_err() {
+            if answers.send(reader.find_some(chunk)).is_err() {
                 break;
             }
         }

@@ -48,6 +48,6 @@ pub(super) fn read_options(tier: usize, reach: usize) -> ReadOptions {
 }
 
 /// Whether a read of `tier` failed only because its device is beyond the reach.
-pub(super) fn is_out_of_reach(error: &rocksdb::Error, tier: usize, reach: usize) -> bool {
+pub(crate) fn is_out_of_reach(error: &rocksdb::Error, tier: usize, reach: usize) -> bool {
     tier >= reach && error.kind() == ErrorKind::Incomplete
 }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::engine::Inner;
+use super::Reader;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
@@ -34,24 +34,18 @@ impl RangeSize {
     }
 }
 
-impl Inner {
+impl Reader {
     pub(crate) fn range_size(&self, range: &KeyRange) -> Result<RangeSize> {
-        let tier_bytes = self.tier_bytes(range)?;
+        let tier_bytes = self.storage.tier_bytes(range)?;
         let records: f64 =
-            tier_bytes.iter().zip(self.densities()).map(|(bytes, density)| *bytes as f64 * density).sum();
+            tier_bytes.iter().zip(self.storage.densities()).map(|(bytes, density)| *bytes as f64 * density).sum();
         Ok(RangeSize { tier_bytes, records: records.ceil() as u64 })
-    }
-
-    /// Bytes of a range in each tier, as RocksDB estimates them.
-    pub(crate) fn tier_bytes(&self, range: &KeyRange) -> Result<Vec<u64>> {
-        let (start, end) = keys::bounds(range);
-        (0..self.database.tier_count()).map(|tier| self.database.approximate_bytes(tier, &start, &end)).collect()
     }
 
     /// A key with about as many bytes of the range before it as from it on; `None` where the range has fewer than two keys.
     pub(crate) fn middle_key(&self, range: &KeyRange) -> Result<Option<Bytes>> {
         let snapshot = self.snapshot()?;
-        let whole: u64 = self.tier_bytes(range)?.iter().sum();
+        let whole: u64 = self.storage.tier_bytes(range)?.iter().sum();
         if whole < READ_BELOW_BYTES {
             return self.middle_by_reading(&snapshot, range);
         }
@@ -61,7 +55,7 @@ impl Inner {
     fn middle_by_reading(&self, snapshot: &Snapshot<'_>, range: &KeyRange) -> Result<Option<Bytes>> {
         let mut merge = snapshot.merge(range, false, Reach::Few);
         let (mut seen, mut whole) = (Vec::new(), 0);
-        while let Some(merged) = merge.next(true).map_err(|error| self.merge_error(error))? {
+        while let Some(merged) = merge.next(true).map_err(|error| self.storage.merge_error(error))? {
             if merged.kind != RecordKind::Tombstone {
                 seen.push((user_key(&merged.data_key), whole));
                 whole += (merged.data_key.len() + merged.payload.len()) as u64;
@@ -87,7 +81,7 @@ impl Inner {
                 high = between.into();
                 continue;
             }
-            let before: u64 = self.tier_bytes(&range.until_key(&key))?.iter().sum();
+            let before: u64 = self.storage.tier_bytes(&range.until_key(&key))?.iter().sum();
             let before = before as f64 / whole as f64;
             let off = (before - 0.5).abs();
             if best.as_ref().is_none_or(|(least, _)| off < *least) {
@@ -104,7 +98,7 @@ impl Inner {
     /// The first or the last key of a range.
     fn at_end(&self, snapshot: &Snapshot<'_>, range: &KeyRange, last: bool) -> Result<Option<Bytes>> {
         let mut merge = snapshot.merge(range, last, Reach::Few);
-        let merged = merge.next(false).map_err(|error| self.merge_error(error))?;
+        let merged = merge.next(false).map_err(|error| self.storage.merge_error(error))?;
         Ok(merged.map(|merged| user_key(&merged.data_key)))
     }
 }

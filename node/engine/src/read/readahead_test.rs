@@ -41,11 +41,11 @@ fn open(folder: &Path) -> Engine {
     engine.move_range(&MoveRequest { range, to, bytes_per_second: None, cancel, progress }).unwrap();
     // The count is of all threads: leave nothing for a compaction to read.
     for tier in 0..2 {
-        engine.inner().compact(tier, &KeyRange::all()).unwrap();
+        engine.storage().compact(tier, &KeyRange::all()).unwrap();
     }
     engine.close().unwrap();
     let engine = open();
-    let files = engine.inner().database.raw().live_files().unwrap();
+    let files = engine.storage().database.raw().live_files().unwrap();
     let tiers = files.iter().filter(|file| file.column_family_name.starts_with("tier-"));
     assert!(tiers.clone().all(|file| file.level > 0) && tiers.count() > 0, "{files:?}");
     engine
@@ -53,7 +53,7 @@ fn open(folder: &Path) -> Engine {
 
 /// What it reads: bytes, and how many of them ahead of what was asked for.
 fn reads(engine: &Engine, read: impl FnOnce()) -> (u64, u64) {
-    let count = |ticker| engine.inner().database.options().get_ticker_count(ticker);
+    let count = |ticker| engine.storage().database.options().get_ticker_count(ticker);
     let bytes = || count(Ticker::LastLevelReadBytes) + count(Ticker::NonLastLevelReadBytes);
     let before = (bytes(), count(Ticker::PrefetchBytes));
     read();
@@ -79,7 +79,7 @@ fn fetching_ahead_of_a_reader_reads_a_few_blocks() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path());
     let (bytes, _) = reads(&engine, || {
-        engine.inner().fetch(&PrefetchChoice::Following { after: key(1000), count: 8, skip: 0 }).unwrap();
+        engine.reader().fetch(&PrefetchChoice::Following { after: key(1000), count: 8, skip: 0 }).unwrap();
     });
     assert!(engine.get_cached(&key(1008)).is_some());
     assert!(bytes > 0 && bytes < FEW_BLOCKS, "{bytes} bytes for 8 records");

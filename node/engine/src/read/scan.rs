@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocksdb::SnapshotWithThreadMode;
 
+use super::Reader;
 use super::merge::{Barrier, MergeError, TierMerge};
 use super::point::Record;
 use super::probe::{ALL_TIERS, Probe, is_out_of_reach, read_options};
 use super::slab::Slab;
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::format::record::{RecordKind, RecordRef};
@@ -66,7 +66,7 @@ pub(crate) enum Reach {
 
 /// The store as it was at one moment.
 pub struct Snapshot<'a> {
-    inner: &'a Inner,
+    reader: &'a Reader,
     quarantine: QuarantineView<'a>,
     snapshot: SnapshotWithThreadMode<'a, rocksdb::DB>,
     taken: Duration,
@@ -78,7 +78,7 @@ pub struct Snapshot<'a> {
 ///
 /// Small neighbouring records share an allocation of 16 KiB, which lives as long as any of them. Copy a record to keep it for long.
 pub struct Scan<'a> {
-    inner: &'a Inner,
+    reader: &'a Reader,
     merge: TierMerge<'a>,
     options: ScanOptions,
     left: u64,
@@ -89,36 +89,18 @@ pub struct Scan<'a> {
     ended: bool,
 }
 
-impl Inner {
+impl Reader {
     /// The store as it is now, buffered writes included.
     pub(crate) fn snapshot(&self) -> Result<Snapshot<'_>> {
-        let stamp = self.stripes.write_stamp();
-        self.buffered.flush(&self.database)?;
+        let stamp = self.locks.stripes.write_stamp();
+        self.storage.buffered.flush(&self.storage.database)?;
         Ok(Snapshot {
-            inner: self,
+            reader: self,
             stamp,
-            quarantine: self.quarantine.view(),
-            snapshot: self.database.raw().snapshot(),
-            taken: self.environment.clock.monotonic(),
+            quarantine: self.storage.quarantine.view(),
+            snapshot: self.storage.database.raw().snapshot(),
+            taken: self.storage.environment.clock.monotonic(),
         })
-    }
-
-    fn add_scan_heat(&self, key: &[u8], record: &Record, tier: usize) {
-        self.heat.record_scanned(key, record.value.len(), tier);
-        self.placement.scanned(key, tier);
-    }
-
-    pub(crate) fn merge_error(&self, error: MergeError) -> EngineError {
-        match error {
-            MergeError::Rocks { tier, near, source } => {
-                self.read_error(tier, keys::decode(&near).unwrap_or(&near), source)
-            }
-            MergeError::Record { tier, data_key, source } => {
-                let key = keys::decode(&data_key).unwrap_or(&data_key);
-                self.corrupt(tier, key, source.to_string())
-            }
-            MergeError::Lost(lost) => lost.error_at(lost.range.start()),
-        }
     }
 }
 
@@ -137,18 +119,20 @@ impl<'a> Snapshot<'a> {
     /// When its tier cannot be read.
     #[doc(hidden)]
     pub fn probe(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
-        match self.inner.row_cache.get(key) {
-            Some(row) if self.inner.last_written(key) <= self.stamp => Ok(Probe::Ready(Some(Record::of_row(row)))),
+        match self.reader.row_cache.get(key) {
+            Some(row) if self.reader.locks.last_written(key) <= self.stamp => {
+                Ok(Probe::Ready(Some(Record::of_row(row))))
+            }
             _ => self.probe_tiers(key, reach),
         }
     }
 
     fn probe_tiers(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
         let data_key = keys::encode(key);
-        let probe = self.inner.descend(key, &self.quarantine, |tier| {
+        let probe = self.reader.storage.descend(key, &self.quarantine, |tier| {
             let mut options = read_options(tier, reach);
             options.set_snapshot(&self.snapshot);
-            self.inner.probe_tier(tier, &data_key, &options, reach)
+            self.reader.storage.probe_tier(tier, &data_key, &options, reach)
         })?;
         Ok(probe.map(|found| found?.into_live()))
     }
@@ -180,12 +164,12 @@ impl<'a> Snapshot<'a> {
                 Err(MergeError::Rocks { tier, source, .. }) if is_out_of_reach(&source, tier, reach) => {
                     return Ok(Probe::Needs(tier));
                 }
-                Err(error) => return Err(self.inner.merge_error(error)),
+                Err(error) => return Err(self.reader.storage.merge_error(error)),
             }
         }
-        self.inner.stats.scanned();
+        self.reader.storage.stats.scanned();
         for ((key, record), tier) in &records {
-            self.inner.add_scan_heat(key, record, *tier);
+            self.reader.placer.add_scan_heat(key, record, *tier);
         }
         Ok(Probe::Ready(records.into_iter().map(|(record, _)| record).collect()))
     }
@@ -193,7 +177,7 @@ impl<'a> Snapshot<'a> {
     /// The records of a range as they were.
     #[must_use]
     pub fn scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
-        self.inner.stats.scanned();
+        self.reader.storage.stats.scanned();
         self.resume_scan(range, options)
     }
 
@@ -212,7 +196,7 @@ impl<'a> Snapshot<'a> {
 
     fn begin_scan(&self, range: &KeyRange, options: ScanOptions, reach: Reach) -> Scan<'_> {
         Scan {
-            inner: self.inner,
+            reader: self.reader,
             merge: self.merge(range, options.reverse, reach),
             left: options.limit.unwrap_or(u64::MAX),
             deadline: self.taken.saturating_add(options.max_lifetime),
@@ -229,7 +213,7 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When they cannot be read.
     pub fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-        let records = self.snapshot.raw_iterator_cf(self.inner.database.meta());
+        let records = self.snapshot.raw_iterator_cf(self.reader.storage.database.meta());
         crate::replica::caller_records(records, prefix)
     }
 
@@ -238,7 +222,7 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When the folder exists or cannot be written.
     pub fn export(&self, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        self.inner.export_at(self, range, folder)
+        self.reader.export_at(self, range, folder)
     }
 
     /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
@@ -246,7 +230,7 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When a tier cannot be read.
     pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.inner.logical_hash_at(self, range, Effort::Full)
+        self.reader.logical_hash_at(self, range, Effort::Full)
     }
 
     /// The merged view of a range, tombstones included.
@@ -256,7 +240,7 @@ impl<'a> Snapshot<'a> {
 
     /// A merge that may read the devices of the first `devices` tiers.
     fn merge_within(&self, range: &KeyRange, reverse: bool, reach: Reach, devices: usize) -> TierMerge<'_> {
-        let tiers = self.inner.database.tier_count();
+        let tiers = self.reader.storage.database.tier_count();
         let iterators = (0..tiers).map(|tier| {
             let mut read = read_options(tier, devices);
             if devices == 0 {
@@ -278,13 +262,13 @@ impl<'a> Snapshot<'a> {
                 // What was learned of one file is used in the next.
                 read.set_adaptive_readahead(true);
                 if tier < devices && reach != Reach::Few {
-                    self.inner.database.count_seek(tier);
+                    self.reader.storage.database.count_seek(tier);
                 }
             }
             if Guard::ScanSnapshot.on() {
-                self.snapshot.raw_iterator_cf_opt(self.inner.database.tier(tier), read)
+                self.snapshot.raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
             } else {
-                self.inner.database.raw().raw_iterator_cf_opt(self.inner.database.tier(tier), read)
+                self.reader.storage.database.raw().raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
             }
         });
         TierMerge::new(iterators.collect(), reverse, Barrier::new(self.quarantine.clone(), range, reverse))
@@ -312,7 +296,7 @@ impl Scan<'_> {
         if let Some(cancel) = &self.cancel {
             cancel.check()?;
         }
-        if self.inner.environment.clock.monotonic() > self.deadline {
+        if self.reader.storage.environment.clock.monotonic() > self.deadline {
             return Err(EngineError::ScanExpired);
         }
         Ok(())
@@ -345,13 +329,13 @@ impl Iterator for Scan<'_> {
                 Ok(Some(Some((key, record, tier)))) => {
                     self.left -= 1;
                     if self.adds_heat {
-                        self.inner.add_scan_heat(&key, &record, tier);
+                        self.reader.placer.add_scan_heat(&key, &record, tier);
                     }
                     return Some(Ok((key, record)));
                 }
                 Err(error) => {
                     self.ended = true;
-                    return Some(Err(self.inner.merge_error(error)));
+                    return Some(Err(self.reader.storage.merge_error(error)));
                 }
             }
         }

@@ -6,13 +6,12 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, WriteBatch};
 
-use crate::engine::Inner;
+use super::Replicas;
 use crate::error::{EngineError, Result, RocksContext};
 use crate::format::{keys, meta};
 use crate::options::Durability;
 use crate::stats::Timer;
-use crate::write::backpressure::put_bytes;
-use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value};
+use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value, put_bytes};
 use crate::write::stripes::{StripeIndex, Stripes};
 use crate::write::versions::check_version;
 
@@ -39,7 +38,7 @@ pub struct ApplyBatch {
     pub meta: Vec<CallerRecord>,
 }
 
-impl Inner {
+impl Replicas {
     /// Applies entries. Every replica that applies the same ones, however chunked, has the same logical hash. The caller's
     /// records are asked for when the outcomes are known, still inside of the batch.
     pub(crate) fn apply(
@@ -56,21 +55,21 @@ impl Inner {
             ));
         }
         entries.iter().try_for_each(|entry| check_version(entry.version))?;
-        self.database.check()?;
-        self.admit_undamaged()?;
-        let timer = self.stats.write_timer(&self.environment);
-        self.wait_to_apply(entries.iter().map(|entry| put_bytes(&entry.mutations)).sum())?;
+        self.storage.database.check()?;
+        self.storage.admit_undamaged()?;
+        let timer = self.storage.stats.write_timer(&self.storage.environment);
+        self.capacity.wait_to_apply(entries.iter().map(|entry| put_bytes(&entry.mutations)).sum())?;
         let touched: BTreeSet<&[u8]> = entries
             .iter()
             .flat_map(|e| e.mutations.iter().map(Mutation::key).chain(e.conditions.iter().map(Condition::key)))
             .map(|key| key.as_ref())
             .collect();
         let mut stripes: Vec<StripeIndex> = touched.iter().map(|key| Stripes::of(key)).collect();
-        let writer = self.stripes.write_many(&mut stripes);
-        self.buffered.flush_before(&self.database, touched.iter().copied())?;
+        let writer = self.locks.stripes.write_many(&mut stripes);
+        self.storage.buffered.flush_before(&self.storage.database, touched.iter().copied())?;
         for key in &touched {
-            self.fences.check(key)?;
-            self.row_cache.remove(key);
+            self.locks.fences.check(key)?;
+            self.reader.row_cache.remove(key);
         }
 
         let mut rocks = WriteBatch::default();
@@ -88,12 +87,12 @@ impl Inner {
             outcomes.push(self.stage(entry, &mut own, &mut rocks)?);
         }
         self.stage_records(&mut rocks, &records(&outcomes));
-        self.versions.observe(&self.database, highest)?;
-        self.database.write(&rocks, &self.database.wal, "apply replicated entries")?;
+        self.writer.versions.observe(&self.storage.database, highest)?;
+        self.storage.database.write(&rocks, &self.storage.database.wal, "apply replicated entries")?;
         drop(writer);
         let deleted = own.iter().filter(|(_, version)| version.is_none());
-        self.quarantine.note_deleted(&self.database, deleted.map(|(key, _)| *key));
-        self.settle(durability)?;
+        self.storage.quarantine.note_deleted(&self.storage.database, deleted.map(|(key, _)| *key));
+        self.writer.settle(durability)?;
         self.count(entries, &outcomes, timer);
         Ok(outcomes)
     }
@@ -108,9 +107,9 @@ impl Inner {
             return;
         }
         for mutation in mutations.clone() {
-            self.note_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
+            self.writer.note_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
         }
-        self.stats.wrote_many(timer, mutations, &self.environment);
+        self.storage.stats.wrote_many(timer, mutations, &self.storage.environment);
     }
 
     /// Adds an entry to the batch if its conditions hold; `own` is what the batch has changed so far.
@@ -124,7 +123,7 @@ impl Inner {
             let key: &[u8] = condition.key();
             let actual = match own.get(key) {
                 Some(version) => *version,
-                None => self.read_tiers(key)?.map(|r| r.version),
+                None => self.reader.read_tiers(key)?.map(|r| r.version),
             };
             if !condition.holds(actual) {
                 return Ok(WriteOutcome::ConditionFailed { index, actual });
@@ -137,8 +136,8 @@ impl Inner {
             check_value(mutation.value().map_or(&[][..], |v| v.as_ref()))?;
             keys::encode_into(key, &mut key_buffer);
             let value = mutation.value().map(AsRef::as_ref);
-            self.loads.note(key, entry.version);
-            self.database.stage(rocks, &key_buffer, entry.version, value, &mut record_buffer);
+            self.writer.loads.note(key, entry.version);
+            self.storage.database.stage(rocks, &key_buffer, entry.version, value, &mut record_buffer);
             own.insert(key, value.map(|_| entry.version));
         }
         Ok(WriteOutcome::Written(entry.version))
@@ -148,20 +147,20 @@ impl Inner {
     pub(super) fn stage_records(&self, batch: &mut WriteBatch, records: &[CallerRecord]) {
         for (key, value) in records {
             match value {
-                Some(value) => batch.put_cf(self.database.meta(), meta::caller(key), value),
-                None => batch.delete_cf(self.database.meta(), meta::caller(key)),
+                Some(value) => batch.put_cf(self.storage.database.meta(), meta::caller(key), value),
+                None => batch.delete_cf(self.storage.database.meta(), meta::caller(key)),
             }
         }
     }
 
     /// One of the caller's own records.
     pub(crate) fn caller_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.database.get_meta(&meta::caller(key))
+        self.storage.database.get_meta(&meta::caller(key))
     }
 
     /// The caller's own records whose keys begin with `prefix`, in order.
     pub(crate) fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-        caller_records(self.database.raw().raw_iterator_cf(self.database.meta()), prefix)
+        caller_records(self.storage.database.raw().raw_iterator_cf(self.storage.database.meta()), prefix)
     }
 }
 

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
+use super::Replicas;
 use super::apply::CallerRecord;
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::attributes::{Attributes, RecordType};
 use crate::format::keys;
@@ -53,40 +53,42 @@ impl RecordChange {
     }
 }
 
-impl Inner {
+impl Replicas {
     pub(crate) fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {
         changes.iter().try_for_each(RecordChange::check)?;
-        self.database.check()?;
-        self.admit_undamaged()?;
+        self.storage.database.check()?;
+        self.storage.admit_undamaged()?;
         if changes.iter().any(|change| !change.stored_attributes().is_none()) {
-            self.allow_attributes()?;
+            self.storage.allow_attributes()?;
         }
-        let timer = self.stats.write_timer(&self.environment);
+        let timer = self.storage.stats.write_timer(&self.storage.environment);
         let added = changes.iter().filter_map(|change| Some((change.key.len() + change.added_bytes()?) as u64));
-        self.wait_to_apply(added.sum())?;
+        self.capacity.wait_to_apply(added.sum())?;
         let mut batch = self.stage_changes(changes)?;
         self.stage_records(&mut batch, records);
 
         let mut stripes = changes.iter().map(|change| Stripes::of(&change.key)).collect();
-        let writer = self.stripes.write_many(&mut stripes);
-        self.buffered.flush_before(&self.database, changes.iter().map(|change| &change.key[..]))?;
+        let writer = self.locks.stripes.write_many(&mut stripes);
+        self.storage.buffered.flush_before(&self.storage.database, changes.iter().map(|change| &change.key[..]))?;
         let mut cached = Vec::new();
         // In reverse, so that the last change of a key is the one that finds its row.
         for change in changes.iter().rev() {
-            self.fences.check(&change.key)?;
-            cached.extend(self.row_cache.remove(&change.key).map(|vacated| (vacated, change)));
-            self.loads.note(&change.key, change.version);
+            self.locks.fences.check(&change.key)?;
+            cached.extend(self.reader.row_cache.remove(&change.key).map(|vacated| (vacated, change)));
+            self.writer.loads.note(&change.key, change.version);
         }
-        self.versions.observe(&self.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
-        self.database.write(&batch, &self.database.wal, "apply replicated changes")?;
+        self.writer
+            .versions
+            .observe(&self.storage.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
+        self.storage.database.write(&batch, &self.storage.database.wal, "apply replicated changes")?;
         for (vacated, change) in &cached {
             if let Some(value) = &change.value {
-                self.row_cache.refill(vacated, change.version, change.attributes, value);
+                self.reader.row_cache.refill(vacated, change.version, change.attributes, value);
             }
         }
         drop(writer);
         let deletes = changes.iter().filter(|change| change.value.is_none());
-        self.quarantine.note_deleted(&self.database, deletes.map(|change| &change.key[..]));
+        self.storage.quarantine.note_deleted(&self.storage.database, deletes.map(|change| &change.key[..]));
         self.report_changes(changes, timer);
         Ok(())
     }
@@ -99,14 +101,14 @@ impl Inner {
             keys::encode_into(key, &mut data_key);
             if let Some(value) = value {
                 record::encode_with(RecordKind::Value, *version, *attributes, value, &mut buffer);
-                batch.put_cf(self.database.tier(0), &data_key, &buffer);
+                batch.put_cf(self.storage.database.tier(0), &data_key, &buffer);
             } else {
-                self.database.stage(&mut batch, &data_key, *version, None, &mut buffer);
+                self.storage.database.stage(&mut batch, &data_key, *version, None, &mut buffer);
             }
         }
         let stubs = changes.iter().filter(|change| change.is_stub()).map(|change| &change.key);
         if let Some((first, last)) = stubs.clone().min().zip(stubs.max()) {
-            self.stage_dead_range(&mut batch, &KeyRange::single(first).hull(&KeyRange::single(last)))?;
+            self.mover.stage_dead_range(&mut batch, &KeyRange::single(first).hull(&KeyRange::single(last)))?;
         }
         Ok(batch)
     }
@@ -114,13 +116,13 @@ impl Inner {
     fn report_changes(&self, changes: &[RecordChange], timer: Timer) {
         for change in changes {
             if let Some(bytes) = change.added_bytes() {
-                self.add_write_heat(&change.key, bytes);
+                self.placer.add_write_heat(&change.key, bytes);
             }
-            self.observer.written(&change.key, change.stored_attributes());
+            self.writer.observer.written(&change.key, change.stored_attributes());
         }
         if !changes.is_empty() {
             let puts = changes.iter().filter(|change| change.value.is_some()).count() as u64;
-            self.stats.wrote_counted(timer, puts, changes.len() as u64 - puts, &self.environment);
+            self.storage.stats.wrote_counted(timer, puts, changes.len() as u64 - puts, &self.storage.environment);
         }
     }
 }

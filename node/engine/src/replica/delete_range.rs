@@ -7,9 +7,9 @@
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
+use super::Replicas;
 use super::apply::CallerRecord;
 use super::changes::RecordChange;
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
@@ -22,29 +22,29 @@ use crate::read::scan::Reach;
 const SMALL_RECORDS: usize = 1024;
 const SMALL_BYTES: u64 = 1 << 20;
 
-impl Inner {
+impl Replicas {
     pub(crate) fn delete_range(&self, range: &KeyRange, records: &[CallerRecord]) -> Result<()> {
         if range.end().is_some_and(|end| end <= range.start()) {
             return self.apply_changes(&[], records);
         }
-        self.database.check()?;
-        self.fences.admit(range, false)?;
+        self.storage.database.check()?;
+        self.locks.fences.admit(range, false)?;
         if let Some(deletes) = self.point_deletes(range) {
             return self.apply_changes(&deletes, records);
         }
-        let timer = self.stats.write_timer(&self.environment);
-        let no_checkpoint = self.tier_capture.lock();
-        self.leases.without_movers(range, || self.write_range_tombstones(range, records))?;
+        let timer = self.storage.stats.write_timer(&self.storage.environment);
+        let no_checkpoint = self.locks.tier_capture.lock();
+        self.locks.leases.without_movers(range, || self.write_range_tombstones(range, records))?;
         drop(no_checkpoint);
-        self.quarantine.lift(&self.database, range);
-        self.stats.wrote(timer, true, &self.environment);
-        self.observer.replaced(range);
+        self.storage.quarantine.lift(&self.storage.database, range);
+        self.storage.stats.wrote(timer, true, &self.storage.environment);
+        self.writer.observer.replaced(range);
         Ok(())
     }
 
     /// A delete for each key. `None` if the range is large, or unreadable: range tombstones need no read.
     fn point_deletes(&self, range: &KeyRange) -> Option<Vec<RecordChange>> {
-        if self.tier_bytes(range).ok()?.iter().sum::<u64>() > SMALL_BYTES {
+        if self.storage.tier_bytes(range).ok()?.iter().sum::<u64>() > SMALL_BYTES {
             return None;
         }
         let delete = |data_key: &[u8], record: RecordRef<'_>, _tier: usize| {
@@ -56,7 +56,7 @@ impl Inner {
                 attributes: Attributes::NONE,
             })
         };
-        let snapshot = self.snapshot().ok()?;
+        let snapshot = self.reader.snapshot().ok()?;
         let (mut merge, mut deletes) = (snapshot.merge(range, false, Reach::Few), Vec::new());
         for _ in 0..=SMALL_RECORDS {
             match merge.next_with(delete).ok()? {
@@ -69,14 +69,15 @@ impl Inner {
 
     fn write_range_tombstones(&self, range: &KeyRange, records: &[CallerRecord]) -> Result<()> {
         let (mut batch, (start, end)) = (WriteBatch::default(), keys::bounds(range));
-        (0..self.tiers.len()).for_each(|tier| batch.delete_range_cf(self.database.tier(tier), &start, &end));
+        (0..self.storage.tiers.len())
+            .for_each(|tier| batch.delete_range_cf(self.storage.database.tier(tier), &start, &end));
         self.stage_records(&mut batch, records);
         // As a write to every stripe, it keeps values that were read earlier from being cached or promoted later.
-        let _writer = self.stripes.write_many(&mut (0..STRIPES as u32).collect());
-        self.buffered.flush(&self.database)?;
-        self.row_cache.renew(range);
-        self.loads.note_range(range, self.versions.last() + 1);
-        self.stage_dead_range(&mut batch, range)?;
-        self.database.write(&batch, &self.database.wal, "delete a range")
+        let _writer = self.locks.stripes.write_many(&mut (0..STRIPES as u32).collect());
+        self.storage.buffered.flush(&self.storage.database)?;
+        self.reader.row_cache.renew(range);
+        self.writer.loads.note_range(range, self.writer.versions.last() + 1);
+        self.mover.stage_dead_range(&mut batch, range)?;
+        self.storage.database.write(&batch, &self.storage.database.wal, "delete a range")
     }
 }

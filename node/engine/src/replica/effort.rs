@@ -7,8 +7,8 @@ use std::io;
 use std::time::Duration;
 
 use crate::aside::aside;
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
+use crate::storage::Storage;
 
 /// Light work takes a break after so many bytes of records ...
 const STEP_BYTES: usize = 256 << 10;
@@ -45,14 +45,14 @@ impl Effort {
 
 /// Takes the breaks of some work.
 pub(super) struct Breaks<'a> {
-    inner: &'a Inner,
+    storage: &'a Storage,
     effort: Effort,
     bytes: usize,
 }
 
 impl<'a> Breaks<'a> {
-    pub(super) const fn new(inner: &'a Inner, effort: Effort) -> Self {
-        Self { inner, effort, bytes: 0 }
+    pub(super) const fn new(storage: &'a Storage, effort: Effort) -> Self {
+        Self { storage, effort, bytes: 0 }
     }
 
     /// So many more bytes are done.
@@ -63,7 +63,7 @@ impl<'a> Breaks<'a> {
         }
         let steps = u32::try_from(self.bytes / STEP_BYTES).unwrap_or(u32::MAX);
         self.bytes %= STEP_BYTES;
-        self.inner.environment.clock.sleep(BREAK * steps);
-        if self.inner.is_closing() { Err(EngineError::Cancelled) } else { Ok(()) }
+        self.storage.environment.clock.sleep(BREAK * steps);
+        if self.storage.is_closing() { Err(EngineError::Cancelled) } else { Ok(()) }
     }
 }

@@ -14,9 +14,9 @@ use self_cell::self_cell;
 
 use super::manifest::{ExportManifest, FILE};
 use super::packing::Packing;
-use crate::engine::Inner;
 use crate::error::{IoContext, Result};
 use crate::range::KeyRange;
+use crate::read::Reader;
 use crate::read::held::RangeSnapshot;
 use crate::read::merge::TierMerge;
 use crate::read::scan::{Reach, Snapshot};
@@ -58,11 +58,11 @@ impl Export {
     /// # Errors
     /// When its size cannot be estimated, or it has lost records.
     pub fn begin(snapshot: RangeSnapshot) -> Result<Box<Self>> {
-        let (inner, range) = (snapshot.inner(), snapshot.range());
-        if let Some(lost) = inner.quarantine.view().first_in(range, false) {
+        let (reader, range) = (snapshot.reader(), snapshot.range());
+        if let Some(lost) = reader.storage.quarantine.view().first_in(range, false) {
             return Err(lost.error_at(lost.range.start()));
         }
-        let (packing, estimated_bytes) = (Packing::new(inner, range.clone()), inner.range_size(range)?.bytes());
+        let (packing, estimated_bytes) = (Packing::new(reader, range.clone()), reader.range_size(range)?.bytes());
         Ok(Box::new(Self { source: Source::new(snapshot, |_| None), packing, estimated_bytes }))
     }
 
@@ -80,7 +80,7 @@ impl Export {
         let packing = &mut self.packing;
         self.source.with_dependent_mut(|snapshot, iterators| {
             let merge = iterators.get_or_insert_with(|| snapshot.merge(&packing.unread()));
-            packing.next_part(snapshot.inner(), merge)
+            packing.next_part(snapshot.reader(), merge)
         })
     }
 
@@ -105,7 +105,7 @@ impl fmt::Debug for Export {
     }
 }
 
-impl Inner {
+impl Reader {
     /// Writes what the range held at the moment of a snapshot into a new folder.
     pub(crate) fn export_at(&self, snapshot: &Snapshot<'_>, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
         let (mut packing, mut merge) = (Packing::new(self, range.clone()), snapshot.merge(range, false, Reach::Whole));

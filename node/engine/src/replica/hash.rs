@@ -3,12 +3,12 @@
 use xxhash_rust::xxh3::Xxh3;
 
 use super::effort::{Breaks, Effort};
-use crate::engine::Inner;
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::range::KeyRange;
+use crate::read::Reader;
 use crate::read::scan::{Reach, Snapshot};
 
 /// What a range holds, in 128 bits: equal for replicas that applied the same entries.
@@ -59,7 +59,7 @@ impl RangeHasher {
     }
 }
 
-impl Inner {
+impl Reader {
     pub(crate) fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
         self.logical_hash_at(&self.snapshot()?, range, Effort::Full)
     }
@@ -72,8 +72,8 @@ impl Inner {
         effort: Effort,
     ) -> Result<LogicalHash> {
         let mut merge = snapshot.merge(range, false, Reach::Whole);
-        let (mut hasher, mut breaks) = (RangeHasher::default(), Breaks::new(self, effort));
-        while let Some(merged) = merge.next(true).map_err(|error| self.merge_error(error))? {
+        let (mut hasher, mut breaks) = (RangeHasher::default(), Breaks::new(&self.storage, effort));
+        while let Some(merged) = merge.next(true).map_err(|error| self.storage.merge_error(error))? {
             if merged.kind != RecordKind::Tombstone {
                 let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
                 hasher.add(key, merged.version, merged.attributes, &merged.payload);

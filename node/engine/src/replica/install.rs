@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use rocksdb::WriteBatch;
 
+use super::Replicas;
 use super::apply::CallerRecord;
 use super::effort::Effort;
 use super::manifest::ExportManifest;
 use super::stage::StagedExport;
-use crate::engine::Inner;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::lease::RangeLease;
 use crate::mover::journal::JournalEntry;
 
-impl Inner {
+impl Replicas {
     /// Stages and installs the export in a folder.
     pub(crate) fn install(
         &self,
@@ -51,24 +51,26 @@ impl Inner {
         staged: &StagedExport,
         meta_records: &[CallerRecord],
     ) -> Result<()> {
-        self.database.check()?;
+        self.storage.database.check()?;
         self.check_lease(lease, &staged.manifest)?;
-        if staged.store.as_ptr() != Arc::as_ptr(&self.leases) || !staged.files.iter().all(|file| file.path.exists()) {
+        if staged.store.as_ptr() != Arc::as_ptr(&self.locks.leases)
+            || !staged.files.iter().all(|file| file.path.exists())
+        {
             let why = "the export was staged by another store, or is installed already; stage it again";
             return Err(EngineError::Invalid(why.to_owned()));
         }
         if staged.files.iter().any(|file| file.has_attributes) {
-            self.allow_attributes()?;
+            self.storage.allow_attributes()?;
         }
         let _operation = lease.begin_operation();
-        self.fences.admit(lease.range(), true)?;
-        let fence = self.fences.raise(&self.stripes, lease.range(), "installed");
+        self.locks.fences.admit(lease.range(), true)?;
+        let fence = self.locks.fences.raise(&self.locks.stripes, lease.range(), "installed");
         match self.install_fenced(lease, staged, meta_records) {
             Ok(()) => {
                 drop(fence);
-                self.fences.lift(lease.range());
-                self.quarantine.lift(&self.database, lease.range());
-                self.observer.replaced(lease.range());
+                self.locks.fences.lift(lease.range());
+                self.storage.quarantine.lift(&self.storage.database, lease.range());
+                self.writer.observer.replaced(lease.range());
                 Ok(())
             }
             Err(error) => {
@@ -81,33 +83,33 @@ impl Inner {
     fn install_fenced(&self, lease: &RangeLease, staged: &StagedExport, meta_records: &[CallerRecord]) -> Result<()> {
         let (range, manifest) = (lease.range(), &staged.manifest);
         let (start, end) = keys::bounds(range);
-        self.buffered.flush(&self.database)?;
-        self.journal(lease.generation(), &JournalEntry::Installing { range: range.clone() }, true)?;
-        self.environment.pass(CrashPoint::InstallJournaled)?;
-        for tier in (0..self.database.tier_count()).rev() {
+        self.storage.buffered.flush(&self.storage.database)?;
+        self.mover.journal(lease.generation(), &JournalEntry::Installing { range: range.clone() }, true)?;
+        self.storage.environment.pass(CrashPoint::InstallJournaled)?;
+        for tier in (0..self.storage.database.tier_count()).rev() {
             let _effect = lease.effect("clearing a range before an install")?;
             // Files that overlap a deletion land above it, and a compaction writes all of them once more.
-            if self.database.may_have_records(tier, Some((&start, &end))) {
-                self.drop_range(tier, range)?;
+            if self.storage.database.may_have_records(tier, Some((&start, &end))) {
+                self.storage.drop_range(tier, range)?;
             }
         }
-        self.row_cache.renew(range);
-        self.loads.note_range(range, manifest.highest_version);
+        self.reader.row_cache.renew(range);
+        self.writer.loads.note_range(range, manifest.highest_version);
         // Those of one rank do not overlap, and go in together: each ingest flushes the tier and holds up all writers for a moment.
         for (number, files) in staged.files.chunk_by(|left, right| left.rank == right.rank).enumerate() {
-            self.ingest_synced(lease, files[0].tier, files.iter().map(|file| file.path.clone()).collect())?;
+            self.storage.ingest_synced(lease, files[0].tier, files.iter().map(|file| file.path.clone()).collect())?;
             if number == 0 {
-                self.environment.pass(CrashPoint::InstallHalfDone)?;
+                self.storage.environment.pass(CrashPoint::InstallHalfDone)?;
             }
         }
-        self.stats.loaded.add(manifest.files.iter().map(|file| file.records).sum());
+        self.storage.stats.loaded.add(manifest.files.iter().map(|file| file.records).sum());
         if let Some(digest) = &staged.heat {
-            self.heat.import(digest);
+            self.placer.heat.import(digest);
         }
-        self.versions.observe(&self.database, manifest.highest_version)?;
+        self.writer.versions.observe(&self.storage.database, manifest.highest_version)?;
         let mut batch = WriteBatch::default();
         self.stage_records(&mut batch, meta_records);
-        self.close_journal(lease, &mut batch)?;
-        self.database.write(&batch, &self.database.sync, "finish an install")
+        self.mover.close_journal(lease, &mut batch)?;
+        self.storage.database.write(&batch, &self.storage.database.sync, "finish an install")
     }
 }

@@ -8,6 +8,7 @@ mod effort;
 mod export;
 mod hash;
 mod install;
+mod load;
 mod manifest;
 mod observer;
 mod packing;
@@ -27,3 +28,46 @@ pub(crate) use observer::ObserverSlot;
 pub use observer::WriteObserver;
 pub use stage::StagedExport;
 pub use tiered::{TieredPage, TieredRecord};
+
+use std::sync::Arc;
+
+use crate::capacity::Capacity;
+use crate::locks::Locks;
+use crate::mover::Mover;
+use crate::placement::Placer;
+use crate::read::Reader;
+use crate::storage::Storage;
+use crate::write::Writer;
+
+/// The changes that replicas make to the store: apply, load, range delete, wipe and install.
+pub(crate) struct Replicas {
+    storage: Arc<Storage>,
+    locks: Arc<Locks>,
+    capacity: Arc<Capacity>,
+    placer: Arc<Placer>,
+    reader: Arc<Reader>,
+    writer: Arc<Writer>,
+    mover: Arc<Mover>,
+}
+
+impl Replicas {
+    pub(crate) fn new(
+        storage: &Arc<Storage>,
+        locks: &Arc<Locks>,
+        capacity: &Arc<Capacity>,
+        placer: &Arc<Placer>,
+        reader: &Arc<Reader>,
+        writer: &Arc<Writer>,
+        mover: &Arc<Mover>,
+    ) -> Self {
+        Self {
+            storage: Arc::clone(storage),
+            locks: Arc::clone(locks),
+            capacity: Arc::clone(capacity),
+            placer: Arc::clone(placer),
+            reader: Arc::clone(reader),
+            writer: Arc::clone(writer),
+            mover: Arc::clone(mover),
+        }
+    }
+}

@@ -7,11 +7,11 @@ use xxhash_rust::xxh3::Xxh3;
 use super::export::ExportPart;
 use super::hash::RangeHasher;
 use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
+use crate::read::Reader;
 use crate::read::merge::{Merged, TierMerge};
 use crate::rocks::{PART_BYTES, TableStream};
 
@@ -53,10 +53,10 @@ struct Table {
 }
 
 impl Packing {
-    pub(super) fn new(inner: &Inner, range: KeyRange) -> Self {
+    pub(super) fn new(reader: &Reader, range: KeyRange) -> Self {
         Self {
             range,
-            open: inner.tiers.iter().map(|_| None).collect(),
+            open: reader.storage.tiers.iter().map(|_| None).collect(),
             ended: VecDeque::new(),
             files: Vec::new(),
             hasher: RangeHasher::default(),
@@ -75,14 +75,14 @@ impl Packing {
     }
 
     /// Reads on in a merge over what is [`unread`](Self::unread) until there is a part; `None` after the manifest.
-    pub(super) fn next_part(&mut self, inner: &Inner, merge: &mut TierMerge<'_>) -> Result<Option<ExportPart>> {
+    pub(super) fn next_part(&mut self, reader: &Reader, merge: &mut TierMerge<'_>) -> Result<Option<ExportPart>> {
         loop {
             if let Some(part) = self.part_of_a_table()? {
                 return Ok(Some(part));
             }
             match &mut self.stage {
-                Stage::Records => self.read_record(inner, merge)?,
-                Stage::Ending => self.stage = Stage::Ended(self.last_parts(inner)?),
+                Stage::Records => self.read_record(reader, merge)?,
+                Stage::Ending => self.stage = Stage::Ended(self.last_parts(reader)?),
                 Stage::Ended(parts) => return Ok(parts.pop_front()),
             }
         }
@@ -99,19 +99,19 @@ impl Packing {
         self.open.iter_mut().flatten().find_map(|table| table.take().transpose()).transpose()
     }
 
-    fn read_record(&mut self, inner: &Inner, merge: &mut TierMerge<'_>) -> Result<()> {
-        let Some(merged) = merge.next(true).map_err(|error| inner.merge_error(error))? else {
+    fn read_record(&mut self, reader: &Reader, merge: &mut TierMerge<'_>) -> Result<()> {
+        let Some(merged) = merge.next(true).map_err(|error| reader.storage.merge_error(error))? else {
             self.stage = Stage::Ending;
             return (0..self.open.len()).try_for_each(|tier| self.end_table(tier));
         };
         if merged.kind != RecordKind::Tombstone {
-            self.add(inner, &merged)?;
+            self.add(reader, &merged)?;
         }
         self.last_key = Some(merged.data_key);
         Ok(())
     }
 
-    fn add(&mut self, inner: &Inner, merged: &Merged) -> Result<()> {
+    fn add(&mut self, reader: &Reader, merged: &Merged) -> Result<()> {
         let Merged { data_key, kind: _, version, attributes, payload, tier } = merged;
         self.hasher.add(keys::decode(data_key).unwrap_or(data_key), *version, *attributes, payload);
         self.highest_version = self.highest_version.max(*version);
@@ -120,7 +120,7 @@ impl Packing {
             Some(table) => table,
             slot => {
                 self.tables_begun += 1;
-                slot.insert(Table::begin(inner, *tier, self.tables_begun)?)
+                slot.insert(Table::begin(reader, *tier, self.tables_begun)?)
             }
         };
         table.stream.put(data_key, &self.buffer)?;
@@ -137,7 +137,7 @@ impl Packing {
         Ok(())
     }
 
-    fn last_parts(&self, inner: &Inner) -> Result<VecDeque<ExportPart>> {
+    fn last_parts(&self, reader: &Reader) -> Result<VecDeque<ExportPart>> {
         let manifest = ExportManifest {
             format: FORMAT,
             range: self.range.clone(),
@@ -152,7 +152,7 @@ impl Packing {
             offset,
             content: content.into(),
         };
-        let heat = inner.heat.export(&self.range);
+        let heat = reader.placer.heat.export(&self.range);
         let heat = heat.chunks(PART_BYTES as usize).zip(0..);
         let heat = heat.map(|(content, number)| part(HEAT_FILE, number * PART_BYTES, content.to_vec()));
         Ok(heat.chain([part(FILE, 0, manifest)]).collect())
@@ -160,10 +160,10 @@ impl Packing {
 }
 
 impl Table {
-    fn begin(inner: &Inner, tier: usize, number: u64) -> Result<Self> {
-        let rank = inner.tiers[tier].identity.rank;
+    fn begin(reader: &Reader, tier: usize, number: u64) -> Result<Self> {
+        let rank = reader.storage.tiers[tier].identity.rank;
         let file = ExportFile { name: format!("{rank:04}-{number:012}.sst"), rank, records: 0, bytes: 0, checksum: 0 };
-        let stream = TableStream::begin(&inner.database.export_options(tier))?;
+        let stream = TableStream::begin(&reader.storage.database.export_options(tier))?;
         Ok(Self { stream, file, record_bytes: 0, checksum: Xxh3::new() })
     }
 

@@ -9,10 +9,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use super::Replicas;
 use super::checksum::checksum_in_steps;
 use super::effort::{Breaks, Effort};
 use super::manifest::{ExportFile, ExportManifest, HEAT_FILE};
-use crate::engine::Inner;
 use crate::error::{EngineError, IoContext, Result, printable_key};
 use crate::format::attributes::Attributes;
 use crate::format::keys;
@@ -52,14 +52,14 @@ impl Drop for Staged {
     }
 }
 
-impl Inner {
+impl Replicas {
     /// Brings the files of an export to their tiers.
     pub(crate) fn stage_export(&self, folder: &Path, manifest: ExportManifest, effort: Effort) -> Result<StagedExport> {
-        self.database.check()?;
+        self.storage.database.check()?;
         check_version(manifest.highest_version)?;
         self.admit_export(folder, &manifest)?;
         let stage = || {
-            let mut breaks = Breaks::new(self, effort);
+            let mut breaks = Breaks::new(&self.storage, effort);
             manifest
                 .files
                 .iter()
@@ -69,27 +69,27 @@ impl Inner {
         let mut files = effort.spend(stage).on("verify", folder)??;
         files.sort_by_key(|file| file.rank);
         let heat = fs::read(folder.join(HEAT_FILE)).ok();
-        Ok(StagedExport { manifest, files, heat, store: Arc::downgrade(&self.leases) })
+        Ok(StagedExport { manifest, files, heat, store: Arc::downgrade(&self.locks.leases) })
     }
 
     /// Refuses an export for which a tier has no room: all of it stands beside the old range until that is dropped. What is on
     /// the tier's device already has its room.
     fn admit_export(&self, folder: &Path, manifest: &ExportManifest) -> Result<()> {
-        let mut needed = vec![0_u64; self.tiers.len()];
+        let mut needed = vec![0_u64; self.storage.tiers.len()];
         for file in &manifest.files {
             // What is copied counts, whatever the manifest says.
             let source = source(folder, file)?;
             let bytes = fs::metadata(&source).on("stat the export file", &source)?.len();
-            let tier = self.tier_for_rank(file.rank);
-            let incoming = self.tiers[tier].layout.incoming();
-            let is_linked = self.environment.probe.is_one_device(&source, &incoming).on("stat", &incoming)?;
+            let tier = self.storage.tier_for_rank(file.rank);
+            let incoming = self.storage.tiers[tier].layout.incoming();
+            let is_linked = self.storage.environment.probe.is_one_device(&source, &incoming).on("stat", &incoming)?;
             if !is_linked {
                 needed[tier] = needed[tier].saturating_add(bytes);
             }
         }
-        self.refresh_space();
+        self.storage.refresh_space();
         let mut tiers = needed.into_iter().enumerate().filter(|(_, bytes)| *bytes > 0);
-        tiers.try_for_each(|(tier, bytes)| self.space.admit_files(tier, bytes))
+        tiers.try_for_each(|(tier, bytes)| self.storage.space.admit_files(tier, bytes))
     }
 
     fn stage_file(
@@ -100,15 +100,16 @@ impl Inner {
         breaks: &mut Breaks<'_>,
     ) -> Result<Staged> {
         let source = source(folder, file)?;
-        let tier = self.tier_for_rank(file.rank);
+        let tier = self.storage.tier_for_rank(file.rank);
         // Under no lease yet.
-        let mut staged = Staged { rank: file.rank, tier, path: self.incoming_file(tier, 0), has_attributes: false };
+        let mut staged =
+            Staged { rank: file.rank, tier, path: self.storage.incoming_file(tier, 0), has_attributes: false };
         // On the same device it is there: written again it would take twice the room, and the device from those who wait for it.
         if fs::hard_link(&source, &staged.path).is_err() {
             fs::copy(&source, &staged.path).on("copy an export file to its tier", &staged.path)?;
         }
         fs::File::open(&staged.path).and_then(|f| f.sync_all()).on("sync", &staged.path)?;
-        self.tiers[tier].medium_write(&*self.environment.clock, file.bytes);
+        self.storage.tiers[tier].medium_write(&*self.storage.environment.clock, file.bytes);
         let (_, found) = checksum_in_steps(&staged.path, |bytes| breaks.after(bytes / SUMS_FASTER))?;
         if found != file.checksum {
             return Err(EngineError::Invalid(format!(
@@ -124,11 +125,6 @@ impl Inner {
             Unfit::Unknown(error) => error,
         })?;
         Ok(staged)
-    }
-
-    /// The tier of a rank, or the nearest slower one, or the slowest.
-    pub(crate) fn tier_for_rank(&self, rank: u32) -> usize {
-        self.tiers.iter().position(|t| t.identity.rank >= rank).unwrap_or(self.tiers.len() - 1)
     }
 }
 

@@ -59,14 +59,15 @@ impl RangeSnapshot {
     /// # Errors
     /// When a tier cannot be read.
     pub fn page(&self, from: &[u8], bytes: usize) -> Result<TieredPage> {
-        let (inner, mut page, mut passed) = (self.inner(), TieredPage::default(), 0);
+        let (reader, mut page, mut passed) = (self.reader(), TieredPage::default(), 0);
         let mut merge = self.merge(&self.range().from_key(from));
-        while let Some(merged) = merge.next(true).map_err(|error| inner.merge_error(error))? {
+        while let Some(merged) = merge.next(true).map_err(|error| reader.storage.merge_error(error))? {
             let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
             passed += size_of::<TieredRecord>() + key.len() + merged.payload.len();
             page.highest_version = page.highest_version.max(merged.version).max(merged.attributes.visible_version);
             if merged.kind != RecordKind::Tombstone {
-                let (rank, reads) = (inner.tiers[merged.tier].identity.rank, inner.placement.count(merged.tier, key));
+                let (rank, reads) =
+                    (reader.storage.tiers[merged.tier].identity.rank, reader.placer.placement.count(merged.tier, key));
                 let (key, value, attributes) = (Bytes::copy_from_slice(key), merged.payload.into(), merged.attributes);
                 let version = attributes.version_or(merged.version);
                 page.records.push(TieredRecord { key, value, rank, reads, attributes, version });

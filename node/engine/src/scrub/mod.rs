@@ -14,6 +14,7 @@ mod verify;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
@@ -22,6 +23,7 @@ use crate::engine::Engine;
 use crate::error::Result;
 use crate::quarantine::LostRange;
 use crate::range::KeyRange;
+use crate::storage::Storage;
 
 /// Files that failed reads have named, at most.
 const MAX_SUSPECTS: usize = 1024;
@@ -63,13 +65,11 @@ pub struct FileDamage {
     pub is_beyond_repair: bool,
 }
 
-/// What the scrub remembers while a store is open.
+/// What reads report to the scrub.
 #[derive(Debug, Default)]
 pub(crate) struct ScrubState {
     /// The numbers of the files that failed reads have named.
     suspects: Mutex<BTreeSet<u64>>,
-    /// The bad blocks, by file number and offset, whose keys are already in quarantine. Locked for the whole of a repair.
-    quarantined: Mutex<BTreeSet<(u64, u64)>>,
 }
 
 impl ScrubState {
@@ -82,6 +82,19 @@ impl ScrubState {
     }
 }
 
+/// Verifies and repairs files.
+pub(crate) struct Scrubber {
+    storage: Arc<Storage>,
+    /// The bad blocks, by file number and offset, whose keys are already in quarantine. Locked for the whole of a repair.
+    quarantined: Mutex<BTreeSet<(u64, u64)>>,
+}
+
+impl Scrubber {
+    pub(crate) fn new(storage: &Arc<Storage>) -> Self {
+        Self { storage: Arc::clone(storage), quarantined: Mutex::default() }
+    }
+}
+
 #[doc(hidden)]
 impl Engine {
     /// The live SST files, by ascending number.
@@ -89,14 +102,14 @@ impl Engine {
     /// # Errors
     /// When RocksDB cannot list them.
     pub fn sst_files(&self) -> Result<Vec<SstFile>> {
-        self.inner().database.sst_files()
+        self.storage().database.sst_files()
     }
 
     /// The numbers of the files that compactions cannot read, and of those that reads have failed on since the last call.
     #[must_use]
     pub fn take_suspect_files(&self) -> BTreeSet<u64> {
-        let mut suspects = std::mem::take(&mut *self.inner().scrub.suspects.lock());
-        suspects.extend(self.inner().database.uncompactable_files());
+        let mut suspects = std::mem::take(&mut *self.storage().scrub.suspects.lock());
+        suspects.extend(self.storage().database.uncompactable_files());
         suspects
     }
 
@@ -107,12 +120,12 @@ impl Engine {
     /// # Errors
     /// When it is cancelled, or the file cannot be read at all.
     pub fn scrub_file(&self, file: &SstFile, pace: &mut dyn FnMut(u64) -> bool) -> Result<Option<FileDamage>> {
-        self.inner().scrub_file(file, pace)
+        self.scrubber().scrub_file(file, pace)
     }
 
     /// The ranges in quarantine.
     #[must_use]
     pub fn lost_ranges(&self) -> Vec<LostRange> {
-        self.inner().quarantine.ranges()
+        self.storage().quarantine.ranges()
     }
 }

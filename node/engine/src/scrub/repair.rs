@@ -17,8 +17,7 @@ use rocksdb::{ErrorKind, ReadOptions};
 use super::direct_file::DirectFile;
 use super::table_format::{BlockKind, Checksums, DataBlock, Extent, Footer, Properties};
 use super::verify::{BadBlock, Findings, verify};
-use super::{FileDamage, SstFile};
-use crate::engine::Inner;
+use super::{FileDamage, Scrubber, SstFile};
 use crate::error::{EngineError, IoContext, Result, chain};
 use crate::format::{keys, record};
 use crate::quarantine::{Entry, LostRange, Outdated};
@@ -34,7 +33,7 @@ const MAX_RANGES: usize = 16;
 const BUSY_ATTEMPTS: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-impl Inner {
+impl Scrubber {
     pub(super) fn scrub_file(&self, file: &SstFile, pace: &mut dyn FnMut(u64) -> bool) -> Result<Option<FileDamage>> {
         let findings = match verify(&file.path, file.bytes, pace) {
             Ok(findings) if findings.bad.is_empty() => return Ok(None),
@@ -43,11 +42,11 @@ impl Inner {
             _ if self.live(file)?.is_none() => return Ok(None),
             findings => findings?,
         };
-        let mut quarantined = self.scrub.quarantined.lock();
+        let mut quarantined = self.quarantined.lock();
         if self.live(file)?.is_none() {
             return Ok(None);
         }
-        let tier = file.tier.map_or("meta", |tier| self.tiers[tier].name()).to_owned();
+        let tier = file.tier.map_or("meta", |tier| self.storage.tiers[tier].name()).to_owned();
         let (found, lost) = (describe(&findings.bad), Vec::new());
         let mut damage = FileDamage { file: file.clone(), tier, found, lost, remains: None, is_beyond_repair: false };
         damage.remains = self.remove_damage(findings, &mut damage, &mut quarantined).err().map(|error| chain(&error));
@@ -69,7 +68,7 @@ impl Inner {
             if !correct(&file.path, &findings)? {
                 break failure;
             }
-            findings = verify(&file.path, file.bytes, &mut |_| !self.is_closing())?;
+            findings = verify(&file.path, file.bytes, &mut |_| !self.storage.is_closing())?;
         };
         let is_needed = matches!(&failure, EngineError::Rocks { source, .. } if is_unreadable(source));
         let (Some(tier), Some(range), Some(checksums), Some(properties)) =
@@ -95,7 +94,7 @@ impl Inner {
                 // If they cannot be listed, no record in the range is trusted.
                 Entry::new(lost, self.outdated_records(tier, properties, range).unwrap_or(Outdated::UpTo(u64::MAX)))
             };
-            self.quarantine.add(&self.database, &ranges.iter().map(entry).collect::<Vec<_>>())?;
+            self.storage.quarantine.add(&self.storage.database, &ranges.iter().map(entry).collect::<Vec<_>>())?;
             quarantined.extend(bad.iter().map(|block| (file.number, block.extent.offset)));
             damage.lost = ranges;
         }
@@ -113,37 +112,39 @@ impl Inner {
 
     /// The records in `range` that reads would find, or could come to find, in place of those in a file's bad blocks.
     fn outdated_records(&self, tier: usize, file: &Properties, range: &KeyRange) -> Result<Outdated> {
-        let (snapshot, mut outdated) = (self.database.raw().snapshot(), Outdated::Keys(Vec::new()));
+        let (snapshot, mut outdated) = (self.storage.database.raw().snapshot(), Outdated::Keys(Vec::new()));
         // What a read finds while the bad blocks are still there. Bloom filters keep most keys away from them.
         let newest = |data_key: &[u8]| {
-            for tier in 0..self.tiers.len() {
+            for tier in 0..self.storage.tiers.len() {
                 let mut options = ReadOptions::default();
                 options.fill_cache(false);
-                if let Some(found) = snapshot.get_pinned_cf_opt(self.database.tier(tier), data_key, options).ok()? {
+                if let Some(found) =
+                    snapshot.get_pinned_cf_opt(self.storage.database.tier(tier), data_key, options).ok()?
+                {
                     return Some(record::decode(&found).ok()?.version);
                 }
             }
             None
         };
-        for tier in tier..self.tiers.len() {
+        for tier in tier..self.storage.tiers.len() {
             let (mut options, (start, end), file) = (ReadOptions::default(), keys::bounds(range), file.clone());
             options.set_iterate_range(start..end);
             options.fill_cache(false);
             options.set_table_filter(move |table| {
                 table.orig_file_number() != file.original_number || table.db_session_id() != file.session
             });
-            let mut records = snapshot.raw_iterator_cf_opt(self.database.tier(tier), options);
+            let mut records = snapshot.raw_iterator_cf_opt(self.storage.database.tier(tier), options);
             records.seek_to_first();
             while let Some((data_key, value)) = records.item() {
                 let key = keys::decode(data_key).unwrap_or(data_key);
                 let version =
-                    record::decode(value).map_err(|error| self.corrupt(tier, key, error.to_string()))?.version;
+                    record::decode(value).map_err(|error| self.storage.corrupt(tier, key, error.to_string()))?.version;
                 if newest(data_key).is_none_or(|newest| version < newest) {
                     outdated.add(key, version);
                 }
                 records.next();
             }
-            records.status().map_err(|error| self.read_error(tier, range.start(), error))?;
+            records.status().map_err(|error| self.storage.read_error(tier, range.start(), error))?;
         }
         Ok(outdated)
     }
@@ -152,9 +153,9 @@ impl Inner {
     fn rewrite(&self, file: &SstFile) -> Result<()> {
         let mut attempts = 0;
         loop {
-            self.check_open()?;
+            self.storage.check_open()?;
             let Some(file) = self.live(file)? else { return Ok(()) };
-            let Err(error) = self.database.rewrite_file(&file) else { return Ok(()) };
+            let Err(error) = self.storage.database.rewrite_file(&file) else { return Ok(()) };
             let is_busy = match &error {
                 EngineError::Rocks { source, .. } => {
                     matches!(source.kind(), ErrorKind::Aborted | ErrorKind::InvalidArgument)
@@ -165,13 +166,13 @@ impl Inner {
             if !is_busy || attempts == BUSY_ATTEMPTS {
                 return Err(error);
             }
-            self.environment.clock.sleep(BUSY_PAUSE);
+            self.storage.environment.clock.sleep(BUSY_PAUSE);
         }
     }
 
     /// The file at its current level.
     fn live(&self, file: &SstFile) -> Result<Option<SstFile>> {
-        Ok(self.database.sst_files()?.into_iter().find(|live| live.number == file.number))
+        Ok(self.storage.database.sst_files()?.into_iter().find(|live| live.number == file.number))
     }
 }
 

@@ -181,3 +181,8 @@ pub(crate) const fn check_value(value: &[u8]) -> Result<()> {
     }
     Ok(())
 }
+
+/// The bytes of the keys and values that mutations put.
+pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
+    mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
+}

@@ -9,9 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocksdb::{SstFileWriter, WriteBatch};
 
+use super::Writer;
 use super::batch::{check_key, check_value};
 use super::stripes::Stripes;
-use crate::engine::{Engine, Inner};
+use crate::engine::Engine;
 use crate::error::{EngineError, Result, RocksContext, printable_key};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
@@ -55,17 +56,17 @@ pub struct BulkLoad {
 
 impl BulkLoad {
     pub(crate) fn new(engine: Engine, mode: BulkMode) -> Result<Self> {
-        let inner = engine.inner();
-        inner.admit_write()?;
+        let writer = engine.writer();
+        writer.storage.admit_write()?;
         let no_moves = match mode {
             BulkMode::Sorted => None,
             BulkMode::Unlogged => {
                 let all = KeyRange::all();
-                Some(inner.leases.acquire(&inner.database, &all, Holder::RangeOperation, PATIENCE)?)
+                Some(writer.locks.leases.acquire(&writer.storage.database, &all, Holder::RangeOperation, PATIENCE)?)
             }
         };
         if mode == BulkMode::Sorted {
-            inner.loads.begin();
+            writer.loads.begin();
         }
         let mut load = Self {
             engine,
@@ -79,8 +80,8 @@ impl BulkLoad {
             records: 0,
             no_moves,
         };
-        let inner = load.engine.inner();
-        load.version = inner.versions.next(&inner.database)?;
+        let writer = load.engine.writer();
+        load.version = writer.versions.next(&writer.storage.database)?;
         Ok(load)
     }
 
@@ -123,14 +124,14 @@ impl BulkLoad {
         if self.pending.is_empty() {
             return Ok(());
         }
-        let inner = self.engine.inner();
+        let writer = self.engine.writer();
         match self.mode {
             BulkMode::Sorted => {
-                inner.admit_write()?;
-                let file = inner.write_sorted(&self.pending, self.version)?;
+                writer.storage.admit_write()?;
+                let file = writer.write_sorted(&self.pending, self.version)?;
                 self.files.push(file);
             }
-            BulkMode::Unlogged => inner.write_unlogged(&self.pending)?,
+            BulkMode::Unlogged => writer.write_unlogged(&self.pending)?,
         }
         self.pending.clear();
         self.pending_bytes = 0;
@@ -144,21 +145,21 @@ impl BulkLoad {
     /// unlogged one what it wrote before.
     pub fn finish(mut self) -> Result<u64> {
         self.spill()?;
-        let inner = self.engine.inner();
+        let writer = self.engine.writer();
         match self.mode {
             BulkMode::Sorted => {
                 if let (Some(first), Some(last)) = (&self.first, &self.last) {
                     let range =
                         KeyRange::all().from_key(first).until_key(KeyRange::single(last).end().unwrap_or_default());
-                    inner.ingest_loaded(&range, self.version, self.files.clone())?;
+                    writer.ingest_loaded(&range, self.version, self.files.clone())?;
                 }
             }
             BulkMode::Unlogged => {
-                inner.flush_unlogged()?;
+                writer.flush_unlogged()?;
                 self.no_moves = None;
             }
         }
-        inner.stats.loaded.add(self.records);
+        writer.storage.stats.loaded.add(self.records);
         Ok(self.records)
     }
 }
@@ -166,7 +167,7 @@ impl BulkLoad {
 impl Drop for BulkLoad {
     fn drop(&mut self) {
         if self.mode == BulkMode::Sorted {
-            self.engine.inner().loads.end();
+            self.engine.writer().loads.end();
         }
         for file in &self.files {
             // A file that was ingested has left its name. What is left of them goes when the store opens next.
@@ -174,7 +175,7 @@ impl Drop for BulkLoad {
         }
         // Ended early, its records are in the store without a log all the same: none may move before it is in a file.
         if let Some(no_moves) = self.no_moves.take()
-            && let Err(error) = self.engine.inner().flush_unlogged()
+            && let Err(error) = self.engine.writer().flush_unlogged()
         {
             tracing::error!(
                 %error,
@@ -186,9 +187,9 @@ impl Drop for BulkLoad {
     }
 }
 
-impl Inner {
+impl Writer {
     fn write_sorted(&self, records: &[(Bytes, Bytes)], version: u64) -> Result<std::path::PathBuf> {
-        let file = self.incoming_file(0, version);
+        let file = self.storage.incoming_file(0, version);
         self.write_sorted_to(&file, records, version).inspect_err(|_| {
             // Nobody else knows of it.
             let _ = std::fs::remove_file(&file);
@@ -197,14 +198,14 @@ impl Inner {
     }
 
     fn write_sorted_to(&self, file: &std::path::Path, records: &[(Bytes, Bytes)], version: u64) -> Result<()> {
-        let options = self.database.tier_options(0);
+        let options = self.storage.database.tier_options(0);
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a bulk load file")?;
         let mut buffer = Vec::new();
         for (key, value) in records {
             record::encode_into(RecordKind::Value, version, value, &mut buffer);
             writer.put(keys::encode(key), &buffer).attempting("write a bulk load file")?;
-            self.heat.record_write(key, value.len());
+            self.placer.heat.record_write(key, value.len());
         }
         writer.finish().attempting("sync a bulk load file")
     }
@@ -212,47 +213,47 @@ impl Inner {
     /// Ingests loaded files. Writers of the range are refused meanwhile. The records got their version when the load
     /// began: if anything in the range was changed since, the load is refused, or versions would go backwards.
     fn ingest_loaded(&self, range: &KeyRange, version: u64, files: Vec<std::path::PathBuf>) -> Result<()> {
-        let lease = self.leases.acquire(&self.database, range, Holder::RangeOperation, PATIENCE)?;
-        self.fences.admit(range, false)?;
-        let _fence = self.fences.raise(&self.stripes, range, "bulk loaded");
+        let lease = self.locks.leases.acquire(&self.storage.database, range, Holder::RangeOperation, PATIENCE)?;
+        self.locks.fences.admit(range, false)?;
+        let _fence = self.locks.fences.raise(&self.locks.stripes, range, "bulk loaded");
         // What is queued is older than the load, or the load is refused: it must not be written over the records.
-        self.buffered.flush(&self.database)?;
+        self.storage.buffered.flush(&self.storage.database)?;
         if let Some(changed) = self.loads.changed_since(range, version) {
             return Err(EngineError::Invalid(format!(
                 "keys in {changed:?} were written or deleted during the bulk load; nothing was loaded, load again"
             )));
         }
         self.loads.note_range(range, version);
-        let ingested = self.ingest_synced(&lease, 0, files);
+        let ingested = self.storage.ingest_synced(&lease, 0, files);
         // It may fail after the files are in: what is cached is older than they are.
-        self.row_cache.renew(range);
+        self.reader.row_cache.renew(range);
         ingested
     }
 
     fn flush_unlogged(&self) -> Result<()> {
-        let flushed = self.database.raw().flush_cf(self.database.tier(0));
-        self.database.judge(flushed, "flush an unlogged bulk load")?;
+        let flushed = self.storage.database.raw().flush_cf(self.storage.database.tier(0));
+        self.storage.database.judge(flushed, "flush an unlogged bulk load")?;
         self.versions.all_logged();
         Ok(())
     }
 
     fn write_unlogged(&self, records: &[(Bytes, Bytes)]) -> Result<()> {
-        self.admit_write()?;
+        self.storage.admit_write()?;
         let mut stripes: Vec<_> = records.iter().map(|(key, _)| Stripes::of(key)).collect();
-        let _writer = self.stripes.write_many(&mut stripes);
-        self.buffered.flush_before(&self.database, records.iter().map(|(key, _)| key.as_ref()))?;
-        let version = self.versions.next(&self.database)?;
+        let _writer = self.locks.stripes.write_many(&mut stripes);
+        self.storage.buffered.flush_before(&self.storage.database, records.iter().map(|(key, _)| key.as_ref()))?;
+        let version = self.versions.next(&self.storage.database)?;
         let mut batch = WriteBatch::with_capacity_bytes(GROUP_BYTES * 2);
         let mut buffer = Vec::new();
         for (key, value) in records {
-            self.fences.check(key)?;
+            self.locks.fences.check(key)?;
             self.loads.note(key, version);
-            self.row_cache.remove(key);
+            self.reader.row_cache.remove(key);
             record::encode_into(RecordKind::Value, version, value, &mut buffer);
-            batch.put_cf(self.database.tier(0), keys::encode(key), &buffer);
-            self.heat.record_write(key, value.len());
+            batch.put_cf(self.storage.database.tier(0), keys::encode(key), &buffer);
+            self.placer.heat.record_write(key, value.len());
         }
         self.versions.note_unlogged(version);
-        self.database.write(&batch, &self.database.no_wal, "write an unlogged bulk load")
+        self.storage.database.write(&batch, &self.storage.database.no_wal, "write an unlogged bulk load")
     }
 }

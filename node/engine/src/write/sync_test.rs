@@ -45,7 +45,7 @@ fn during_a_sync(engine: &Engine, write: &(dyn Fn(u64) + Sync), during: impl FnO
     let (end, may_end) = bounded::<()>(1);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            engine.inner().group_sync.join(|| {
+            engine.writer().group_sync.join(|| {
                 begun.send(()).unwrap();
                 // A test that fails meanwhile does not let go.
                 let _ = may_end.recv_timeout(Duration::from_secs(60));
@@ -68,7 +68,7 @@ fn synced_writes_of_one_key_wait_for_one_sync_together() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path());
     let first = engine.put(b"k", b"v", Durability::Wal).unwrap();
-    let syncs = || engine.inner().database.options().get_ticker_count(Ticker::WalFileSynced);
+    let syncs = || engine.storage().database.options().get_ticker_count(Ticker::WalFileSynced);
     let entry = |version| ApplyEntry {
         version,
         conditions: Vec::new(),
@@ -89,7 +89,7 @@ fn synced_writes_of_one_key_wait_for_one_sync_together() {
     for (way, write) in ways.into_iter().enumerate() {
         let synced = syncs();
         during_a_sync(&engine, write, || {
-            eventually("every writer waits for the next", || engine.inner().group_sync.waiting() == WRITERS as usize);
+            eventually("every writer waits for the next", || engine.writer().group_sync.waiting() == WRITERS as usize);
         });
         assert_eq!(syncs() - synced, 1, "way {way}");
     }

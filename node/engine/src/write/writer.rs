@@ -5,12 +5,11 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
-use super::backpressure::put_bytes;
-use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value};
+use super::Writer;
+use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value, put_bytes};
 use super::buffered::Queued;
 use super::stripes::{StripeIndex, Stripes};
-use crate::engine::Inner;
-use crate::error::{EngineError, Result};
+use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::guard::Guard;
@@ -28,11 +27,11 @@ thread_local! {
     static BATCH: RefCell<WriteBatch> = RefCell::new(WriteBatch::with_capacity_bytes(BATCH_BYTES));
 }
 
-impl Inner {
+impl Writer {
     /// Makes a write that has let go of its stripes as durable as it is to be.
     pub(crate) fn settle(&self, durability: Durability) -> Result<()> {
         match durability {
-            Durability::Sync => self.group_sync.join(|| self.database.sync_wal()),
+            Durability::Sync => self.group_sync.join(|| self.storage.database.sync_wal()),
             Durability::Wal | Durability::Buffered => Ok(()),
         }
     }
@@ -41,29 +40,29 @@ impl Inner {
     pub(crate) fn write_one(&self, key: &[u8], value: Option<&[u8]>, durability: Durability) -> Result<u64> {
         check_key(key)?;
         check_value(value.unwrap_or_default())?;
-        self.admit_write()?;
-        let timer = self.stats.write_timer(&self.environment);
-        self.wait_for_room(value.map_or(0, |value| (key.len() + value.len()) as u64))?;
-        let writer = Guard::StripeSequence.on().then(|| self.stripes.write_one(Stripes::of(key)));
-        self.fences.check(key)?;
+        self.storage.admit_write()?;
+        let timer = self.storage.stats.write_timer(&self.storage.environment);
+        self.capacity.wait_for_room(value.map_or(0, |value| (key.len() + value.len()) as u64))?;
+        let writer = Guard::StripeSequence.on().then(|| self.locks.stripes.write_one(Stripes::of(key)));
+        self.locks.fences.check(key)?;
         if Guard::CacheRemove.on() {
-            self.row_cache.remove(key);
+            self.reader.row_cache.remove(key);
         }
-        let version = self.versions.next(&self.database)?;
+        let version = self.versions.next(&self.storage.database)?;
         self.loads.note(key, version);
         if durability == Durability::Buffered {
             let queued = Queued { version, value: value.map(Bytes::copy_from_slice) };
-            self.buffered.push(&self.database, vec![(Bytes::copy_from_slice(key), queued)])?;
+            self.storage.buffered.push(&self.storage.database, vec![(Bytes::copy_from_slice(key), queued)])?;
         } else {
-            self.buffered.flush_before(&self.database, [key])?;
+            self.storage.buffered.flush_before(&self.storage.database, [key])?;
             // A batch of one that is kept: RocksDB's own single put allocates one each time.
             BATCH.with_borrow_mut(|batch| {
                 BUFFERS.with_borrow_mut(|(key_buffer, record_buffer)| {
                     keys::encode_into(key, key_buffer);
                     batch.clear();
-                    self.database.stage(batch, key_buffer, version, value, record_buffer);
+                    self.storage.database.stage(batch, key_buffer, version, value, record_buffer);
                 });
-                let written = self.database.write(batch, &self.database.wal, "write a record");
+                let written = self.storage.database.write(batch, &self.storage.database.wal, "write a record");
                 if value.is_some_and(|value| value.len() > KEPT) {
                     release(batch);
                 }
@@ -72,7 +71,7 @@ impl Inner {
         }
         drop(writer);
         self.settle(durability)?;
-        self.stats.wrote(timer, value.is_none(), &self.environment);
+        self.storage.stats.wrote(timer, value.is_none(), &self.storage.environment);
         self.note_write(key, value.map_or(0, <[u8]>::len));
         Ok(version)
     }
@@ -87,9 +86,9 @@ impl Inner {
         for condition in conditions {
             check_key(condition.key())?;
         }
-        self.admit_write()?;
-        let timer = self.stats.write_timer(&self.environment);
-        self.wait_for_room(put_bytes(batch.mutations()))?;
+        self.storage.admit_write()?;
+        let timer = self.storage.stats.write_timer(&self.storage.environment);
+        self.capacity.wait_for_room(put_bytes(batch.mutations()))?;
         let mut stripes: Vec<StripeIndex> = batch
             .mutations()
             .iter()
@@ -100,10 +99,10 @@ impl Inner {
         // Judged while the stripes are held: nobody writes between the look and the write.
         let judged_before =
             if Guard::ConditionExclusive.on() { None } else { Some(self.failed_condition(conditions)?) };
-        let writer = self.stripes.write_many(&mut stripes);
+        let writer = self.locks.stripes.write_many(&mut stripes);
         // Before anything is judged: what a half done operation left of a range is no ground for an answer.
         for key in conditions.iter().map(Condition::key).chain(batch.mutations().iter().map(Mutation::key)) {
-            self.fences.check(key)?;
+            self.locks.fences.check(key)?;
         }
         let failed = judged_before.map_or_else(|| self.failed_condition(conditions), Ok)?;
         if let Some((index, actual)) = failed {
@@ -111,10 +110,10 @@ impl Inner {
         }
         if Guard::CacheRemove.on() {
             for mutation in batch.mutations() {
-                self.row_cache.remove(mutation.key());
+                self.reader.row_cache.remove(mutation.key());
             }
         }
-        let version = self.versions.next(&self.database)?;
+        let version = self.versions.next(&self.storage.database)?;
         for mutation in batch.mutations() {
             self.loads.note(mutation.key(), version);
         }
@@ -123,10 +122,10 @@ impl Inner {
                 let value = m.value().cloned();
                 (m.key().clone(), Queued { version, value })
             });
-            self.buffered.push(&self.database, changes.collect())?;
+            self.storage.buffered.push(&self.storage.database, changes.collect())?;
         } else {
             let changed = batch.mutations().iter().map(|m| m.key().as_ref());
-            self.buffered.flush_before(&self.database, changed)?;
+            self.storage.buffered.flush_before(&self.storage.database, changed)?;
             self.write_mutations(batch, version)?;
         }
         drop(writer);
@@ -134,24 +133,19 @@ impl Inner {
         for mutation in batch.mutations() {
             self.note_write(mutation.key(), mutation.value().map_or(0, Bytes::len));
         }
-        self.stats.wrote_many(timer, batch.mutations().iter(), &self.environment);
+        self.storage.stats.wrote_many(timer, batch.mutations().iter(), &self.storage.environment);
         Ok(WriteOutcome::Written(version))
     }
 
     /// Reports a write without attributes to heat, placement and the observer.
     pub(crate) fn note_write(&self, key: &[u8], bytes: usize) {
-        self.add_write_heat(key, bytes);
+        self.placer.add_write_heat(key, bytes);
         self.observer.written(key, Attributes::NONE);
-    }
-
-    pub(crate) fn add_write_heat(&self, key: &[u8], bytes: usize) {
-        self.heat.record_write(key, bytes);
-        self.placement.written(key);
     }
 
     fn failed_condition(&self, conditions: &[Condition]) -> Result<Option<(usize, Option<u64>)>> {
         for (index, condition) in conditions.iter().enumerate() {
-            let actual = self.read_tiers(condition.key())?.map(|r| r.version);
+            let actual = self.reader.read_tiers(condition.key())?.map(|r| r.version);
             if !condition.holds(actual) {
                 return Ok(Some((index, actual)));
             }
@@ -166,33 +160,13 @@ impl Inner {
                 for mutation in batch.mutations() {
                     keys::encode_into(mutation.key(), key_buffer);
                     let value = mutation.value().map(AsRef::as_ref);
-                    self.database.stage(rocks, key_buffer, version, value, record_buffer);
+                    self.storage.database.stage(rocks, key_buffer, version, value, record_buffer);
                 }
             });
-            let written = self.database.write(rocks, &self.database.wal, "write a batch");
+            let written = self.storage.database.write(rocks, &self.storage.database.wal, "write a batch");
             release(rocks);
             written
         })
-    }
-
-    /// Refuses before anything is started.
-    pub(crate) fn admit_write(&self) -> Result<()> {
-        self.database.check()?;
-        self.admit_undamaged()?;
-        self.space.admit_write()
-    }
-
-    /// What a damaged tier cannot take.
-    pub(crate) fn tier_damaged(&self, refused: &'static str, tier: usize, detail: &str) -> EngineError {
-        EngineError::TierDamaged { refused, tier: self.tiers[tier].name().to_owned(), detail: detail.to_owned() }
-    }
-
-    /// Refuses while damage keeps the fastest tier from being compacted and its level 0 is full.
-    pub(crate) fn admit_undamaged(&self) -> Result<()> {
-        match self.database.refusing_damage() {
-            None => Ok(()),
-            Some(detail) => Err(self.tier_damaged("writes are refused", 0, &detail)),
-        }
     }
 }
 

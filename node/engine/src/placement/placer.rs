@@ -1,12 +1,20 @@
-//! Measuring the tiers for placement: how full each is, where its records can go, and how often they are read.
+//! Connects placement to an open store: feeds it accesses, samples of the tiers and the policy.
 
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
 use rocksdb::ReadOptions;
 
-use crate::engine::Inner;
+use super::{Occupancy, Placement, Resident, Rule, Surroundings, hash};
+use crate::capacity::Capacity;
+use crate::classify::ValidPolicy;
 use crate::error::Result;
 use crate::format::keys;
-use crate::placement::{self, Occupancy, Resident, Rule, Surroundings};
+use crate::read::point::Record;
+use crate::read::row_cache::RowCache;
 use crate::rocks::{FileFacts, last_level};
+use crate::storage::Storage;
+use crate::temperature::Temperature;
 use crate::tier::TierState;
 
 /// A sample of a tier is read at up to so many places, and has about so many records or bytes in all.
@@ -15,44 +23,55 @@ const SAMPLE_RECORDS: usize = 1024;
 const SAMPLE_BYTES: u64 = 2 << 20;
 /// The deletes that a sample skips at one place before it gives that place up.
 const SKIPPED_DELETES: u64 = 4096;
-/// A tier takes evicted records while it has room for this part of its capacity.
-const LEAST_ROOM_SHARE: u64 = 64;
 
-impl Inner {
-    pub(crate) fn occupancy(&self, tier: usize) -> Occupancy {
-        let settings = self.tiers[tier].settings();
-        let used = self.database.tier_bytes(tier);
-        Occupancy {
-            capacity: self.space.usable(tier, settings.size_bytes, used),
-            used,
-            transient: if tier == 0 { self.database.transient_bytes(self.backpressure.leaving()) } else { 0 },
-            high_watermark: settings.high_watermark,
-            low_watermark: settings.low_watermark,
+/// The access statistics and the policy that decide where records belong. It moves nothing.
+pub(crate) struct Placer {
+    storage: Arc<Storage>,
+    capacity: Arc<Capacity>,
+    row_cache: Arc<RowCache>,
+    pub(crate) policy: Arc<ArcSwap<ValidPolicy>>,
+    pub(crate) heat: Temperature,
+    pub(crate) placement: Placement,
+}
+
+impl Placer {
+    pub(crate) fn new(
+        storage: &Arc<Storage>,
+        capacity: &Arc<Capacity>,
+        row_cache: &Arc<RowCache>,
+        policy: Arc<ArcSwap<ValidPolicy>>,
+        heat: Temperature,
+        placement: Placement,
+    ) -> Self {
+        Self {
+            storage: Arc::clone(storage),
+            capacity: Arc::clone(capacity),
+            row_cache: Arc::clone(row_cache),
+            policy,
+            heat,
+            placement,
         }
     }
 
-    /// Whether the policy may move records into a tier, however full it is.
-    pub(crate) fn accepts_moves(&self, tier: usize) -> bool {
-        !self.space.under_reserve(tier) && !self.is_blocked_by_damage(tier) && !self.tiers[tier].is_leaving()
+    pub(crate) fn add_write_heat(&self, key: &[u8], bytes: usize) {
+        self.heat.record_write(key, bytes);
+        self.placement.written(key);
     }
 
-    /// The next slower tier that has room, and how many bytes it takes.
-    pub(crate) fn eviction_target(&self, from: usize) -> Option<(usize, u64)> {
-        (from + 1..self.tiers.len()).filter(|to| self.accepts_moves(*to)).find_map(|to| {
-            let occupancy = self.occupancy(to);
-            (occupancy.room() > occupancy.capacity / LEAST_ROOM_SHARE).then(|| (to, occupancy.room()))
-        })
+    pub(crate) fn add_scan_heat(&self, key: &[u8], record: &Record, tier: usize) {
+        self.heat.record_scanned(key, record.value.len(), tier);
+        self.placement.scanned(key, tier);
     }
 
     /// Ages the read counts and sets the promotion threshold of every tier.
     pub(crate) fn tune_placement(&self) {
         let policy = self.policy.load();
-        let names: Vec<&str> = self.tiers.iter().map(TierState::name).collect();
-        let tiers: Vec<Occupancy> = (0..names.len()).map(|tier| self.occupancy(tier)).collect();
+        let names: Vec<&str> = self.storage.tiers.iter().map(TierState::name).collect();
+        let tiers: Vec<Occupancy> = (0..names.len()).map(|tier| self.capacity.occupancy(tier)).collect();
         let records: Vec<u64> =
-            (0..names.len()).map(|tier| self.database.property(tier, "rocksdb.estimate-num-keys")).collect();
-        let reads = self.row_cache.hits() + self.tiers.iter().map(|tier| tier.stats.reads.sum()).sum::<u64>();
-        let now = self.environment.clock.monotonic();
+            (0..names.len()).map(|tier| self.storage.database.property(tier, "rocksdb.estimate-num-keys")).collect();
+        let reads = self.row_cache.hits() + self.storage.tiers.iter().map(|tier| tier.stats.reads.sum()).sum::<u64>();
+        let now = self.storage.environment.clock.monotonic();
         for (tier, occupancy) in tiers.iter().enumerate().take(names.len() - 1) {
             let around = Surroundings {
                 rule: Rule::of(&policy, &names, tier),
@@ -68,7 +87,7 @@ impl Inner {
     }
 
     /// Samples the records of a tier at the first keys of the files in its last level, which spread evenly over its bytes.
-    pub(super) fn sample_residents(&self, tier: usize, files: &[FileFacts]) -> Result<()> {
+    pub(crate) fn sample_residents(&self, tier: usize, files: &[FileFacts]) -> Result<()> {
         let mut places: Vec<&[u8]> = last_level(files).map(|file| &file.first[..]).collect();
         if places.is_empty() {
             places.push(&[]);
@@ -77,10 +96,10 @@ impl Inner {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_max_skippable_internal_keys(SKIPPED_DELETES);
-        let mut iterator = self.database.raw().raw_iterator_cf_opt(self.database.tier(tier), options);
+        let mut iterator = self.storage.database.raw().raw_iterator_cf_opt(self.storage.database.tier(tier), options);
         let mut sample: Vec<Resident> = Vec::new();
         for place in &places {
-            self.check_open()?;
+            self.storage.check_open()?;
             iterator.seek(keys::encode(place));
             let mut bytes = 0;
             // A place that cannot be read adds nothing. The eviction that reaches it reports the damage.
@@ -90,7 +109,7 @@ impl Inner {
                     break;
                 };
                 let size = (data_key.len() + value.len()) as u64;
-                sample.push((placement::hash(keys::decode(data_key).unwrap_or(data_key)), size));
+                sample.push((hash(keys::decode(data_key).unwrap_or(data_key)), size));
                 bytes += size;
                 iterator.next();
             }

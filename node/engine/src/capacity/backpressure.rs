@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::batch::Mutation;
+use super::Capacity;
 use super::relief::{self, Pacer};
-use crate::engine::Inner;
 use crate::error::{EngineError, Result};
 use crate::mover::Bucket;
 use crate::placement::{Occupancy, WritePace};
@@ -164,7 +163,7 @@ impl Backpressure {
     }
 }
 
-impl Inner {
+impl Capacity {
     /// Judges the fastest tier as it is now.
     pub(crate) fn refresh_backpressure(&self) {
         let state = &self.backpressure;
@@ -174,20 +173,21 @@ impl Inner {
         // Locked throughout, so that an older measurement never replaces a newer one.
         let mut verdict = state.verdict.lock();
         let occupancy = self.occupancy(0);
-        let on_device = Occupancy { used: occupancy.used + self.database.release_replaced_files(0), ..occupancy };
+        let on_device =
+            Occupancy { used: occupancy.used + self.storage.database.release_replaced_files(0), ..occupancy };
         let pace = on_device.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
         let paused = self.policy.load().paused;
         let usual = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
             Some(pace)
-        } else if occupancy.used >= self.tiers[0].settings().size_bytes {
+        } else if occupancy.used >= self.storage.tiers[0].settings().size_bytes {
             // Some of it may be deleted or overwritten records.
-            self.mover.reclaim_soon();
+            self.reclaim_soon();
             None
         } else {
             // Waiting would make no room.
             Some(WritePace::Unlimited)
         };
-        let now = self.environment.clock.monotonic();
+        let now = self.storage.environment.clock.monotonic();
         let is_relieved = now < *state.relief_until.lock();
         let relief_rate = if is_relieved { self.relief_rate(usual, &occupancy, paused) } else { None };
         *verdict = match (relief_rate, usual) {
@@ -203,11 +203,11 @@ impl Inner {
     }
 
     fn relief_rate(&self, usual: Option<WritePace>, fastest: &Occupancy, paused: bool) -> Option<u64> {
-        let slower = (1..self.tiers.len()).filter(|tier| !paused && self.accepts_moves(*tier));
+        let slower = (1..self.storage.tiers.len()).filter(|tier| !paused && self.storage.accepts_moves(*tier));
         let capacity = slower.map(|tier| self.occupancy(tier).room()).fold(fastest.capacity, u64::saturating_add);
-        let ceiling = relief::ceiling(self.tiers[0].settings().size_bytes);
+        let ceiling = relief::ceiling(self.storage.tiers[0].settings().size_bytes);
         // A device under its reserve would refuse deletes too.
-        let fits_device = self.space.usable(0, ceiling, fastest.used) == ceiling;
+        let fits_device = self.storage.space.usable(0, ceiling, fastest.used) == ceiling;
         let overdraft = if fits_device { ceiling.saturating_sub(fastest.used) } else { 0 };
         relief::rate(usual, capacity.saturating_sub(fastest.used), overdraft)
     }
@@ -238,10 +238,10 @@ impl Inner {
             Verdict::Pace(WritePace::Unlimited) => return Ok(Duration::ZERO),
             Verdict::Pace(WritePace::Stalled) => POLL,
             Verdict::Pace(WritePace::Paced(rate)) => {
-                state.bucket.charge(self.environment.clock.monotonic(), bytes, rate)
+                state.bucket.charge(self.storage.environment.clock.monotonic(), bytes, rate)
             }
             Verdict::Relieved { rate, .. } => {
-                let delay = state.relief_pacer.lock().charge(self.environment.clock.monotonic(), bytes, rate);
+                let delay = state.relief_pacer.lock().charge(self.storage.environment.clock.monotonic(), bytes, rate);
                 return Ok(if delay < SHORTEST_DELAY { Duration::ZERO } else { delay });
             }
             Verdict::Full { paused } => return Err(self.refuse(self.tiers_full(paused))),
@@ -249,7 +249,7 @@ impl Inner {
         if delay < SHORTEST_DELAY {
             return Ok(Duration::ZERO);
         }
-        state.note_flood(self.environment.clock.monotonic());
+        state.note_flood(self.storage.environment.clock.monotonic());
         Ok(delay.min(LONGEST_DELAY))
     }
 
@@ -263,8 +263,8 @@ impl Inner {
         if delay.is_zero() {
             return Ok(());
         }
-        self.environment.clock.sleep(delay);
-        if self.wait_while_stalled(LONGEST_STALL, || self.admit_write())? {
+        self.storage.environment.clock.sleep(delay);
+        if self.wait_while_stalled(LONGEST_STALL, || self.storage.admit_write())? {
             return Ok(());
         }
         let remedy = "check the log and the policy's bytesPerSecond";
@@ -277,20 +277,20 @@ impl Inner {
             return Ok(());
         }
         self.note_put(bytes);
-        self.wait_while_stalled(LONGEST_APPLY_STALL, || self.database.check()).map(drop)
+        self.wait_while_stalled(LONGEST_APPLY_STALL, || self.storage.database.check()).map(drop)
     }
 
     /// Returns whether the stall ended in time.
     fn wait_while_stalled(&self, timeout: Duration, check: impl Fn() -> Result<()>) -> Result<bool> {
         let mut waited = Duration::ZERO;
         // No thread ends a stall once the store closes.
-        while self.backpressure.is_stalled() && !self.is_closing() {
+        while self.backpressure.is_stalled() && !self.storage.is_closing() {
             check()?;
-            self.backpressure.note_flood(self.environment.clock.monotonic());
+            self.backpressure.note_flood(self.storage.environment.clock.monotonic());
             if waited >= timeout {
                 return Ok(false);
             }
-            self.environment.clock.sleep(POLL);
+            self.storage.environment.clock.sleep(POLL);
             waited += POLL;
         }
         Ok(true)
@@ -298,12 +298,12 @@ impl Inner {
 
     /// The refusal of a store that is full, or was a moment ago. It avoids the verdict's lock, which a hung device may hold.
     pub(crate) fn recent_refusal(&self) -> Option<EngineError> {
-        let is_full = self.environment.clock.monotonic() < *self.backpressure.full_until.lock();
+        let is_full = self.storage.environment.clock.monotonic() < *self.backpressure.full_until.lock();
         is_full.then(|| self.tiers_full(self.policy.load().paused))
     }
 
     fn tiers_full(&self, paused: bool) -> EngineError {
-        let (reason, own_remedy) = match (paused, self.tiers.len()) {
+        let (reason, own_remedy) = match (paused, self.storage.tiers.len()) {
             (_, 1) => ("there is no slower tier", "delete data, raise the size or add a tier"),
             (true, _) => return self.full_error("tiering is paused", "resume it, delete data or raise the size"),
             (false, _) => ("all slower tiers are full too", "delete data or raise a tier's size"),
@@ -313,7 +313,7 @@ impl Inner {
     }
 
     fn full_error(&self, reason: &'static str, remedy: &str) -> EngineError {
-        let (tier, size_bytes) = (self.tiers[0].name().to_owned(), self.tiers[0].settings().size_bytes);
+        let (tier, size_bytes) = (self.storage.tiers[0].name().to_owned(), self.storage.tiers[0].settings().size_bytes);
         EngineError::Full { tier, size_bytes, reason, remedy: remedy.into() }
     }
 
@@ -321,11 +321,6 @@ impl Inner {
         self.backpressure.refused.fetch_add(1, Ordering::Relaxed);
         error
     }
-}
-
-/// The bytes of the keys and values that mutations put.
-pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
-    mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
 }
 
 #[cfg(test)]

@@ -5,44 +5,43 @@
 
 use std::time::Duration;
 
-use super::chunk::Candidate;
-use super::copy::CopyAs;
-use crate::engine::Inner;
+use super::{RecordChange, Replicas, TieredRecord};
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
+use crate::mover::{Candidate, CopyAs};
 use crate::placement::MAX_COUNT;
 use crate::range::KeyRange;
-use crate::replica::{RecordChange, TieredRecord};
 use crate::write::batch::{check_key, check_value};
 
 /// A replica cannot refuse a committed load. Without a lease after this long, the records go to the fastest tier.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Inner {
+impl Replicas {
     pub(crate) fn load(&self, records: &[TieredRecord], version: u64) -> Result<()> {
         let Some(range) = checked_range(records)? else { return Ok(()) };
-        self.database.check()?;
+        self.storage.database.check()?;
         if records.iter().any(|record| !record.attributes.is_none()) {
-            self.allow_attributes()?;
+            self.storage.allow_attributes()?;
         }
-        self.versions.observe(&self.database, version)?;
-        let lease = match self.leases.acquire(&self.database, &range, Holder::RangeOperation, LEASE_TIMEOUT) {
-            Err(EngineError::RangeHeld { .. }) => None,
-            lease => Some(lease?),
-        };
-        self.fences.admit(&range, false)?;
+        self.writer.versions.observe(&self.storage.database, version)?;
+        let lease =
+            match self.locks.leases.acquire(&self.storage.database, &range, Holder::RangeOperation, LEASE_TIMEOUT) {
+                Err(EngineError::RangeHeld { .. }) => None,
+                lease => Some(lease?),
+            };
+        self.locks.fences.admit(&range, false)?;
         let by_tier = self.assign_tiers(records, lease.is_some())?;
         // The lease ends here, because the write to the fastest tier may wait for an eviction.
         if let Some(lease) = lease {
-            let _loading = self.loading.raise(&self.stripes, &range, "loaded");
-            self.loads.note_range(&range, version);
+            let _loading = self.locks.loading.raise(&self.locks.stripes, &range, "loaded");
+            self.writer.loads.note_range(&range, version);
             let loaded =
                 (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));
-            self.row_cache.renew(&range);
+            self.reader.row_cache.renew(&range);
             loaded?;
-            self.stats.loaded.add(by_tier[1..].iter().map(|records| records.len() as u64).sum());
+            self.storage.stats.loaded.add(by_tier[1..].iter().map(|records| records.len() as u64).sum());
         }
         let put = |record: &&TieredRecord| RecordChange {
             key: record.key.clone(),
@@ -51,11 +50,11 @@ impl Inner {
             attributes: record.attributes,
         };
         self.apply_changes(&by_tier[0].iter().map(put).collect::<Vec<_>>(), &[])?;
-        by_tier[1..].iter().flatten().for_each(|record| self.observer.written(&record.key, record.attributes));
+        by_tier[1..].iter().flatten().for_each(|record| self.writer.observer.written(&record.key, record.attributes));
         // The slowest tier has no sketch.
         for (tier, records) in by_tier.iter().enumerate().take(by_tier.len() - 1) {
             for record in records.iter().filter(|record| record.reads > 0) {
-                self.placement.follow(tier, &record.key, record.reads.min(MAX_COUNT));
+                self.placer.placement.follow(tier, &record.key, record.reads.min(MAX_COUNT));
             }
         }
         Ok(())
@@ -63,13 +62,13 @@ impl Inner {
 
     /// The records whose keys are absent, by tier.
     fn assign_tiers<'a>(&self, records: &'a [TieredRecord], is_leased: bool) -> Result<Vec<Vec<&'a TieredRecord>>> {
-        let mut room: Vec<u64> = (0..self.tiers.len()).map(|tier| self.room_for_load(tier)).collect();
+        let mut room: Vec<u64> = (0..self.storage.tiers.len()).map(|tier| self.room_for_load(tier)).collect();
         let mut by_tier = vec![Vec::new(); room.len()];
         for record in records {
             let bytes = (record.key.len() + record.value.len()) as u64;
-            let tier = match self.find(&record.key)? {
+            let tier = match self.reader.find(&record.key)? {
                 Some(found) if found.kind != RecordKind::Tombstone => continue,
-                None if is_leased => nearest_with_room(&room, self.tier_for_rank(record.rank), bytes),
+                None if is_leased => nearest_with_room(&room, self.storage.tier_for_rank(record.rank), bytes),
                 _ => 0,
             };
             room[tier] = room[tier].saturating_sub(bytes);
@@ -80,9 +79,9 @@ impl Inner {
 
     /// The bytes that a tier takes without evicting.
     fn room_for_load(&self, tier: usize) -> u64 {
-        let occupancy = self.occupancy(tier);
-        let limit = if tier + 1 == self.tiers.len() { occupancy.limit() } else { occupancy.high_mark() };
-        if self.accepts_moves(tier) { limit.saturating_sub(occupancy.used) } else { 0 }
+        let occupancy = self.capacity.occupancy(tier);
+        let limit = if tier + 1 == self.storage.tiers.len() { occupancy.limit() } else { occupancy.high_mark() };
+        if self.storage.accepts_moves(tier) { limit.saturating_sub(occupancy.used) } else { 0 }
     }
 
     fn load_slower(&self, lease: &RangeLease, tier: usize, records: &[&TieredRecord], version: u64) -> Result<()> {
@@ -95,7 +94,7 @@ impl Inner {
         };
         let candidates: Vec<_> = records.iter().map(candidate).collect();
         let copies: Vec<_> = candidates.iter().map(|candidate| (candidate, CopyAs::Value)).collect();
-        self.copy_down(lease, tier, &copies).map(drop)
+        self.mover.copy_down(lease, tier, &copies).map(drop)
     }
 }
 

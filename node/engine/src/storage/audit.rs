@@ -4,7 +4,7 @@
 
 use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions};
 
-use super::Inner;
+use super::Storage;
 use crate::error::{Result, printable_key};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
@@ -38,8 +38,8 @@ struct Copy {
 
 type TierIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
 
-impl Inner {
-    pub(super) fn audit(&self, range: &KeyRange) -> Result<AuditReport> {
+impl Storage {
+    pub(crate) fn audit(&self, range: &KeyRange) -> Result<AuditReport> {
         self.buffered.flush(&self.database)?;
         let snapshot = self.database.raw().snapshot();
         let (start, end) = keys::bounds(range);

@@ -1,0 +1,65 @@
+//! How full the tiers are, and the [`backpressure`] on writers that follows from it.
+
+mod backpressure;
+mod relief;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwap;
+
+use self::backpressure::Backpressure;
+use crate::classify::ValidPolicy;
+use crate::placement::Occupancy;
+use crate::storage::Storage;
+
+/// A tier takes evicted records while it has room for this part of its capacity.
+const LEAST_ROOM_SHARE: u64 = 64;
+
+/// Measures the tiers and throttles writes. Writers and the mover signal each other through it.
+pub(crate) struct Capacity {
+    storage: Arc<Storage>,
+    policy: Arc<ArcSwap<ValidPolicy>>,
+    pub(crate) backpressure: Backpressure,
+    reclaim_soon: AtomicBool,
+}
+
+impl Capacity {
+    pub(crate) fn new(storage: &Arc<Storage>, policy: Arc<ArcSwap<ValidPolicy>>, is_enforced: bool) -> Self {
+        Self {
+            storage: Arc::clone(storage),
+            policy,
+            backpressure: Backpressure::new(is_enforced),
+            reclaim_soon: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn occupancy(&self, tier: usize) -> Occupancy {
+        let settings = self.storage.tiers[tier].settings();
+        let used = self.storage.database.tier_bytes(tier);
+        Occupancy {
+            capacity: self.storage.space.usable(tier, settings.size_bytes, used),
+            used,
+            transient: if tier == 0 { self.storage.database.transient_bytes(self.backpressure.leaving()) } else { 0 },
+            high_watermark: settings.high_watermark,
+            low_watermark: settings.low_watermark,
+        }
+    }
+
+    /// The next slower tier that has room, and how many bytes it takes.
+    pub(crate) fn eviction_target(&self, from: usize) -> Option<(usize, u64)> {
+        (from + 1..self.storage.tiers.len()).filter(|to| self.storage.accepts_moves(*to)).find_map(|to| {
+            let occupancy = self.occupancy(to);
+            (occupancy.room() > occupancy.capacity / LEAST_ROOM_SHARE).then(|| (to, occupancy.room()))
+        })
+    }
+
+    /// Asks the reclaimer not to wait for a pause in the writes.
+    pub(crate) fn reclaim_soon(&self) {
+        self.reclaim_soon.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_reclaim_soon(&self) -> bool {
+        self.reclaim_soon.swap(false, Ordering::Relaxed)
+    }
+}

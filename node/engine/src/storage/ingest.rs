@@ -1,0 +1,54 @@
+//! Ingests SST files into a tier durably.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use super::Storage;
+use crate::environment::CrashPoint;
+use crate::error::{EngineError, Result, chain};
+use crate::guard::Guard;
+use crate::lease::RangeLease;
+use crate::rocks::is_unreadable;
+use crate::tier::identity;
+
+impl Storage {
+    /// A new file on the device of a tier: ingesting it then links, it does not copy.
+    pub(crate) fn incoming_file(&self, tier: usize, generation: u64) -> PathBuf {
+        let number = self.next_file_number();
+        self.tiers[tier].layout.incoming().join(format!("{generation:016x}-{number:08x}.sst"))
+    }
+
+    /// A number for a file to ingest, unique in this opening.
+    fn next_file_number(&self) -> u64 {
+        self.file_number.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Ingests files after syncing the log past what they contain: ingestion is durable at once, and without the sync
+    /// a power loss would leave a slower tier newer than the faster one (I2).
+    pub(crate) fn ingest_synced(&self, lease: &RangeLease, to: usize, files: Vec<PathBuf>) -> Result<()> {
+        if Guard::SyncBeforeIngest.on() {
+            self.database.sync_wal()?;
+        }
+        self.environment.pass(CrashPoint::WalSynced)?;
+        let _effect = lease.effect("ingesting into a slower tier")?;
+        self.database.ingest(to, files).map_err(|error| self.unreadable_target(to, lease, error))?;
+        // RocksDB links the file and syncs it, but then syncs the database's own folder instead of the tier's: where a
+        // synced file does not keep its new name, what it replaces above must not go before the name is durable.
+        // Failed once, the system may call the next sync of the folder good: nothing may build on it.
+        if Guard::FolderSync.on() {
+            identity::sync_folder(&self.tiers[to].layout.data())
+                .inspect_err(|error| self.database.events.failure.set(chain(error)))?;
+        }
+        self.environment.pass(CrashPoint::Ingested)
+    }
+
+    /// A target whose own files cannot be read: that is damage of its range, not a failed write.
+    fn unreadable_target(&self, to: usize, lease: &RangeLease, error: EngineError) -> EngineError {
+        match error {
+            EngineError::Rocks { source, .. } if is_unreadable(&source) => {
+                self.read_error(to, lease.range().start(), source)
+            }
+            other => other,
+        }
+    }
+}
