@@ -21,6 +21,12 @@ mod report;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
+pub use api::{CopyReport, Explanation, HeatReport, MoveRequest};
+pub use open::is_in_use;
+pub use open_error::{OpenError, Same};
+
 use crate::capacity::Capacity;
 use crate::locks::Locks;
 use crate::mover::Mover;
@@ -30,11 +36,6 @@ use crate::replica::Replicas;
 use crate::scrub::Scrubber;
 use crate::storage::Storage;
 use crate::write::Writer;
-use parking_lot::Mutex;
-
-pub use api::{CopyReport, Explanation, HeatReport, MoveRequest};
-pub use open::is_in_use;
-pub use open_error::{OpenError, Same};
 
 /// An open store. Clones share it; the last one dropped closes it.
 #[derive(Clone)]
