@@ -25,6 +25,8 @@ pub struct Damage {
     /// The latest failed read that has not been taken.
     failure: Mutex<Option<String>>,
     commit_holds: AtomicUsize,
+    /// The holds, from the current one on, during which the follower stores no entries either.
+    log_holds: AtomicUsize,
     screens_writes: AtomicBool,
     defers_reads: AtomicBool,
     recent: Mutex<RecentOutcomes>,
@@ -36,6 +38,7 @@ impl Default for Damage {
             is_halted: AtomicBool::new(false),
             failure: Mutex::default(),
             commit_holds: AtomicUsize::new(0),
+            log_holds: AtomicUsize::new(0),
             screens_writes: AtomicBool::new(true),
             defers_reads: AtomicBool::new(false),
             recent: Mutex::default(),
@@ -93,6 +96,17 @@ impl Damage {
         CommitHold(Arc::clone(self))
     }
 
+    /// Stops the log from growing during this hold of the commit index and, if `next_too`, the following one.
+    pub(crate) fn hold_log(&self, next_too: bool) {
+        if self.commit_holds.load(Ordering::SeqCst) > 0 {
+            self.log_holds.store(1 + usize::from(next_too), Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn holds_log(&self) -> bool {
+        self.commit_holds.load(Ordering::SeqCst) > 0 && self.log_holds.load(Ordering::SeqCst) > 0
+    }
+
     /// Whether it applies no entries, because it is halted or waits for a snapshot.
     pub fn is_frozen(&self) -> bool {
         self.is_halted() || self.commit_holds.load(Ordering::SeqCst) > 0
@@ -115,6 +129,7 @@ pub struct CommitHold(Arc<Damage>);
 
 impl Drop for CommitHold {
     fn drop(&mut self) {
+        _ = self.0.log_holds.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |holds| holds.checked_sub(1));
         self.0.commit_holds.fetch_sub(1, Ordering::SeqCst);
     }
 }

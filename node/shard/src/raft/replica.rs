@@ -345,7 +345,8 @@ impl<S: ShardStore> RaftReplica<S> {
         let _waiting = waiting.map_err(|_| refused())?;
         self.lease.grant(&request.vote);
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
-        if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || self.has_full_frozen_log()) {
+        let is_held = || self.has_full_frozen_log() || self.damage.holds_log();
+        if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || is_held()) {
             return Box::pin(self.without_entries(request)).await;
         }
         if !request.entries.is_empty() {
@@ -404,8 +405,15 @@ impl<S: ShardStore> RaftReplica<S> {
         }
         self.lease.grant(&vote);
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
+        self.damage.hold_log(false);
         let call = handover::prepare_install(&self.raft, &self.log, vote, snapshot.meta.last_log_id).await;
         let _call = call.map_err(|source| ProposeError::stopped(self.replica, source))?;
+        // openraft would move its log progress back to the snapshot, and not apply the entries after it until the next append.
+        if self.damage.holds_log() && self.log.last_index() > snapshot.meta.last_log_id.map(|last| last.index) {
+            self.damage.hold_log(true);
+            let reason = "the log has passed the snapshot, so a newer one is needed".to_owned();
+            return Err(ProposeError::Membership { replica: self.replica, reason });
+        }
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = installed.map_err(|source| ProposeError::stopped(self.replica, source))?;
         if self.role == Role::Data && !self.awaits_snapshot() {
