@@ -66,7 +66,7 @@ impl Writer {
     /// Makes everything that was logged so far survive a power loss; returns the last version up to which all does.
     pub(crate) fn sync(&self) -> Result<u64> {
         let version = self.versions.last();
-        // Whoever took one of these versions and has not written it yet is in its stripe until it has.
+        // A writer holds its stripe lock from taking a version until it has written it.
         self.locks.stripes.wait_for_writers();
         let version = self.versions.logged_up_to(version);
         self.storage.buffered.flush(&self.storage.database)?;
