@@ -39,6 +39,7 @@ pub mod log;
 
 mod aside;
 mod capacity;
+mod compat;
 mod descriptors;
 mod engine;
 mod environment;
@@ -65,7 +66,6 @@ mod spread;
 mod stats;
 mod storage;
 mod synced_mark;
-mod temperature;
 mod tier;
 mod tuning;
 mod write;

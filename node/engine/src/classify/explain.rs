@@ -40,8 +40,7 @@ pub struct Explanation {
 }
 
 /// Explains where a key belongs and what will happen to it.
-#[must_use]
-pub fn explain(input: &ExplainInput<'_>) -> Explanation {
+pub(crate) fn explain_key(input: &ExplainInput<'_>) -> Explanation {
     let slowest = input.tiers.len().saturating_sub(1);
     let (warmth, measured) = measured(input);
     let class = class_of(input.policy, warmth, slowest);
@@ -146,9 +145,6 @@ fn decision(input: &ExplainInput<'_>, warmth: Warmth, class: usize, slowest: usi
         );
     }
     if class < at {
-        if input.key.is_none() && class_of(input.policy, warmth, slowest) == class {
-            return format!("will move up to {there} with its range, if there is room");
-        }
         return match input.tiers.get(class) {
             Some(tier) if tier.used_bytes >= tier.low_bytes() => {
                 format!(

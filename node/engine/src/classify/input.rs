@@ -24,16 +24,16 @@ pub struct TierState {
 }
 
 impl TierState {
-    pub(super) fn high_bytes(&self) -> u64 {
+    pub(crate) fn high_bytes(&self) -> u64 {
         (self.capacity_bytes as f64 * self.high_watermark) as u64
     }
 
-    pub(super) fn low_bytes(&self) -> u64 {
+    pub(crate) fn low_bytes(&self) -> u64 {
         (self.capacity_bytes as f64 * self.low_watermark) as u64
     }
 
     /// Halfway from the high watermark to full: from here on space goes before residency.
-    pub(super) fn critical_bytes(&self) -> u64 {
+    pub(crate) fn critical_bytes(&self) -> u64 {
         self.high_bytes() + (self.capacity_bytes.saturating_sub(self.high_bytes())) / 2
     }
 }

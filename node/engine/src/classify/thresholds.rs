@@ -9,13 +9,13 @@ use super::policy::ValidPolicy;
 
 /// How often and how lately one thing is read, on average for one key.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Warmth {
-    pub(super) reads_per_day: f64,
-    pub(super) read_ago: Option<Duration>,
+pub(crate) struct Warmth {
+    pub(crate) reads_per_day: f64,
+    pub(crate) read_ago: Option<Duration>,
 }
 
 /// The tier the policy gives it; the slowest takes what no temperature claims.
-pub(super) fn class_of(policy: &ValidPolicy, warmth: Warmth, slowest: usize) -> usize {
+pub(crate) fn class_of(policy: &ValidPolicy, warmth: Warmth, slowest: usize) -> usize {
     policy
         .temperatures
         .iter()
@@ -29,7 +29,7 @@ pub(crate) fn is_hot(policy: &ValidPolicy, reads_per_day: f64, read_ago: Option<
 }
 
 /// The slowest tier it may fall to from `tier`: its own while it keeps the softened thresholds of it or of a faster one.
-pub(super) fn demotion_target(policy: &ValidPolicy, warmth: Warmth, tier: usize, slowest: usize) -> usize {
+pub(crate) fn demotion_target(policy: &ValidPolicy, warmth: Warmth, tier: usize, slowest: usize) -> usize {
     policy
         .temperatures
         .iter()
@@ -39,7 +39,7 @@ pub(super) fn demotion_target(policy: &ValidPolicy, warmth: Warmth, tier: usize,
 }
 
 /// How long data may stay unread in `tier` before the policy takes it away; zero where it has no temperature.
-pub(super) fn unread_limit(policy: &ValidPolicy, tier: usize) -> Duration {
+pub(crate) fn unread_limit(policy: &ValidPolicy, tier: usize) -> Duration {
     policy
         .temperatures
         .iter()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Components, Engine};
-use crate::classify::{ExplainInput, Policy, explain, is_hot, retained};
+use crate::classify::{ExplainInput, Policy, explain_key, is_hot, retained};
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
@@ -202,7 +202,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Classifies now and carries out the moves chosen.
+    /// Applies the policy now: demotes by age, promotes, and evicts from tiers over their high watermark.
     ///
     /// # Errors
     /// When a move fails; what was moved stays moved.
@@ -431,9 +431,9 @@ impl Components {
             placed_in,
             frozen: self.mover.control.frozen.load(std::sync::atomic::Ordering::Relaxed),
         };
-        let answer = explain(&input);
-        let answer = match placed_in.filter(|tier| self.placer.placement.retains(*tier, key)) {
-            Some(tier) => retained(answer, &input, tier, self.placer.placement.count(tier, key)),
+        let answer = explain_key(&input);
+        let answer = match placed_in.filter(|tier| self.placer.heat.placement.retains(*tier, key)) {
+            Some(tier) => retained(answer, &input, tier, self.placer.heat.placement.count(tier, key)),
             None => answer,
         };
         Ok(Explanation {

@@ -16,11 +16,12 @@ use crate::capacity::Capacity;
 use crate::classify::{Policy, ValidPolicy};
 use crate::environment::Environment;
 use crate::error::{EngineError, IoContext, Result};
+use crate::heat::Heat;
 use crate::lease::Leases;
 use crate::locks::Locks;
 use crate::mover::{Mover, forget_swept};
 use crate::options::EngineOptions;
-use crate::placement::{Placement, Placer};
+use crate::placement::Placer;
 use crate::quarantine::Quarantine;
 use crate::read::Reader;
 use crate::read::cache_split::CacheSplit;
@@ -30,7 +31,6 @@ use crate::rocks::{Database, Opened, Opening, TierHandle};
 use crate::scrub::{Scrubber, correct_named_file};
 use crate::space::{Space, Watched};
 use crate::storage::{Storage, StoreFormat, copy_identity};
-use crate::temperature::Temperature;
 use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::lock::FolderLock;
 use crate::tier::{Codecs, Profile, RootLayout, StoreIdentity, TierIdentity, TierLayout, TierSpec, TierState};
@@ -192,16 +192,16 @@ fn open_components(
         .collect();
     watched.push(Watched::new("log".to_owned(), root.wal(), tiers[0].1.settings.reserve_bytes));
     let cache_split = CacheSplit::new(options, database.caches.capacities());
-    let heat = Temperature::open(
+    let sizes: Vec<u64> = tiers.iter().map(|(_, spec)| spec.settings.size_bytes).collect();
+    let heat = Heat::open(
         root.heat(),
         &database,
-        tiers[0].1.settings.size_bytes,
+        &sizes,
         options.memory_bytes,
         options.heat_sampling,
         policy.half_life(),
         &environment,
     )?;
-    let sizes: Vec<u64> = tiers.iter().map(|(_, spec)| spec.settings.size_bytes).collect();
     let states = tiers
         .into_iter()
         .map(|(identity, spec)| {
@@ -214,13 +214,12 @@ fn open_components(
     let quarantine = Quarantine::open(&database)?;
     let space = Space::new(Arc::clone(&environment.probe), watched);
     let format = StoreFormat::new(root.identity(), now_known);
-    let placement = Placement::new(&sizes, options.memory_bytes, environment.clock.monotonic());
     let policy = Arc::new(ArcSwap::from_pointee(policy));
     let row_cache = Arc::new(RowCache::new(cache_split.rows));
 
     let storage = Arc::new(Storage::new(database, states, space, quarantine, format, environment, folder_locks));
     let capacity = Arc::new(Capacity::new(&storage, Arc::clone(&policy), options.background_moves));
-    let placer = Arc::new(Placer::new(&storage, &capacity, &row_cache, policy, heat, placement));
+    let placer = Arc::new(Placer::new(&storage, &capacity, &row_cache, policy, heat));
     let reader = Arc::new(Reader::new(&storage, &locks, &placer, &row_cache, cache_split));
     let writer = Arc::new(Writer::new(&storage, &locks, &capacity, &placer, &reader, versions));
     let mover = Arc::new(Mover::new(&storage, &locks, &capacity, &placer, &row_cache, options.memory_bytes));

@@ -31,8 +31,7 @@ impl Engine {
 
     /// Adds the heat of a read that another replica has served in place of `tier`. The key's next local read may promote it.
     pub fn note_remote_read(&self, key: &[u8], value_bytes: usize, tier: usize) {
-        self.components.placer.heat.record_tier_read(key, value_bytes, tier);
-        self.components.placer.placement.count_read(key, value_bytes, tier);
+        self.components.placer.heat.record_remote_read(key, value_bytes, tier);
     }
 
     /// A logical time to compare [`last_written`](Self::last_written) with.

@@ -68,7 +68,7 @@ impl Components {
             prefetched_bytes: prefetch.prefetched_bytes,
             prefetch_used_bytes: prefetch.used_bytes,
             prefetch_enabled: prefetch.enabled,
-            heat_bytes: self.placer.heat.memory_bytes() + self.placer.placement.memory_bytes(),
+            heat_bytes: self.placer.heat.memory_bytes() + self.placer.heat.placement.memory_bytes(),
             policy_generation: self.placer.policy.load().generation,
             moves_running: self.mover.control.running(),
             last_classified: self.mover.classified_at.lock().map(|at| now.saturating_sub(at)),

@@ -2,7 +2,7 @@
 //!
 //! Format, version 1, little-endian: magic `THEAT`, version (1 byte), wall clock in milliseconds (8), number of ranges (4),
 //! number of keys (4), the ranges in key order, the keys, and the XXH3-64 of everything before (8). Times are ages, so that
-//! neither side needs the other's clock. The sketch does not travel: it only admits, and refills in one pass.
+//! neither side needs the other's clock. The sketch does not travel.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::codec::{Reader, Writer};
 use super::event::ServedBy;
 use super::moment::Moment;
 use super::rate::{Decay, DecayedRate};
-use super::tracker::HeatTracker;
+use super::rates::Rates;
 use crate::range::KeyRange;
 
 const MAGIC: &[u8; 5] = b"THEAT";
@@ -114,40 +114,40 @@ impl HeatDigest {
         (self.ranges.len(), self.keys.len())
     }
 
-    pub(super) fn export(tracker: &HeatTracker, range: &KeyRange, now: Duration) -> Self {
-        let inside = tracker.admitted.iter().filter(|(key, _)| range.contains(key));
-        Self::of(tracker, range, inside, now)
+    pub(super) fn export(rates: &Rates, range: &KeyRange, now: Duration) -> Self {
+        let inside = rates.admitted.iter().filter(|(key, _)| range.contains(key));
+        Self::of(rates, range, inside, now)
     }
 
     /// What is kept over a restart: all ranges, and as many keys as there is room for.
-    pub(super) fn to_keep(tracker: &HeatTracker, now: Duration) -> Self {
-        Self::hottest(tracker, &KeyRange::all(), KEPT_KEY_BYTES, now)
+    pub(super) fn to_keep(rates: &Rates, now: Duration) -> Self {
+        Self::hottest(rates, &KeyRange::all(), KEPT_KEY_BYTES, now)
     }
 
     /// What other replicas of a range are told, again and again: as many of its keys as a message carries.
-    pub(super) fn to_tell(tracker: &HeatTracker, range: &KeyRange, now: Duration) -> Self {
-        Self::hottest(tracker, range, TOLD_KEY_BYTES, now)
+    pub(super) fn to_tell(rates: &Rates, range: &KeyRange, now: Duration) -> Self {
+        Self::hottest(rates, range, TOLD_KEY_BYTES, now)
     }
 
-    fn hottest(tracker: &HeatTracker, range: &KeyRange, key_bytes: usize, now: Duration) -> Self {
+    fn hottest(rates: &Rates, range: &KeyRange, key_bytes: usize, now: Duration) -> Self {
         let mut left = key_bytes;
         let fits = |(key, _): &(&[u8], &AdmittedEntry)| {
             let rest = left.checked_sub(KEY_COST + key.len());
             left = rest.unwrap_or(0);
             rest.is_some()
         };
-        let hottest = tracker.admitted.hottest(range, key_bytes / KEY_COST, now.into(), &tracker.decay);
-        Self::of(tracker, range, hottest.into_iter().take_while(fits), now)
+        let hottest = rates.admitted.hottest(range, key_bytes / KEY_COST, now.into(), &rates.decay);
+        Self::of(rates, range, hottest.into_iter().take_while(fits), now)
     }
 
     fn of<'a>(
-        tracker: &HeatTracker,
+        rates: &Rates,
         range: &KeyRange,
         keys: impl Iterator<Item = (&'a [u8], &'a AdmittedEntry)>,
         now: Duration,
     ) -> Self {
         let now = Moment::from(now);
-        let ranges = tracker
+        let ranges = rates
             .ranges
             .entries()
             .filter_map(|(own, entry)| {
@@ -182,20 +182,20 @@ impl HeatDigest {
         Self { ranges, keys }
     }
 
-    /// Merges into `tracker` what was known `elapsed` ago. Idempotent: of two views of one history the hotter stays.
-    pub(super) fn merge_into(&self, tracker: &mut HeatTracker, elapsed: Duration, now: Duration) {
+    /// Merges into `rates` what was known `elapsed` ago. Idempotent: of two views of one history the hotter stays.
+    pub(super) fn merge_into(&self, rates: &mut Rates, elapsed: Duration, now: Duration) {
         let moment_now = Moment::from(now);
-        let decay = tracker.decay;
+        let decay = rates.decay;
         for travelled in &self.ranges {
-            tracker.ranges.ensure_boundary(travelled.range.start());
+            rates.ranges.ensure_boundary(travelled.range.start());
             if let Some(end) = travelled.range.end() {
-                tracker.ranges.ensure_boundary(end);
+                rates.ranges.ensure_boundary(end);
             }
-            travelled.merge_into(tracker, elapsed, moment_now, &decay);
+            travelled.merge_into(rates, elapsed, moment_now, &decay);
         }
-        tracker.ranges.recount_total(&decay);
+        rates.ranges.recount_total(&decay);
         for travelled in &self.keys {
-            let known = tracker.admitted.entry_mut(&travelled.key).copied();
+            let known = rates.admitted.entry_mut(&travelled.key).copied();
             let own = known.unwrap_or(AdmittedEntry::EMPTY);
             let merged = AdmittedEntry {
                 reads: own.reads.hotter(&travelled.reads.arrived(elapsed, moment_now), &decay),
@@ -204,7 +204,7 @@ impl HeatDigest {
                 served_by: own.served_by.or(travelled.served_by),
                 bytes: if known.is_some() { own.bytes } else { travelled.bytes },
             };
-            tracker.admitted.insert(&travelled.key, merged, moment_now, &decay);
+            rates.admitted.insert(&travelled.key, merged, moment_now, &decay);
         }
     }
 
@@ -239,11 +239,11 @@ impl HeatDigest {
 }
 
 impl TravelRange {
-    fn merge_into(&self, tracker: &mut HeatTracker, elapsed: Duration, now: Moment, decay: &Decay) {
+    fn merge_into(&self, rates: &mut Rates, elapsed: Duration, now: Moment, decay: &Decay) {
         let (reads, writes) = (self.reads.arrived(elapsed, now), self.writes.arrived(elapsed, now));
         let mut own = (0.0, 0.0, 0.0);
         let mut parts = 0.0;
-        for entry in tracker.ranges.overlapping_mut(&self.range) {
+        for entry in rates.ranges.overlapping_mut(&self.range) {
             own.0 += entry.reads.at(now, decay);
             own.1 += entry.writes.at(now, decay);
             own.2 += entry.written_bytes;
@@ -253,7 +253,7 @@ impl TravelRange {
         let share = |part: f64, whole: f64| {
             if whole > 0.0 { part / whole } else { 1.0 / parts }
         };
-        for entry in tracker.ranges.overlapping_mut(&self.range) {
+        for entry in rates.ranges.overlapping_mut(&self.range) {
             let read_share = share(entry.reads.at(now, decay), own.0);
             let write_share = share(entry.writes.at(now, decay), own.1);
             let byte_share = share(entry.written_bytes, own.2);

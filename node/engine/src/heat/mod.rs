@@ -1,19 +1,15 @@
-//! Heat: what is read and written how often, measured in bounded memory. Pure but for the recorder's rings: no clock, no
-//! threads, no storage.
+//! Heat: how often keys and ranges are read and written, in bounded memory.
 //!
-//! The way of an access: [`HeatRecorder`] samples it (any thread) -> the engine drains the samples now and then ->
-//! [`HeatTracker::absorb`] -> the sketch admits keys, rates decay with time, ranges split and merge -> `classify` decides.
+//! The read and write paths report each access once, to `Heat` (`tracker.rs`). It counts the access in the frequency sketch of
+//! `placement`, which decides promotion and eviction. It also samples accesses into decaying rates (`rates.rs`), which decide
+//! demotion by age and are the heat that users see.
 //!
-//! - [`HeatRecorder`] (`Sync`): `record_read`, `record_write`, `drain`, `dropped`.
-//! - [`HeatTracker`] (one owner): `absorb`, `key_heat`, `admitted_keys`, `top_keys`, `range_heat`, `ranges`,
-//!   `hottest_ranges`, `note_moved`, `note_placed`, `set_stored_bytes`, `set_half_life`, `forget_key`, `memory_bytes`;
-//!   `export_digest` for heat that travels with data, `told_digest` for followers, `merge_digest` for both; `encode` and `decode` for restarts.
-//! - [`HeatConfig::for_fast_tier`] sizes it: at most 12 bytes for each key of the fastest tier.
+//! - [`HeatRecorder`] takes the samples, and [`HeatDigest`] carries rates to other nodes and across restarts.
+//! - [`HeatTracker`] and [`FrequencySketch`] track heat outside an engine.
 //! - [`Prefetcher`]: `observe` returns a [`PrefetchChoice`]; the engine reports what it fetched with `prefetched`.
 //!
 //! `now` is a duration since any epoch that stays fixed while the tracker lives; `wall` is since the Unix epoch.
-//! Rates are per day. A key can be judged by itself only while it is admitted: the table holds the hottest few per cent of
-//! a large fast tier; the others are judged by their range.
+//! Rates are per day. Only the hottest keys are admitted to a rate of their own; the others share that of their range.
 mod adjacency;
 mod admitted;
 mod codec;
@@ -26,10 +22,10 @@ mod prefetch;
 mod range_heat;
 mod range_table;
 mod rate;
+mod rates;
 mod recorder;
 mod reservoir;
 mod sample_weights;
-mod sketch;
 mod successors;
 mod tracker;
 mod usefulness;
@@ -43,10 +39,13 @@ pub use prefetch::{PrefetchChoice, Prefetcher};
 pub use range_heat::RangeHeat;
 pub use range_table::{RangeTable, RangeTableConfig};
 pub use rate::Decay;
+pub(crate) use rates::Rates;
 pub use recorder::HeatRecorder;
-pub use sketch::FrequencySketch;
-pub use tracker::HeatTracker;
+pub(crate) use tracker::Heat;
 pub use usefulness::{LEAST_USEFUL_SHARE, PrefetchStatistics};
+
+pub use crate::compat::sketch::FrequencySketch;
+pub use crate::compat::tracker::HeatTracker;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

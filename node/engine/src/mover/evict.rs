@@ -263,7 +263,7 @@ impl Evictor {
     fn plan(&self, mover: &Mover, occupancy: Occupancy, is_flooded: bool) -> Result<Option<Plan>> {
         let files = mover.storage.database.files(self.tier)?;
         let sorted_bytes = last_level(&files).map(|file| file.bytes).sum();
-        let residents = mover.placer.placement.residents(self.tier);
+        let residents = mover.placer.heat.placement.residents(self.tier);
         let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded };
         let Some(mut eviction) = pressure.eviction() else { return Ok(None) };
         eviction.cutoff = eviction.cutoff.max(self.least_cutoff);
@@ -336,7 +336,7 @@ impl Evictor {
             RecordKind::Tombstone => false,
             RecordKind::Value if plan.to.is_none() => true,
             RecordKind::Value | RecordKind::CleanCopy => {
-                mover.placer.placement.count(from, key) >= plan.eviction.cutoff
+                mover.placer.heat.placement.count(from, key) >= plan.eviction.cutoff
             }
         };
         let demotion = Demotion {

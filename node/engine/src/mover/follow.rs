@@ -3,6 +3,7 @@
 //! Reads go to the leader. It walks its faster tiers page by page, again and again, and names the keys that are hot there. A
 //! follower takes over their counts and promotes those that it lacks. A lost page or a restart is made good by the next walk.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -71,7 +72,7 @@ impl Mover {
                 return Ok(Page { hot, next: Some(key.to_vec()) });
             }
             passed += data_key.len() + value.len();
-            let count = self.placer.placement.count(tier, key);
+            let count = self.placer.heat.placement.count(tier, key);
             if count >= HOT_FROM {
                 named += key.len() + 3;
                 hot.push((Bytes::copy_from_slice(key), count));
@@ -95,17 +96,18 @@ impl Mover {
     /// Promotes the keys that a leader named. While the device is saturated, the rest of them wait for the next walk.
     pub(crate) fn follow_placement(&self, hints: &[u8]) -> Result<()> {
         let Hints { tier, keys } = Hints::decode(hints)?;
+        self.control.gets_hints.store(true, Ordering::Relaxed);
         // The leader may have more tiers.
         if tier + 1 >= self.storage.tiers.len() {
             return Ok(());
         }
-        keys.iter().for_each(|(key, count)| self.placer.placement.follow(tier, key, *count));
+        keys.iter().for_each(|(key, count)| self.placer.heat.placement.follow(tier, key, *count));
         let clock = &self.storage.environment.clock;
         for batch in keys.chunks(BATCH) {
             let (missing, started) = (self.missing_from(tier, batch)?, clock.monotonic());
             let lookups = missing.len() as u32;
             let moved = self.promote_admitted(missing)?;
-            self.placer.placement.followed(tier, moved.bytes);
+            self.placer.heat.placement.followed(tier, moved.bytes);
             if lookups > 0 && clock.monotonic().saturating_sub(started) > QUEUED_LOOKUP * lookups {
                 break;
             }

@@ -28,7 +28,7 @@ pub(crate) fn run_promoter(mover: &Mover) {
     let clock = &*mover.storage.environment.clock;
     let (mut tuned_at, mut reads_then) = (clock.monotonic(), 0);
     while !mover.storage.is_closing() {
-        if mover.placer.placement.queue.wait(TUNE_EVERY) {
+        if mover.placer.heat.placement.queue.wait(TUNE_EVERY) {
             clock.sleep(LINGER);
             match mover.promote_queued() {
                 Ok(_) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => {}
@@ -46,7 +46,7 @@ pub(crate) fn run_promoter(mover: &Mover) {
 impl Mover {
     /// Promotes what is queued now.
     pub(crate) fn promote_queued(&self) -> Result<Moved> {
-        self.promote_admitted(self.placer.placement.queue.take())
+        self.promote_admitted(self.placer.heat.placement.queue.take())
     }
 
     /// Copies records to their tiers. A record for a tier without room is dropped: its next read offers it again.

@@ -5,42 +5,79 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::race_test::{move_all, open};
-use crate::classify::{MoveChoice, MoveReason, StuckRange};
-use crate::heat::{AccessEvent, AccessKind, ServedBy};
+use crate::classify::age::ColdRange;
+use crate::classify::{Policy, StuckRange};
 use crate::{Cancel, Durability, Engine, EngineError, KeyRange};
 
-/// Longer than a survey takes.
-const LONG: Duration = Duration::from_secs(600);
-
 /// Makes a key hot that was read from a tier, whether or not it is there.
-fn heat(engine: &Engine, key: &[u8], tier: u8) {
-    let event = AccessEvent { key: key.into(), bytes: 100, kind: AccessKind::Read(ServedBy::Tier(tier)), weight: 1 };
-    engine.placer().heat.with(|tracker, now| tracker.absorb(&vec![event; 10], now));
+fn heat(engine: &Engine, key: &[u8], tier: usize) {
+    (0..1000).for_each(|_| engine.note_remote_read(key, 100, tier));
 }
 
-fn surveyed(engine: &Engine, look_up_for: Duration) -> Vec<(Vec<u8>, usize)> {
-    let (_, keys) = engine.mover().survey(look_up_for).unwrap();
+fn surveyed(engine: &Engine) -> Vec<(Vec<u8>, usize)> {
+    let (_, keys) = engine.mover().survey().unwrap();
     keys.into_iter().map(|key| (key.heat.key, key.tier)).collect()
 }
 
 #[test]
-fn a_survey_without_time_reads_no_key_and_takes_them_to_be_where_they_were_last_seen() {
+fn a_survey_has_the_keys_that_the_sketch_admits_and_looks_none_up() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 3);
     heat(&engine, b"ghost", 1);
-    assert_eq!(surveyed(&engine, Duration::ZERO), [(b"ghost".to_vec(), 1)]);
-    assert_eq!(surveyed(&engine, LONG), []);
+    (0..1000_u32).for_each(|once| engine.note_remote_read(&once.to_be_bytes(), 100, 1));
+    assert_eq!(surveyed(&engine), [(b"ghost".to_vec(), 1)]);
 }
 
 #[test]
-fn what_a_survey_has_seen_the_next_one_knows_without_a_look() {
+fn a_temperature_too_high_for_the_sketch_promotes_at_an_evaluation() {
     let folder = tempfile::tempdir().unwrap();
-    let engine = open(folder.path(), 3);
-    engine.put(b"k", b"v", Durability::Wal).unwrap();
+    let engine = open(folder.path(), 2);
+    let mut policy = Policy::for_tiers(&["hot", "cold"]);
+    (policy.temperatures[0].reads, policy.temperatures[0].per) = (1000.0, Duration::from_secs(60));
+    engine.set_policy(&policy).unwrap();
+    fill(&engine, "a");
     move_all(&engine, "cold");
-    heat(&engine, b"k", 1);
-    assert_eq!(surveyed(&engine, LONG), [(b"k".to_vec(), 2)]);
-    assert_eq!(surveyed(&engine, Duration::ZERO), [(b"k".to_vec(), 2)]);
+    (0..10).for_each(|_| heat(&engine, b"a000", 1));
+    (0..100).for_each(|_| engine.note_remote_read(b"a001", 100, 1));
+    assert_eq!(engine.reclassify().unwrap().records, 1);
+    assert_eq!(tier_of(&engine, "a000"), "hot");
+    assert_eq!(surveyed(&engine)[0], (b"a000".to_vec(), 0));
+}
+
+#[test]
+fn a_digest_warms_a_follower_that_gets_no_hints() {
+    let folder = tempfile::tempdir().unwrap();
+    let [leader, follower] = ["leader", "follower"].map(|name| open(&folder.path().join(name), 2));
+    fill(&follower, "a");
+    move_all(&follower, "cold");
+    (0..10).for_each(|_| heat(&leader, b"a000", 0));
+    follower.take_heat(&leader.heat_digest(&KeyRange::all()));
+    follower.reclassify().unwrap();
+    assert_eq!(["a000", "a001"].map(|key| tier_of(&follower, key)), ["hot", "cold"]);
+}
+
+#[test]
+fn repeated_scans_of_the_slowest_tier_make_a_key_hot() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let heat = &engine.placer().heat;
+    (0..1000_u32).for_each(|once| heat.record_scanned(&once.to_be_bytes(), 100, 1));
+    (0..1000).for_each(|_| heat.record_scanned(b"member", 100, 1));
+    assert_eq!(surveyed(&engine), [(b"member".to_vec(), 1)]);
+}
+
+#[test]
+fn a_range_that_was_found_empty_has_no_size_until_its_tier_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let size = || engine.mover().survey().unwrap().0.iter().map(|range| range.bytes[0]).sum::<u64>();
+    (0..100_u8).for_each(|key| _ = engine.put(&[key], &[1; 1000], Durability::Wal).unwrap());
+    engine.mover().carry_out_all(&[down("", "", 1)]).unwrap();
+    assert!(size() > 0, "the estimate includes deleted records");
+    engine.mover().carry_out_all(&[down("", "", 1)]).unwrap();
+    assert_eq!(size(), 0);
+    fill(&engine, "a");
+    assert!(size() > 0);
 }
 
 #[test]
@@ -50,7 +87,7 @@ fn a_survey_ends_when_the_store_takes_no_more_work() {
     heat(&engine, b"k", 0);
     // As closing does.
     engine.storage().database.events.failure.set("the test asked for it".to_owned());
-    let ended = engine.mover().survey(LONG);
+    let ended = engine.mover().survey();
     assert!(matches!(ended, Err(EngineError::StorageFailed { .. })), "{ended:?}");
 }
 
@@ -61,15 +98,8 @@ fn fill(engine: &Engine, prefix: &str) {
     }
 }
 
-fn down(start: &str, end: &str, to: usize) -> MoveChoice {
-    MoveChoice::DemoteRange {
-        range: KeyRange::new(start, end).unwrap(),
-        from: 0,
-        to,
-        keep: Vec::new(),
-        bytes: u64::MAX,
-        reason: MoveReason::Cold,
-    }
+fn down(start: &str, end: &str, to: usize) -> ColdRange {
+    ColdRange { range: KeyRange::new(start, end).unwrap(), from: 0, to, keep: Vec::new(), bytes: u64::MAX }
 }
 
 fn tier_of(engine: &Engine, key: &str) -> String {

@@ -1,6 +1,4 @@
-//! What the classifier is told of the store: its tiers, its ranges, and where the keys are that are judged by themselves.
-
-use std::time::Duration;
+//! The input of demotion by age: tiers, ranges and hot keys.
 
 use super::Mover;
 use crate::classify::{KeyInput, RangeInput, TierState};
@@ -27,40 +25,35 @@ impl Mover {
         }
     }
 
-    /// The ranges, and the admitted keys with the tier each is in. There may be millions of these, and to look one up is
-    /// a read of its record: it is done for so long, the hottest first, and the others are where they were last seen.
-    pub(super) fn survey(&self, look_up_for: Duration) -> Result<(Vec<RangeInput>, Vec<KeyInput>)> {
-        let (ranges, admitted) =
-            self.placer.heat.with(|tracker, now| (tracker.ranges(now), tracker.admitted_keys(now)));
+    /// The ranges with their estimated sizes, and the hot keys with the tier that last served them. Reads no record.
+    pub(super) fn survey(&self) -> Result<(Vec<RangeInput>, Vec<KeyInput>)> {
+        let (ranges, keys) = self.placer.heat.with(|rates, now| (rates.ranges(now), rates.admitted_keys(now)));
         let densities = self.storage.densities();
-        let ranges =
-            ranges.into_iter().map(|heat| self.range_input_at(heat, &densities)).collect::<Result<Vec<_>>>()?;
-        self.placer.heat.with(|tracker, _| {
+        let sized = |heat| self.storage.check_open().and_then(|()| self.range_input_at(heat, &densities));
+        let mut ranges = ranges.into_iter().map(sized).collect::<Result<Vec<_>>>()?;
+        self.discount_empty(&mut ranges);
+        self.placer.heat.with(|rates, _| {
             for range in &ranges {
-                tracker.set_stored_bytes(range.heat.range.start(), range.bytes.iter().sum());
+                rates.set_stored_bytes(range.heat.range.start(), range.bytes.iter().sum());
             }
         });
-        let mut keys = Vec::with_capacity(admitted.len());
-        let mut seen = Vec::new();
-        let clock = &*self.storage.environment.clock;
-        let started = clock.monotonic();
-        for heat in admitted {
-            self.storage.check_open()?;
-            let last_seen = self.last_seen_in(&heat);
-            let tier = if clock.monotonic().saturating_sub(started) < look_up_for {
-                let found = self.placed_in(&heat)?;
-                seen.extend(found.filter(|tier| Some(*tier) != last_seen).map(|tier| (heat.key.clone(), tier)));
-                found
-            } else {
-                // One that nobody has seen is taken to be in the fastest: what is not there cannot leave it.
-                last_seen.or(Some(0))
-            };
-            if let Some(tier) = tier {
-                keys.push(KeyInput { heat, tier, moved_ago: None });
+        let slowest = self.storage.tiers.len() - 1;
+        let placed = |heat| KeyInput { tier: self.last_seen_in(&heat).unwrap_or(slowest), heat, moved_ago: None };
+        Ok((ranges, keys.into_iter().map(placed).collect()))
+    }
+
+    /// Estimates include deleted records. Uncorrected, they would have every evaluation of an idle store scan those again.
+    fn discount_empty(&self, ranges: &mut [RangeInput]) {
+        let tiers = self.tier_states();
+        self.control.empty.lock().retain(|(tier, empty), tier_bytes| {
+            let found = ranges.binary_search_by_key(&empty.start(), |range| range.heat.range.start()).ok();
+            let unchanged =
+                found.filter(|at| ranges[*at].heat.range == *empty && tiers[*tier].used_bytes == *tier_bytes);
+            if let Some(at) = unchanged {
+                ranges[at].bytes[*tier] = 0;
             }
-        }
-        self.placer.heat.with(|tracker, _| seen.iter().for_each(|(key, tier)| tracker.note_placed(key, *tier)));
-        Ok((ranges, keys))
+            unchanged.is_some()
+        });
     }
 
     pub(crate) fn placed_in(&self, heat: &KeyHeat) -> Result<Option<usize>> {
@@ -69,7 +62,6 @@ impl Mover {
             match self.storage.header_in_tier(tier, &data_key) {
                 Ok(Some(_)) => return Ok(Some(tier)),
                 Ok(None) => {}
-                // Where it is cannot be read: it is not moved.
                 Err(EngineError::Corrupt { .. }) => return Ok(None),
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,6 @@
-//! The evaluation loop: classifies ranges by their age and heat at the policy's interval, and carries out what was chosen.
+//! The evaluation loop: demotes by age at the policy's interval.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,21 +9,26 @@ use parking_lot::Mutex;
 
 use super::deletes::Deletes;
 use super::demote::{Demotion, Lookups};
-use super::evict::Evictor;
-use super::promote::Promotion;
-use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace};
-use crate::classify::{self, Classification, ClassifierInput, MoveChoice, StuckRange, classify};
+use super::evict::{Evictor, Step};
+use super::{Cancel, MoveReason, Moved, Mover};
+use crate::classify::age::{self, ColdRange, Plan};
+use crate::classify::survey::warmth;
+use crate::classify::thresholds::class_of;
+use crate::classify::{ClassifierInput, KeyInput, StuckRange};
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
+use crate::placement::{Admitted, Rule};
 use crate::range::KeyRange;
 
 /// How often the mover looks whether there is something to do.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How often heat is written to its file.
 const STORE_EVERY: Duration = Duration::from_secs(60);
-/// How long a classification looks for where keys are.
-const LOOK_UP_FOR: Duration = Duration::from_secs(5);
+/// Writers may refill a tier as fast as it evicts, so `reclassify` stops after this many evictions ...
+const EVICTIONS: u64 = 32;
+/// ... and one more for this many bytes in the tier.
+const BYTES_PER_EVICTION: u64 = 256 << 20;
 /// How long the mover waits for a range that somebody else holds before it leaves it for the next time.
 const PATIENCE: Duration = Duration::from_millis(100);
 
@@ -35,6 +39,8 @@ pub(crate) struct MoverControl {
     classifying: Mutex<()>,
     running: AtomicU64,
     pub(crate) frozen: AtomicBool,
+    /// Until a leader has sent placement hints, heat digests decide what a follower promotes.
+    pub(super) gets_hints: AtomicBool,
     /// Cold data that no slower tier took, as of the last classification.
     pub(super) stuck: Mutex<Vec<StuckRange>>,
     /// What moves left in the tiers.
@@ -45,7 +51,8 @@ pub(crate) struct MoverControl {
     pub(super) abandoned: Mutex<Vec<u64>>,
     /// One for each tier but the slowest.
     pub(super) evictors: Vec<Mutex<Evictor>>,
-    cancel: Arc<Cancel>,
+    /// Ranges that a demotion found empty in a tier, with the size of that tier then.
+    pub(super) empty: Mutex<HashMap<(usize, KeyRange), u64>>,
 }
 
 /// Counts a move as running until dropped.
@@ -83,7 +90,7 @@ pub(crate) fn run_mover(mover: &Mover) {
         let now = clock.monotonic();
         if now.saturating_sub(classified) >= interval {
             classified = now;
-            log_round(mover, mover.round(Round::BesideEvictors));
+            log_round(mover, mover.evaluate());
         }
         if now.saturating_sub(stored) >= STORE_EVERY {
             stored = now;
@@ -103,132 +110,120 @@ fn log_round(mover: &Mover, round: Result<Moved>) {
     }
 }
 
-/// What a round of the mover carries out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Round {
-    /// Everything the classifier chose.
-    Full,
-    /// All but the relief of full tiers, which is the evictors' job.
-    BesideEvictors,
-}
-
-fn frees_space(choice: &MoveChoice) -> bool {
-    use classify::MoveReason::{MakeRoom, Pressure};
-    matches!(choice, MoveChoice::DemoteRange { reason: Pressure | MakeRoom, .. })
+/// `None` for a move that failed for a reason that concerns only its range or its target. A later round tries again.
+fn tolerated<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. } | EngineError::OutOfSpace { .. }) => Ok(None),
+        Err(error @ (EngineError::Corrupt { .. } | EngineError::TierDamaged { .. })) => {
+            tracing::error!(%error, "cannot move a range between tiers");
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
 }
 
 impl Mover {
-    /// Classifies now and carries out what was chosen.
+    /// Does one round of the work of the evaluation loop, the promoter and the evictors.
     pub(crate) fn reclassify(&self) -> Result<Moved> {
-        self.round(Round::Full)
+        let evaluated = self.evaluate();
+        let mut moved = tolerated(self.promote_queued())?.unwrap_or_default();
+        for tier in 0..self.storage.tiers.len() - 1 {
+            for _ in 0..EVICTIONS + self.storage.database.tier_bytes(tier) / BYTES_PER_EVICTION {
+                let Some(Step::Evicted(step)) = tolerated(self.evict_once(tier))? else { break };
+                moved += step;
+            }
+        }
+        self.placer.tune_placement();
+        moved += evaluated?;
+        Ok(moved)
     }
 
-    fn tiers_under_pressure(&self) -> Vec<usize> {
-        let over = |tier: &usize| {
-            let state = self.tier_state(*tier);
-            state.used_bytes as f64 > state.capacity_bytes as f64 * state.high_watermark
-        };
-        (0..self.storage.tiers.len() - 1).filter(over).collect()
-    }
-
-    fn round(&self, round: Round) -> Result<Moved> {
+    fn evaluate(&self) -> Result<Moved> {
         self.note_classified();
         let _one = self.control.classifying.lock();
         let policy = self.placer.policy.load_full();
         if policy.paused {
-            // What stays now stays for that.
             self.control.stuck.lock().clear();
             return Ok(Moved::default());
         }
         self.placer.tune_placement();
-        let (ranges, admitted) = self.survey(LOOK_UP_FOR)?;
-        let tiers = self.tier_states();
-        let choice = classify(&ClassifierInput { tiers: &tiers, policy: &policy, ranges: &ranges, keys: &admitted });
-        let Classification { mut moves, evenness: _, frozen, refused: _, stuck } = choice;
+        let follows_digest = self.placer.heat.take_new_digest() && !self.control.gets_hints.load(Ordering::Relaxed);
+        let (ranges, keys) = self.survey()?;
+        let input = ClassifierInput { tiers: &self.tier_states(), policy: &policy, ranges: &ranges, keys: &keys };
+        let Plan { demotions, frozen, stuck } = age::plan(&input);
         self.control.frozen.store(frozen, Ordering::Relaxed);
         *self.control.stuck.lock() = stuck;
-        moves.retain(|choice| round == Round::Full || !frees_space(choice));
-        let moved = self.carry_out_all(&moves);
-        // However little left a tier that is still too full: what it hides counts as used, and the next round would move
-        // as much again.
-        self.tiers_under_pressure().into_iter().for_each(|tier| self.all_left_is_due(tier));
-        self.compact_due(moved)
+        let mut moved = self.carry_out_all(&demotions)?;
+        moved += tolerated(self.promote_by_rate(&input, follows_digest))?.unwrap_or_default();
+        Ok(moved)
     }
 
-    /// Carries out what it can; the first failure that is not in the nature of moves is told at the end.
-    pub(super) fn carry_out_all(&self, moves: &[MoveChoice]) -> Result<Moved> {
+    /// Promotes keys by their sampled rate where the sketch cannot count them: the tier's temperature is too high, or another
+    /// replica served the reads.
+    fn promote_by_rate(&self, input: &ClassifierInput<'_>, follows_digest: bool) -> Result<Moved> {
+        let names: Vec<&str> = input.tiers.iter().map(|tier| tier.name.as_str()).collect();
+        let (slowest, mut moved) = (names.len() - 1, Moved::default());
+        for to in 0..slowest {
+            let exceeds_sketch = Rule::of(input.policy, &names, to).exceeds_sketch();
+            let has_room = || {
+                let occupancy = self.capacity.occupancy(to);
+                // A digest's keys have no counts, so an eviction would take them first.
+                let may_grow = exceeds_sketch || occupancy.used < occupancy.low_mark();
+                may_grow && occupancy.room() > 0 && self.storage.accepts_moves(to)
+            };
+            // A digest names a key's tier on its sender.
+            let is_candidate = |key: &KeyInput| follows_digest || (exceeds_sketch && key.tier > to);
+            let qualifies = |key: &&KeyInput| is_candidate(key) && class_of(input.policy, warmth(key), slowest) == to;
+            for KeyInput { heat, .. } in input.keys.iter().filter(qualifies).take_while(|_| has_room()) {
+                let key = Bytes::copy_from_slice(&heat.key);
+                moved += self.promote_admitted(vec![Admitted { key, to, read: None }])?;
+                self.placer.heat.with(|rates, _| rates.note_placed(&heat.key, to));
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Tries every demotion, because the next may have another target. Returns the first failure.
+    pub(super) fn carry_out_all(&self, demotions: &[ColdRange]) -> Result<Moved> {
         let (mut moved, mut failed) = (Moved::default(), Ok(()));
-        for choice in moves {
+        for cold in demotions {
             self.storage.check_open()?;
-            match self.carry_out(choice) {
-                Ok(step) => moved += step,
-                // Somebody else has the range or took it: the next round looks again.
-                // A target without space takes no more this round.
-                Err(EngineError::RangeHeld { .. } | EngineError::LeaseLost { .. } | EngineError::OutOfSpace { .. }) => {
-                }
-                // A damaged block stops the moves of its range only, a damaged tier that is full those into it.
-                Err(error @ (EngineError::Corrupt { .. } | EngineError::TierDamaged { .. })) => {
-                    tracing::error!(%error, "cannot move a range between tiers");
-                }
-                // The next one may have another target, and not moving it would fill the tier it is in.
+            match tolerated(self.carry_out(cold)) {
+                Ok(step) => moved += step.unwrap_or_default(),
                 Err(error) => failed = failed.and(Err(error)),
             }
         }
         failed.map(|()| moved)
     }
 
-    fn carry_out(&self, choice: &MoveChoice) -> Result<Moved> {
+    fn carry_out(&self, cold: &ColdRange) -> Result<Moved> {
+        let ColdRange { ref range, from, to, ref keep, bytes } = *cold;
         let _running = self.control.run();
-        let pace = self.policy_pace();
-        let cancel = &*self.control.cancel;
-        match choice {
-            MoveChoice::Promote { keys, to, bytes: _ } => {
-                let keys: Vec<Bytes> = keys.iter().map(|k| Bytes::copy_from_slice(k)).collect();
-                let moved = self.promote_to(&keys, *to, MoveReason::Promote, pace, cancel)?;
-                self.placer.heat.with(|tracker, _| keys.iter().for_each(|key| tracker.note_placed(key, *to)));
-                Ok(moved)
-            }
-            MoveChoice::PromoteRange { range, from: _, to, bytes: _ } => {
-                let lease = self.lease_into(*to, range)?;
-                let moved = self.promote_range(
-                    &lease,
-                    *to,
-                    &Promotion { reason: MoveReason::Promote, pace, cancel, progress: &|_| {} },
-                )?;
-                self.placer.heat.with(|tracker, now| tracker.note_moved(range, now));
-                Ok(moved)
-            }
-            MoveChoice::DemoteRange { range, from, to, keep, bytes, reason } => {
-                let keep: HashSet<&[u8]> = keep.iter().map(Vec::as_slice).collect();
-                let by_age = !frees_space(choice);
-                let lease = self.lease_into(*to, range)?;
-                let moved = self.demote(
-                    &lease,
-                    &Demotion {
-                        from: *from,
-                        to: *to,
-                        reason: match reason {
-                            classify::MoveReason::Hot | classify::MoveReason::Cold => MoveReason::Demote,
-                            classify::MoveReason::Pressure | classify::MoveReason::MakeRoom => MoveReason::Watermark,
-                        },
-                        keep: &|key, kind| {
-                            let is_read =
-                                by_age && kind != RecordKind::Tombstone && self.placer.placement.retains(*from, key);
-                            is_read || keep.contains(key)
-                        },
-                        lookups: Lookups::Made,
-                        pace,
-                        cancel,
-                        progress: &|_| {},
-                        enough: (*bytes).max(1),
-                    },
-                );
-                drop(lease);
-                let moved = self.compact_due(moved)?;
-                self.placer.heat.with(|tracker, now| tracker.note_moved(range, now));
-                Ok(moved)
-            }
+        let (tier_bytes, is_empty) = (self.storage.database.tier_bytes(from), AtomicBool::new(true));
+        let stays = |key: &[u8], kind| {
+            is_empty.store(false, Ordering::Relaxed);
+            kind != RecordKind::Tombstone
+                && (self.placer.heat.placement.retains(from, key)
+                    || keep.binary_search_by_key(&key, Vec::as_slice).is_ok())
+        };
+        let demotion = Demotion {
+            from,
+            to,
+            reason: MoveReason::Demote,
+            keep: &stays,
+            lookups: Lookups::Made,
+            pace: self.policy_pace(),
+            cancel: &Cancel::default(),
+            progress: &|_| {},
+            enough: bytes,
+        };
+        let moved = self.demote(&self.lease_into(to, range)?, &demotion);
+        let moved = self.compact_due(moved)?;
+        if is_empty.into_inner() {
+            self.control.empty.lock().insert((from, range.clone()), tier_bytes);
         }
+        self.placer.heat.with(|rates, now| rates.note_moved(range, now));
+        Ok(moved)
     }
 
     /// A lease for background work, which leaves a range that stays held for later.
@@ -243,26 +238,5 @@ impl Mover {
             return Err(EngineError::LeaseLost { before: "moving into a drained tier" });
         }
         Ok(lease)
-    }
-
-    /// Copies single keys up to a tier.
-    fn promote_to(
-        &self,
-        user_keys: &[Bytes],
-        to: usize,
-        reason: MoveReason,
-        pace: Option<Pace<'_>>,
-        cancel: &Cancel,
-    ) -> Result<Moved> {
-        if to == 0 {
-            return self.promote_keys(user_keys, reason, pace, &Interrupts { cancel, lease: None });
-        }
-        let mut moved = Moved::default();
-        for key in user_keys {
-            let range = KeyRange::single(key);
-            let lease = self.lease_into(to, &range)?;
-            moved += self.promote_range(&lease, to, &Promotion { reason, pace, cancel, progress: &|_| {} })?;
-        }
-        Ok(moved)
     }
 }

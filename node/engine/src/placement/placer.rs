@@ -1,20 +1,19 @@
-//! Connects placement to an open store: feeds it accesses, samples of the tiers and the policy.
+//! Connects placement to an open store: feeds it samples of the tiers and the policy.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rocksdb::ReadOptions;
 
-use super::{Occupancy, Placement, Resident, Rule, Surroundings, hash};
+use super::{Occupancy, Resident, Rule, Surroundings, hash};
 use crate::capacity::Capacity;
 use crate::classify::ValidPolicy;
 use crate::error::Result;
 use crate::format::keys;
-use crate::read::point::Record;
+use crate::heat::Heat;
 use crate::read::row_cache::RowCache;
 use crate::rocks::{FileFacts, last_level};
 use crate::storage::Storage;
-use crate::temperature::Temperature;
 use crate::tier::TierState;
 
 /// A sample of a tier is read at up to so many places, and has about so many records or bytes in all.
@@ -30,8 +29,7 @@ pub(crate) struct Placer {
     capacity: Arc<Capacity>,
     row_cache: Arc<RowCache>,
     pub(crate) policy: Arc<ArcSwap<ValidPolicy>>,
-    pub(crate) heat: Temperature,
-    pub(crate) placement: Placement,
+    pub(crate) heat: Heat,
 }
 
 impl Placer {
@@ -40,8 +38,7 @@ impl Placer {
         capacity: &Arc<Capacity>,
         row_cache: &Arc<RowCache>,
         policy: Arc<ArcSwap<ValidPolicy>>,
-        heat: Temperature,
-        placement: Placement,
+        heat: Heat,
     ) -> Self {
         Self {
             storage: Arc::clone(storage),
@@ -49,18 +46,7 @@ impl Placer {
             row_cache: Arc::clone(row_cache),
             policy,
             heat,
-            placement,
         }
-    }
-
-    pub(crate) fn add_write_heat(&self, key: &[u8], bytes: usize) {
-        self.heat.record_write(key, bytes);
-        self.placement.written(key);
-    }
-
-    pub(crate) fn add_scan_heat(&self, key: &[u8], record: &Record, tier: usize) {
-        self.heat.record_scanned(key, record.value.len(), tier);
-        self.placement.scanned(key, tier);
     }
 
     /// Ages the read counts and sets the promotion threshold of every tier.
@@ -82,7 +68,7 @@ impl Placer {
                 records: records.iter().sum(),
                 reads,
             };
-            self.placement.tune(tier, &around, now);
+            self.heat.placement.tune(tier, &around, now);
         }
     }
 
@@ -114,7 +100,7 @@ impl Placer {
                 iterator.next();
             }
         }
-        self.placement.set_residents(tier, sample);
+        self.heat.placement.set_residents(tier, sample);
         Ok(())
     }
 }

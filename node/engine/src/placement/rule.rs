@@ -9,6 +9,8 @@ use crate::classify::{Policy, ValidPolicy};
 const COUNTS_PER_HALVING: f64 = 4.0;
 /// Halving walks the whole sketch.
 const SHORTEST_HALVING: Duration = Duration::from_secs(1);
+/// Above this many reads a second, counts saturate even at the shortest halving.
+const HIGHEST_COUNTED_RATE: f64 = 7.0;
 const SECONDS_PER_DAY: f64 = 86_400.0;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -46,6 +48,11 @@ impl Rule {
             halve_after: temperature.stated.read_within.min(by_rate).max(SHORTEST_HALVING),
             hysteresis,
         }
+    }
+
+    /// Whether the sketch cannot tell which keys reach the lower bound.
+    pub(crate) fn exceeds_sketch(&self) -> bool {
+        self.least_reads_per_second > HIGHEST_COUNTED_RATE
     }
 }
 

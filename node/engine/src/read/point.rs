@@ -100,8 +100,7 @@ impl Reader {
     fn serve_cached(&self, key: &[u8]) -> Option<Record> {
         let row = self.row_cache.get(key)?;
         self.row_cache.count_hit();
-        self.placer.heat.record_cached_read(key, row.value().len());
-        if self.placer.placement.read_cached(key, row.slower_source().is_some()) {
+        if self.placer.heat.record_cached_read(key, row.value().len(), row.slower_source().is_some()) {
             self.offer_cached(key);
         }
         self.prefetch.read_cached(key, || self.storage.environment.clock.monotonic());
@@ -120,16 +119,14 @@ impl Reader {
             let version = (attributes.visible_version == 0).then(|| row.version())?;
             Some(TierRead { tier, version, attributes, value: Bytes::copy_from_slice(row.value()), before })
         });
-        self.placer.placement.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read });
+        self.placer.heat.placement.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read });
     }
 
-    /// Reports a value that a tier served to heat, placement and the row cache.
+    /// Reports a value that a tier served to the heat tracker and the row cache.
     pub(super) fn served(&self, key: &[u8], before: BeforeRead, found: Found) -> Record {
         let Found { version, attributes, value, tier, kind: _ } = found;
-        self.placer.heat.record_tier_read(key, value.len(), tier);
-        self.placer
-            .placement
-            .read(key, TierRead { tier, version, attributes, value: &value, before: before.sequence() });
+        let read = TierRead { tier, version, attributes, value: &value, before: before.sequence() };
+        self.placer.heat.record_tier_read(key, read);
         let record = Record::of_stored(value, version, attributes);
         self.row_cache.insert(&self.locks.stripes, before, key, &record, tier);
         record

@@ -169,7 +169,7 @@ impl<'a> Snapshot<'a> {
         }
         self.reader.storage.stats.scanned();
         for ((key, record), tier) in &records {
-            self.reader.placer.add_scan_heat(key, record, *tier);
+            self.reader.placer.heat.record_scanned(key, record.value.len(), *tier);
         }
         Ok(Probe::Ready(records.into_iter().map(|(record, _)| record).collect()))
     }
@@ -329,7 +329,7 @@ impl Iterator for Scan<'_> {
                 Ok(Some(Some((key, record, tier)))) => {
                     self.left -= 1;
                     if self.adds_heat {
-                        self.reader.placer.add_scan_heat(&key, &record, tier);
+                        self.reader.placer.heat.record_scanned(&key, record.value.len(), tier);
                     }
                     return Some(Ok((key, record)));
                 }

@@ -116,7 +116,7 @@ impl Replicas {
     fn report_changes(&self, changes: &[RecordChange], timer: Timer) {
         for change in changes {
             if let Some(bytes) = change.added_bytes() {
-                self.placer.add_write_heat(&change.key, bytes);
+                self.placer.heat.record_write(&change.key, bytes);
             }
             self.writer.observer.written(&change.key, change.stored_attributes());
         }

@@ -54,7 +54,7 @@ impl Replicas {
         // The slowest tier has no sketch.
         for (tier, records) in by_tier.iter().enumerate().take(by_tier.len() - 1) {
             for record in records.iter().filter(|record| record.reads > 0) {
-                self.placer.placement.follow(tier, &record.key, record.reads.min(MAX_COUNT));
+                self.placer.heat.placement.follow(tier, &record.key, record.reads.min(MAX_COUNT));
             }
         }
         Ok(())

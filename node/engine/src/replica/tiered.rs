@@ -66,8 +66,10 @@ impl RangeSnapshot {
             passed += size_of::<TieredRecord>() + key.len() + merged.payload.len();
             page.highest_version = page.highest_version.max(merged.version).max(merged.attributes.visible_version);
             if merged.kind != RecordKind::Tombstone {
-                let (rank, reads) =
-                    (reader.storage.tiers[merged.tier].identity.rank, reader.placer.placement.count(merged.tier, key));
+                let (rank, reads) = (
+                    reader.storage.tiers[merged.tier].identity.rank,
+                    reader.placer.heat.placement.count(merged.tier, key),
+                );
                 let (key, value, attributes) = (Bytes::copy_from_slice(key), merged.payload.into(), merged.attributes);
                 let version = attributes.version_or(merged.version);
                 page.records.push(TieredRecord { key, value, rank, reads, attributes, version });

@@ -139,7 +139,7 @@ impl Writer {
 
     /// Reports a write without attributes to heat, placement and the observer.
     pub(crate) fn note_write(&self, key: &[u8], bytes: usize) {
-        self.placer.add_write_heat(key, bytes);
+        self.placer.heat.record_write(key, bytes);
         self.observer.written(key, Attributes::NONE);
     }
 

@@ -1,4 +1,5 @@
 //! Tests of the classification, a file for each part, and a simulated store under long loads.
+mod age;
 mod classifier;
 mod explain;
 mod policy;

@@ -16,7 +16,7 @@ fn a_key_is_admitted_at_its_second_read_with_both_counted() {
     assert!(tracker.key_heat(b"a", seconds(1)).is_none());
     tracker.absorb(&[read(b"a")], seconds(2));
     let heat = tracker.key_heat(b"a", seconds(2)).unwrap();
-    assert!((heat.reads_per_day / (2.0 * tracker.decay.per_event()) - 1.0).abs() < 1e-9);
+    assert!((heat.reads_per_day / (2.0 * tracker.rates.decay.per_event()) - 1.0).abs() < 1e-9);
     assert_eq!(heat.read_ago, Some(seconds(0)));
     assert_eq!(tracker.key_heat(b"a", seconds(12)).unwrap().read_ago, Some(seconds(10)));
     assert_eq!(heat.served_by, Some(ServedBy::Tier(1)));

@@ -1,5 +1,6 @@
-//! What the classifier decides: values, carried out by the mover.
+//! The output of [`classify`](super::classifier::classify).
 
+use crate::classify::StuckRange;
 use crate::range::KeyRange;
 
 /// Why data moves.
@@ -78,23 +79,12 @@ impl MoveChoice {
     }
 }
 
-/// Keys of a range that are too cold for the tier they are in, and that no slower tier takes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StuckRange {
-    /// The range.
-    pub range: KeyRange,
-    /// Index of the tier they are in.
-    pub tier: usize,
-    /// How many, estimated.
-    pub keys: u64,
-}
-
 /// A decision of the classifier.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Classification {
     /// What to move, in order.
     pub moves: Vec<MoveChoice>,
-    /// How evenly reads spread over bytes: 1 is uniform. Over [`super::EVEN`] only pressure and unread data move down.
+    /// How evenly reads spread over bytes: 1 is uniform. Over [`crate::classify::EVEN`] only pressure and unread data move down.
     pub evenness: f64,
     /// Whether threshold moves were held back because the load is even.
     pub frozen: bool,

@@ -9,13 +9,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::choice::{Classification, MoveChoice, MoveReason, StuckRange};
-use super::input::ClassifierInput;
-use super::survey::{Candidate, Survey, SurveyedRange, key_count};
-use super::thresholds::{class_of, demotion_target, unread_limit};
+use super::choice::{Classification, MoveChoice, MoveReason};
+use super::survey::{Candidate, Survey};
+use crate::classify::ClassifierInput;
+use crate::classify::age::{self, Verdict};
+use crate::classify::thresholds::{class_of, demotion_target};
 
-/// At this evenness or more a load counts as even.
-pub const EVEN: f64 = 0.8;
 /// What moves up must be read so many times as often as the store's average byte, unless everything fits.
 const LEAST_SKEW: f64 = 1.5;
 /// Keys in one promotion.
@@ -82,34 +81,13 @@ impl<'a> Plan<'a> {
         for tier in 0..self.slowest() {
             for leaver in self.leavers(tier) {
                 let range = &self.survey.ranges[leaver.index];
-                let target = demotion_target(self.input.policy, range.rest, tier, self.slowest());
-                if target == tier || !self.may_leave_when_cold(range, tier) {
-                    continue;
+                match age::verdict(self.input, range, tier, self.survey.evenness) {
+                    Verdict::Stay => {}
+                    Verdict::Frozen => self.decision.frozen = true,
+                    Verdict::Demote(target) => self.demote(leaver, tier, target, MoveReason::Cold),
                 }
-                self.demote(leaver, tier, target, MoveReason::Cold);
             }
         }
-    }
-
-    /// Residency and grace are over, it will not be rewritten before the next look, and the load is not even.
-    fn may_leave_when_cold(&mut self, range: &SurveyedRange<'_>, tier: usize) -> bool {
-        let policy = self.input.policy;
-        let age = range.age_in(tier);
-        let rewritten_soon =
-            tier == 0 && range.writes_per_key * policy.evaluation_interval.as_secs_f64() / 86_400.0 >= 0.5;
-        if age < policy.min_residency || rewritten_soon {
-            return false;
-        }
-        let limit = unread_limit(policy, tier);
-        let Some(read_ago) = range.input.heat.read_ago else {
-            // Never read: as if it had been read when it came.
-            return age.as_secs_f64() >= limit.as_secs_f64() / policy.hysteresis;
-        };
-        if self.survey.evenness >= EVEN && read_ago <= limit {
-            self.decision.frozen = true;
-            return false;
-        }
-        true
     }
 
     fn relieve_pressure(&mut self) {
@@ -286,10 +264,10 @@ impl<'a> Plan<'a> {
         if reason == MoveReason::Cold && !self.within_budget() {
             return;
         }
-        let Some(to) = (target..self.input.tiers.len()).find(|to| self.can_take(*to, leaver.bytes)) else {
+        let Some(to) = age::tier_with_room(self.input.tiers, &self.projected, target, leaver.bytes) else {
             self.decision.refused += 1;
             if reason == MoveReason::Cold {
-                let stuck = self.stuck(&leaver, from);
+                let stuck = age::stuck(self.survey.ranges[leaver.index].input, from, leaver.bytes);
                 self.decision.stuck.push(stuck);
             }
             return;
@@ -306,20 +284,6 @@ impl<'a> Plan<'a> {
             bytes: leaver.bytes,
             reason,
         });
-    }
-
-    /// What stays in a tier though it would leave it.
-    fn stuck(&self, leaver: &Leaver, tier: usize) -> StuckRange {
-        let input = self.survey.ranges[leaver.index].input;
-        // Of a range in several tiers each has its share.
-        let share = leaver.bytes as f64 / input.bytes.iter().sum::<u64>().max(1) as f64;
-        StuckRange { range: input.heat.range.clone(), tier, keys: (key_count(input) as f64 * share) as u64 }
-    }
-
-    fn can_take(&self, to: usize, bytes: u64) -> bool {
-        let state = &self.input.tiers[to];
-        let limit = if to == self.slowest() { state.capacity_bytes } else { state.high_bytes() };
-        state.accepts_moves && self.projected[to] + bytes <= limit
     }
 
     /// Whether bytes may be copied up: a tier is never filled over its low watermark, or pressure would send them back.
