@@ -2,6 +2,7 @@
 //!
 //! 1. RocksDB rewrites the file. That succeeds if it does not need the bad blocks, or has them in a cache.
 //! 2. A small metadata block with one wrong byte is corrected. RocksDB could not read any of the file otherwise.
+//!    For the same reason, a bad filter partition is replaced with one that matches every key.
 //! 3. The keys of the bad blocks go into quarantine, the blocks are overwritten with empty ones, and RocksDB rewrites the file.
 //!
 //! A crash between any two effects leaves at most a range in quarantine whose blocks the next scrub finds again.
@@ -81,7 +82,7 @@ impl Scrubber {
         let bad: Vec<&BadBlock> = findings
             .bad
             .iter()
-            .filter(|block| block.kind == BlockKind::Data || (is_needed && block.kind != BlockKind::Filter))
+            .filter(|block| block.kind == BlockKind::Data || (is_needed && !block.kind.is_filter()))
             .collect();
         if bad.is_empty() {
             return Err(failure);
@@ -226,10 +227,17 @@ pub(super) fn empty_blocks(path: &Path, checksums: Checksums, mut blocks: Vec<(B
     file.sync_data().on("sync", path)
 }
 
-/// Corrects one small metadata block that has one wrong byte. Returns whether it has.
+/// Corrects the filter partitions, or one small metadata block that has one wrong byte. Returns whether it has.
 fn correct(path: &Path, findings: &Findings) -> Result<bool> {
+    let partitions = findings.bad.iter().filter(|block| block.kind == BlockKind::FilterPartition);
+    let partitions: Vec<_> = partitions.map(|block| (block.kind, block.extent)).collect();
+    if let (Some(checksums), Some(&(_, first))) = (findings.checksums, partitions.first()) {
+        empty_blocks(path, checksums, partitions)?;
+        let written = DirectFile::open(path).and_then(|file| file.read(first.offset, first.length));
+        return Ok(checksums.is_intact(first.offset, &written.on("read", path)?));
+    }
     let is_small = |block: &&BadBlock| {
-        !matches!(block.kind, BlockKind::Data | BlockKind::Filter) && block.bytes.len() <= MAX_CORRECTED_BYTES
+        block.kind != BlockKind::Data && !block.kind.is_filter() && block.bytes.len() <= MAX_CORRECTED_BYTES
     };
     for BadBlock { kind, extent, bytes } in findings.bad.iter().filter(is_small) {
         let is_intact = |bytes: &[u8]| match kind {

@@ -5,6 +5,8 @@
 //! block     content, compression type (1), checksum (4)
 //! content   entries, restart offsets (4 each), their number (4)
 //! ```
+//!
+//! A partitioned index or filter is an index block that lists its partitions.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -51,7 +53,7 @@ impl Checksums {
         block.split_last_chunk().is_some_and(|(bytes, stored)| self.of(offset, bytes) == u32::from_le_bytes(*stored))
     }
 
-    /// An intact, uncompressed block that has no entries.
+    /// An intact, uncompressed block that has no entries. As a filter, it matches every key.
     pub(super) fn empty_block(self, kind: BlockKind, extent: Extent) -> Vec<u8> {
         let length = extent.length - TRAILER_BYTES;
         let mut block = if kind == BlockKind::Data { empty_data(length) } else { Vec::new() };
@@ -110,19 +112,26 @@ pub(super) enum BlockKind {
     Dictionary,
     RangeDeletions,
     Filter,
+    /// The list of a filter's partitions.
+    FilterIndex,
+    FilterPartition,
     Properties,
     Metaindex,
     Footer,
 }
 
 impl BlockKind {
+    pub(super) const fn is_filter(self) -> bool {
+        matches!(self, Self::Filter | Self::FilterIndex | Self::FilterPartition)
+    }
+
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Data => "data block",
             Self::Index => "index block",
             Self::Dictionary => "compression dictionary",
             Self::RangeDeletions => "range deletion block",
-            Self::Filter => "filter block",
+            Self::Filter | Self::FilterIndex | Self::FilterPartition => "filter block",
             Self::Properties => "properties block",
             Self::Metaindex => "metaindex block",
             Self::Footer => "footer",
@@ -138,6 +147,7 @@ pub(super) fn meta_blocks(metaindex: &[u8]) -> Option<Vec<(BlockKind, Extent)>> 
             b"rocksdb.compression_dict" => BlockKind::Dictionary,
             b"rocksdb.range_del" => BlockKind::RangeDeletions,
             b"rocksdb.properties" => BlockKind::Properties,
+            name if name.starts_with(b"partitionedfilter.") => BlockKind::FilterIndex,
             _ => BlockKind::Filter,
         };
         Some((kind, Extent::decode(&mut handle)?))
@@ -150,6 +160,7 @@ pub(super) fn meta_blocks(metaindex: &[u8]) -> Option<Vec<(BlockKind, Extent)>> 
 pub(super) struct Properties {
     pub(super) session: Vec<u8>,
     pub(super) original_number: u64,
+    pub(super) index_is_partitioned: bool,
     index_has_user_keys: bool,
     index_has_deltas: bool,
 }
@@ -163,6 +174,7 @@ impl Properties {
         Some(Self {
             session: bytes("rocksdb.creating.session.identity")?.to_vec(),
             original_number: number("rocksdb.original.file.number")?,
+            index_is_partitioned: number("rocksdb.index.partitions").is_some_and(|partitions| partitions > 0),
             index_has_user_keys: number("rocksdb.index.key.is.user.key")? != 0,
             index_has_deltas: number("rocksdb.index.value.is.delta.encoded")? != 0,
         })
@@ -179,7 +191,7 @@ pub(super) struct DataBlock {
     pub(super) shares_last: bool,
 }
 
-/// The data blocks that an intact index block lists.
+/// The data blocks, or the partitions, that an intact index block lists.
 pub(super) fn data_blocks(index: &[u8], properties: &Properties) -> Option<Vec<DataBlock>> {
     let content = content(index)?;
     let (mut input, mut key, mut blocks) = (entries(&content)?, Vec::new(), Vec::<DataBlock>::new());
@@ -213,6 +225,10 @@ fn content(block: &[u8]) -> Option<Vec<u8>> {
 fn entries(content: &[u8]) -> Option<&[u8]> {
     /// The only flag beside the number of restarts that leaves the layout as it is.
     const UNIFORM_KEYS: u32 = 1 << 29;
+    // The filter index of a file without point keys.
+    if content.is_empty() {
+        return Some(content);
+    }
     let (rest, restarts) = content.split_last_chunk()?;
     match (u32::from_le_bytes(*restarts) & !UNIFORM_KEYS) as usize {
         0 => Some(&[]),

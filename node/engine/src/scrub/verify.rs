@@ -58,20 +58,46 @@ impl Verifier<'_> {
         };
         self.findings.checksums = Some(checksums);
         let Some(metaindex) = self.checked(checksums, BlockKind::Metaindex, metaindex)? else { return Ok(()) };
-        let mut index = None;
+        let (mut index, mut filter_index) = (None, None);
         for (kind, extent) in table_format::meta_blocks(&metaindex).ok_or_else(|| unknown("metaindex"))? {
             match (kind, self.checked(checksums, kind, extent)?) {
                 (BlockKind::Index, block) => index = block,
+                (BlockKind::FilterIndex, block) => filter_index = block,
                 (BlockKind::Properties, Some(block)) => {
                     self.findings.properties = Some(Properties::decode(&block).ok_or_else(|| unknown("properties"))?);
                 }
                 _ => {}
             }
         }
-        let (Some(index), Some(properties)) = (index, &self.findings.properties) else { return Ok(()) };
-        let data = table_format::data_blocks(&index, properties).ok_or_else(|| unknown("index"))?;
+        let Some(properties) = self.findings.properties.clone() else { return Ok(()) };
+        let listed = |block: &[u8]| table_format::data_blocks(block, &properties).ok_or_else(|| unknown("index"));
+        if let Some(filter_index) = filter_index {
+            self.check_all(checksums, BlockKind::FilterPartition, &listed(&filter_index)?, |_| Ok(()))?;
+        }
+        let Some(index) = index else { return Ok(()) };
+        let mut data = listed(&index)?;
+        if properties.index_is_partitioned {
+            let partitions = std::mem::take(&mut data);
+            self.check_all(checksums, BlockKind::Index, &partitions, |block| {
+                listed(block).map(|more| data.extend(more))
+            })?;
+        }
+        self.check_all(checksums, BlockKind::Data, &data, |_| Ok(()))?;
+        self.findings.data = data;
+        Ok(())
+    }
+
+    /// Verifies ascending blocks in large reads, and visits the intact ones.
+    fn check_all(
+        &mut self,
+        checksums: Checksums,
+        kind: BlockKind,
+        blocks: &[DataBlock],
+        mut visit: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let at = self.footer;
         let (mut piece_offset, mut piece_end, mut piece) = (0, 0, Vec::new());
-        for DataBlock { extent, .. } in &data {
+        for DataBlock { extent, .. } in blocks {
             if extent.end() > piece_end {
                 let length = READ_BYTES.min(at.offset.saturating_sub(extent.offset) as usize).max(extent.length);
                 (piece_offset, piece_end) = (extent.offset, extent.offset + length as u64);
@@ -80,11 +106,12 @@ impl Verifier<'_> {
             }
             let start = extent.offset.checked_sub(piece_offset).map(|start| start as usize);
             let block = start.and_then(|start| piece.get(start..start + extent.length));
-            if !block.is_some_and(|block| checksums.is_intact(extent.offset, block)) {
-                self.checked(checksums, BlockKind::Data, *extent)?;
+            if let Some(block) = block.filter(|block| checksums.is_intact(extent.offset, block)) {
+                visit(block)?;
+            } else if let Some(block) = self.checked(checksums, kind, *extent)? {
+                visit(&block)?;
             }
         }
-        self.findings.data = data;
         Ok(())
     }
 
