@@ -16,7 +16,7 @@ RELEASE := $(CARGO) build --locked --release --package thermocline-benches --pac
 
 .PHONY: help bootstrap run test test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
-	test-authority bench-authority test-edge test-redis test-valkey bench-edge \
+	test-authority bench-authority test-edge test-redis test-valkey bench-edge bench-capacity \
 	e2e e2e-full cluster-up cluster-down image alerts dashboards
 
 help: ## List the targets
@@ -202,6 +202,9 @@ bench: bootstrap ## The engine against plain RocksDB, in the release profile (AR
 bench-tiers: bootstrap ## Tiering against plain RocksDB on emulated devices, in the release profile (ARGS=--quick)
 	@$(RELEASE)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches tiers $(ARGS)
+
+bench-capacity: bootstrap ## A store with 20,000 table files, and index and filter bytes per record
+	@$(CARGO) test --locked --workspace --test engine -- --ignored --nocapture --test-threads 1 capacity::
 
 bench-etcd: ## Writes to three nodes against three members of etcd, in the release profile (ARGS="--seconds 5")
 	@scripts/bootstrap --etcd

@@ -152,5 +152,8 @@ fn watch_space(components: &Components, interval: Duration) {
         slept = Duration::ZERO;
         components.storage.refresh_space();
         components.reader.fit_caches();
+        if let Err(error) = components.storage.database.fit_files() {
+            tracing::debug!(error = %chain(&error), "cannot change the file size of a tier; retrying");
+        }
     }
 }

@@ -78,7 +78,7 @@ impl Engine {
             let codecs = if index == changed { codecs } else { &tiers.in_force[index].1 };
             let next = (scaled, codecs.clone());
             if next != tiers.in_force[index] {
-                storage.database.retune(index, &next.0, &next.1, &storage.tiers[index].layout.data())?;
+                storage.database.retune(index, &next.0, &next.1)?;
                 tiers.in_force[index] = next;
             }
         }

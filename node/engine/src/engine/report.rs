@@ -6,6 +6,7 @@ use std::time::Duration;
 use rocksdb::statistics::Ticker;
 
 use super::{Components, Engine};
+use crate::mover::MoveReason;
 use crate::stats::{EngineStats, Health, LsmStats, MoveTotal, TierReport};
 
 /// RocksDB's default number of levels, which every tier has.
@@ -80,13 +81,15 @@ impl Components {
         let all_reads: u64 = (0..self.storage.tiers.len()).map(load).sum();
         // The counters are read first, so that the records include every counted put.
         let changes = self.storage.stats.changed_records();
-        let records: Vec<u64> = (0..self.storage.tiers.len()).map(|tier| self.storage.database.records(tier)).collect();
+        let records: Vec<u64> = (0..self.storage.tiers.len())
+            .map(|tier| self.storage.database.records(tier, self.may_be_drained(tier)))
+            .collect();
         let keys = self.mover.live_keys.lock().estimate(&records, changes);
         let report = |tier: usize| {
             let state = &self.storage.tiers[tier];
             let settings = state.settings();
             let used_bytes = self.storage.database.tier_bytes(tier);
-            let stored = self.storage.database.property(tier, "rocksdb.live-sst-files-size");
+            let stored = self.storage.database.file_bytes(tier);
             let logical_in_files = self.storage.database.raw_file_bytes(tier);
             let compression_ratio = if stored == 0 { 0.0 } else { logical_in_files as f64 / stored as f64 };
             let buffers = self.storage.database.property(tier, "rocksdb.cur-size-all-mem-tables");
@@ -113,6 +116,13 @@ impl Components {
         (0..self.storage.tiers.len()).map(report).collect()
     }
 
+    /// The operator removes a tier once a Migration has left it without keys. Up to 1 GiB of its files may await compaction then.
+    fn may_be_drained(&self, tier: usize) -> bool {
+        let mut moves = self.storage.stats.moves().into_iter();
+        self.storage.tiers[tier].is_leaving()
+            || moves.any(|(key, _)| key.from == tier && key.to > tier && key.reason == MoveReason::Manual)
+    }
+
     fn lsm_stats(&self, tier: usize) -> LsmStats {
         let state = &self.storage.tiers[tier];
         let jobs = self.storage.database.events.jobs.of(&state.identity.column_family());
@@ -120,7 +130,7 @@ impl Components {
         LsmStats {
             tier: state.name().to_owned(),
             files_per_level: (0..LEVELS).map(files).collect(),
-            sst_bytes: self.storage.database.property(tier, "rocksdb.live-sst-files-size"),
+            sst_bytes: self.storage.database.file_bytes(tier),
             flushes: jobs.flushes,
             compactions: jobs.compactions,
         }

@@ -433,14 +433,7 @@ mod tests {
 
     #[test]
     fn a_segment_ends_at_a_file_once_it_is_large_enough_and_is_never_empty() {
-        let file = |first: &str| FileFacts {
-            level: 6,
-            first: first.into(),
-            last: first.into(),
-            bytes: 10,
-            entries: 1,
-            deletes: 0,
-        };
+        let file = |first: &str| FileFacts { level: 6, first: first.into(), last: first.into(), bytes: 10 };
         let files = ["a", "c", "e", "g"].map(file);
         let range = |start: &str, end: &str| KeyRange::new(start, end).unwrap();
         assert_eq!(segment(&files, b"", 20), range("", "e"));

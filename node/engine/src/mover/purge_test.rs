@@ -9,7 +9,7 @@ use super::race_test::open;
 use super::stream::Streamed;
 use super::{Cancel, MoveReason};
 use crate::lease::RangeLease;
-use crate::rocks::{Compactions, last_level};
+use crate::rocks::Compactions;
 use crate::{Durability, Engine, KeyRange};
 
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];
@@ -123,7 +123,8 @@ fn a_purge_of_new_records_does_not_rewrite_the_hot_ones_between_them() {
     database.raw().set_options_cf(database.tier(0), &[("max_bytes_for_level_base", "100000")]).unwrap();
     (0..32).for_each(|number| put(&format!("kept{number}")));
     engine.storage().compact(0, &KeyRange::all()).unwrap();
-    assert_eq!(last_level(&database.files(0).unwrap()).map(|file| file.entries).sum::<u64>(), 32);
+    let files = database.counted_files(0).unwrap();
+    assert_eq!(files.iter().filter(|file| file.facts.level == 6).map(|file| file.entries).sum::<u64>(), 32);
     let hot_files = || {
         let files = database.raw().live_files().unwrap().into_iter();
         files.filter(|file| file.num_entries > 2 && file.level > 0).map(|file| file.name).collect::<Vec<_>>()

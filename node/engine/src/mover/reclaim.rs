@@ -29,6 +29,10 @@ const AFTER_DELETES: Duration = Duration::from_secs(60);
 /// The reclaimer rests for this many times as long as it read, up to a limit for each pass.
 const REST: u32 = 10;
 const LONGEST_REST: Duration = Duration::from_secs(3600);
+/// A pass may read so many records, and more for each write and each second since the last one.
+const FREE_RECORDS: u64 = 1 << 16;
+const RECORDS_PER_WRITE: u64 = 64;
+const RECORDS_PER_SECOND: u64 = 256;
 /// A range is rewritten when this part of it is dead ...
 const DEAD_SHARE: f64 = 0.1;
 /// ... or, judged by less exact estimates within one tier, this part and at least so many bytes.
@@ -76,8 +80,10 @@ pub(crate) fn run_reclaimer(mover: &Mover) {
         let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE
             || since_pass >= AFTER_WRITES
             || (since_pass >= AFTER_DELETES && needs_census(mover));
+        let writes = seen.saturating_sub(reclaimed.unwrap_or(0));
+        let is_paid = || walked_records(mover) <= affordable_records(writes, since_pass);
         let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && mover.capacity.take_reclaim_soon();
-        if reclaimed == Some(seen) || !((is_due && since_pass >= rest) || is_needed()) {
+        if reclaimed == Some(seen) || !((is_due && since_pass >= rest && is_paid()) || is_needed()) {
             continue;
         }
         let mut pass = Reclaimer::new(mover);
@@ -95,6 +101,17 @@ pub(crate) fn run_reclaimer(mover: &Mover) {
         passed_at = clock.monotonic();
         rest = (pass.read_for * REST).clamp(AFTER_PAUSE, LONGEST_REST);
     }
+}
+
+/// The records that a pass reads.
+fn walked_records(mover: &Mover) -> u64 {
+    let database = &mover.storage.database;
+    (0..(database.tier_count() - 1).max(1)).map(|tier| database.property(tier, "rocksdb.estimate-num-keys")).sum()
+}
+
+/// Keeps a restart or a trickle of writes from causing a pass over large tiers.
+const fn affordable_records(writes: u64, since_pass: Duration) -> u64 {
+    FREE_RECORDS + writes * RECORDS_PER_WRITE + since_pass.as_secs() * RECORDS_PER_SECOND
 }
 
 fn needs_census(mover: &Mover) -> bool {
@@ -327,12 +344,12 @@ impl<'a> Reclaimer<'a> {
         if database.property(tier, "rocksdb.num-deletes-active-mem-table") > 0 && tier > 0 {
             database.judge(database.raw().flush_cf(database.tier(tier)), "flush the deletes of a tier")?;
         }
-        let files = database.files(tier)?;
+        let files = database.counted_files(tier)?;
         let (bytes, records) = files.iter().fold((0, 0), |(bytes, records), file| {
-            (bytes + file.bytes, records + file.entries.saturating_sub(file.deletes))
+            (bytes + file.facts.bytes, records + file.entries.saturating_sub(file.deletes))
         });
-        for file in files.iter().filter(|file| file.deletes > 0 && file.first <= file.last) {
-            let span = KeyRange::single(&file.first).hull(&KeyRange::single(&file.last));
+        for file in files.iter().filter(|file| file.deletes > 0 && file.facts.first <= file.facts.last) {
+            let span = KeyRange::single(&file.facts.first).hull(&KeyRange::single(&file.facts.last));
             let stored = self.stored_bytes(tier, &span)? as f64;
             let hidden = file.deletes as f64 * bytes as f64 / records.max(1) as f64;
             if hidden >= (stored * DEAD_SHARE).max(OWN_DEAD_BYTES) {

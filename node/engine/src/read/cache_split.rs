@@ -66,9 +66,9 @@ impl Reader {
     /// Fits the caches to the store's current size. A cache that shrinks evicts at its next inserts.
     pub(crate) fn fit_caches(&self) {
         let totals = |first| {
-            ["rocksdb.estimate-num-keys", "rocksdb.live-sst-files-size"].map(|name| {
-                (first..self.storage.tiers.len()).map(|tier| self.storage.database.property(tier, name)).sum()
-            })
+            let (database, tiers) = (&self.storage.database, first..self.storage.tiers.len());
+            let records = tiers.clone().map(|tier| database.property(tier, "rocksdb.estimate-num-keys")).sum();
+            [records, tiers.map(|tier| database.file_bytes(tier)).sum()]
         };
         let ([records, bytes], [slower_records, slower_bytes]) = (totals(0), totals(1));
         let split = self.cache_split.fitted(records, bytes);

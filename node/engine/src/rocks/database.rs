@@ -18,8 +18,9 @@ use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
 use super::file_options::FileOptions;
-use super::files::{FileFacts, Memo};
+use super::files::{Memo, Memos};
 use super::listener::{BackgroundEvents, Listener, is_out_of_space};
+use super::scale::Scale;
 use super::shape::Shape;
 use super::synced::{Lost, Synced};
 use super::{retuning, tuning};
@@ -76,17 +77,14 @@ pub(crate) struct Database {
     open: OpenDatabase,
     names: Vec<String>,
     file_options: Vec<ArcSwap<FileOptions>>,
-    /// The tiers' sizes at opening, which their files are fitted to.
-    sizes: Vec<u64>,
+    /// The settings that each tier's options derive from. The size is that at opening.
+    pub(super) tuned: Vec<Mutex<(TierHandle, Scale)>>,
     shapes: Vec<ArcSwap<Shape>>,
     pub(super) batching: Vec<Batching>,
     pub(super) manual: Vec<ManualCompactions>,
-    /// For each tier, the data key that was last found in it, and the number of the superversion then.
-    pub(super) occupants: Vec<Mutex<Memo<Vec<u8>>>>,
     /// The bytes of the fastest tier's level 0 and base level.
     unsorted_bytes: Mutex<Memo<u64>>,
-    /// Each tier's files.
-    pub(super) listings: Vec<Mutex<Memo<Arc<[FileFacts]>>>>,
+    pub(super) memos: Vec<Memos>,
     max_wal_bytes: u64,
     options: Options,
     pub(crate) caches: BlockCaches,
@@ -164,20 +162,18 @@ impl Database {
         passing_read.fill_cache(false);
         let mut memory_read = ReadOptions::default();
         memory_read.set_read_tier(ReadTier::BlockCache);
-        let sizes: Vec<u64> = tiers.iter().map(|tier| tier.size_bytes).collect();
         let shape = |(index, tier): (usize, &TierHandle)| Shape::of(&tier.profile, index == 0, tier.size_bytes);
         let shapes = tiers.iter().enumerate().map(shape).map(ArcSwap::from_pointee).collect();
-        let names: Vec<String> = tiers.into_iter().map(|t| t.column_family).collect();
+        let names: Vec<String> = tiers.iter().map(|t| t.column_family.clone()).collect();
         let database = Self {
             open: OpenDatabase::of(db, &names)?,
             names,
             file_options,
-            batching: sizes.iter().map(|_| Batching::default()).collect(),
+            batching: tiers.iter().map(|_| Batching::default()).collect(),
             manual,
-            occupants: sizes.iter().map(|_| Mutex::default()).collect(),
             unsorted_bytes: Mutex::default(),
-            listings: sizes.iter().map(|_| Mutex::default()).collect(),
-            sizes,
+            memos: tiers.iter().map(|_| Memos::default()).collect(),
+            tuned: tiers.into_iter().map(|tier| Mutex::new((tier, Scale::default()))).collect(),
             shapes,
             max_wal_bytes: options.max_wal_bytes,
             options: rocks,
@@ -246,9 +242,25 @@ impl Database {
         self.raw().set_db_options(&named).attempting("change the number of background jobs")
     }
 
-    /// Has a tier, whose files are in `data`, make its next write buffers and files by another profile.
-    pub(crate) fn retune(&self, index: usize, profile: &Profile, codecs: &Codecs, data: &Path) -> Result<()> {
-        let shape = Shape::of(profile, index == 0, self.sizes[index]);
+    /// Applies another profile to a tier's next write buffers and files.
+    pub(crate) fn retune(&self, index: usize, profile: &Profile, codecs: &Codecs) -> Result<()> {
+        let (tier, scale) = &mut *self.tuned[index].lock();
+        let next = TierHandle { profile: profile.clone(), codecs: codecs.clone(), ..tier.clone() };
+        self.set_tier_options(index, &next, Shape::of(profile, index == 0, tier.size_bytes).at(*scale))?;
+        *tier = next;
+        Ok(())
+    }
+
+    /// Raises the scale of a tier's next files.
+    pub(crate) fn grow(&self, index: usize, wanted: Scale) -> Result<()> {
+        let (tier, scale) = &mut *self.tuned[index].lock();
+        *scale = scale.at_least(wanted);
+        let shape = self.shape(index).at(*scale);
+        if shape == self.shape(index) { Ok(()) } else { self.set_tier_options(index, tier, shape) }
+    }
+
+    fn set_tier_options(&self, index: usize, tier: &TierHandle, shape: Shape) -> Result<()> {
+        let TierHandle { profile, codecs, data, .. } = tier;
         let files = FileOptions::of(profile, codecs, &shape, data, self.caches.of_tier(index))?;
         let named = retuning::options(profile, codecs, &shape);
         let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
@@ -378,26 +390,15 @@ impl Database {
         self.raw().property_int_value_cf(self.tier(tier), name).ok().flatten().unwrap_or(0)
     }
 
-    /// What a range takes in a tier's files and memtables, as RocksDB estimates it without reading the range.
-    pub(crate) fn approximate_bytes(&self, tier: usize, start: &[u8], end: &[u8]) -> Result<u64> {
-        let mut options = rocksdb::SizeApproximationOptions::default();
-        options.set_include_memtables(true);
-        options.set_include_files(true);
-        let sizes = self
-            .raw()
-            .get_approximate_sizes_cf_with_options(self.tier(tier), &options, &[rocksdb::Range::new(start, end)])
-            .attempting("estimate the size of a range")?;
-        Ok(sizes.first().copied().unwrap_or(0))
-    }
-
     /// `false` where a tier has no record for certain, between two data keys or at all.
     pub(crate) fn may_have_records(&self, tier: usize, between: Option<(&[u8], &[u8])>) -> bool {
-        self.first_key(tier, between).is_some()
+        self.first_key(tier, between, ReadTier::All).is_some()
     }
 
     /// The key is empty if a long run of deletes or an error hides it.
-    pub(super) fn first_key(&self, tier: usize, between: Option<(&[u8], &[u8])>) -> Option<Vec<u8>> {
+    pub(super) fn first_key(&self, tier: usize, between: Option<(&[u8], &[u8])>, reach: ReadTier) -> Option<Vec<u8>> {
         let mut options = ReadOptions::default();
+        options.set_read_tier(reach);
         options.set_max_skippable_internal_keys(LOOKED_THROUGH);
         options.fill_cache(false);
         if let Some((start, end)) = between {
@@ -411,7 +412,7 @@ impl Database {
     /// The bytes of a tier's current files and memtables. Replaced files that a scan or a compaction still holds open do not
     /// count: no move could free them.
     pub(crate) fn tier_bytes(&self, tier: usize) -> u64 {
-        self.property(tier, "rocksdb.live-sst-files-size") + self.property(tier, "rocksdb.cur-size-all-mem-tables")
+        self.file_bytes(tier) + self.property(tier, "rocksdb.cur-size-all-mem-tables")
     }
 }
 

@@ -6,12 +6,13 @@
 use rocksdb::{ColumnFamilyMetaDataOptions, CompactionOptions, DBCompressionType};
 
 use super::compaction::subcompactions;
+use super::damage::file_number_in;
 use super::database::Database;
 use crate::error::{Result, RocksContext};
 use crate::format::keys;
 use crate::range::KeyRange;
 
-const LAST_LEVEL: i32 = 6;
+pub(super) const LAST_LEVEL: i32 = 6;
 /// RocksDB stores a block uncompressed unless it shrinks by an eighth. A tier under this ratio has next to no compressed block.
 const INCOMPRESSIBLE: f64 = 1.01;
 /// Files that hold mostly deletes are cut this much smaller, so that each overlaps little of the last level.
@@ -76,15 +77,25 @@ impl<'a> FileCompactions<'a> {
 
     pub(crate) fn compact_level0(&self, sequence: u64, file_bytes: u64) -> Result<()> {
         let Self { database, tier, .. } = *self;
-        let level0 = || -> Result<_> {
-            let files = database.raw().live_files().attempting("list the table files")?.into_iter();
-            Ok(files.filter(move |file| file.level == 0 && file.column_family_name == database.tier_name(tier)))
-        };
-        if level0()?.all(|file| file.largest_seqno < sequence) {
+        if self.level0().iter().all(|(_, (_, largest))| *largest < sequence) {
             database.flush(tier)?;
         }
-        let names = level0()?.filter(|file| file.smallest_seqno <= sequence).map(|file| file.name);
+        let names = self.level0().into_iter().filter(|(_, (smallest, _))| *smallest <= sequence).map(|(name, _)| name);
         self.compact(names, database.property(tier, "rocksdb.base-level") as i32, file_bytes)
+    }
+
+    /// The files of level 0 with their sequence numbers. One that no recent flush wrote counts as old.
+    fn level0(&self) -> Vec<(String, (u64, u64))> {
+        let Self { database, tier, .. } = *self;
+        let mut options = ColumnFamilyMetaDataOptions::new();
+        options.set_level(0);
+        let levels = database.raw().get_column_family_metadata_cf_with_options(database.tier(tier), &options);
+        let flushed = database.events.flushed.lock();
+        let with_sequences = |name: String| {
+            let sequences = file_number_in(&name).and_then(|number| flushed.get(&number).copied());
+            (name, sequences.unwrap_or_default())
+        };
+        levels.iter().flat_map(|level| level.sst_files()).map(|file| with_sequences(file.relative_filename())).collect()
     }
 
     /// Merges a range of all levels but level 0 into the last one, a few files at a time.

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use rocksdb::ColumnFamilyMetaDataOptions;
 
 use super::database::Database;
+use super::range_bytes::RangeBytes;
 use crate::error::{Result, RocksContext};
 use crate::format::keys;
 
@@ -17,6 +18,12 @@ pub(crate) struct FileFacts {
     pub(crate) first: Vec<u8>,
     pub(crate) last: Vec<u8>,
     pub(crate) bytes: u64,
+}
+
+/// A live table file with its counts.
+#[derive(Debug)]
+pub(crate) struct CountedFile {
+    pub(crate) facts: FileFacts,
     /// Records and deletes, and the deletes among them.
     pub(crate) entries: u64,
     pub(crate) deletes: u64,
@@ -30,6 +37,22 @@ pub(crate) fn last_level(files: &[FileFacts]) -> impl Iterator<Item = &FileFacts
 
 /// A value, and the number of the superversion that it was computed for.
 pub(super) type Memo<T> = Option<(u64, T)>;
+
+/// The memoized values of one tier.
+#[derive(Default)]
+pub(super) struct Memos {
+    files: Mutex<Memo<Arc<[FileFacts]>>>,
+    counted_files: Mutex<Memo<Arc<[CountedFile]>>>,
+    pub(super) file_bytes: Mutex<Memo<u64>>,
+    pub(super) raw_bytes: Mutex<Memo<u64>>,
+    pub(super) ranges: Mutex<Memo<RangeBytes>>,
+    /// The data key that was last found in the tier, if any.
+    pub(super) occupant: Mutex<Memo<Option<Vec<u8>>>>,
+}
+
+fn user_key(data_key: &[u8]) -> Vec<u8> {
+    keys::decode(data_key).unwrap_or_default().to_vec()
+}
 
 impl Database {
     /// Computes a value again only if a tier's files may have changed. Listing files copies their metadata under RocksDB's mutex.
@@ -49,26 +72,35 @@ impl Database {
 
     /// The files of a tier, in the order of their first keys.
     pub(crate) fn files(&self, tier: usize) -> Result<Arc<[FileFacts]>> {
-        self.memoized(tier, &self.listings[tier], || self.list_files(tier).map(Arc::from))
+        self.memoized(tier, &self.memos[tier].files, || {
+            let all = ColumnFamilyMetaDataOptions::new();
+            let mut files = Vec::new();
+            for level in self.raw().get_column_family_metadata_cf_with_options(self.tier(tier), &all) {
+                files.extend(level.sst_files().map(|file| FileFacts {
+                    level: level.level(),
+                    first: user_key(&file.smallest_key()),
+                    last: user_key(&file.largest_key()),
+                    bytes: file.size(),
+                }));
+            }
+            files.sort_unstable_by(|one, other| one.first.cmp(&other.first));
+            Ok(files.into())
+        })
     }
 
-    fn list_files(&self, tier: usize) -> Result<Vec<FileFacts>> {
-        let user_key = |key: Option<Vec<u8>>| key.as_deref().and_then(keys::decode).unwrap_or_default().to_vec();
-        let live = self.raw().live_files().attempting("list the table files")?;
-        let mut files: Vec<FileFacts> = live
-            .into_iter()
-            .filter(|file| file.column_family_name == self.tier_name(tier))
-            .map(|file| FileFacts {
-                level: file.level,
-                first: user_key(file.start_key),
-                last: user_key(file.end_key),
-                bytes: file.size as u64,
-                entries: file.num_entries,
-                deletes: file.num_deletions,
-            })
-            .collect();
-        files.sort_unstable_by(|one, other| one.first.cmp(&other.first));
-        Ok(files)
+    /// As [`files`](Self::files). RocksDB has the counts only in a listing of all tiers, which is too slow for each eviction.
+    pub(crate) fn counted_files(&self, tier: usize) -> Result<Arc<[CountedFile]>> {
+        self.memoized(tier, &self.memos[tier].counted_files, || {
+            let mut live = self.raw().live_files().attempting("list the table files")?;
+            live.retain(|file| file.column_family_name == self.tier_name(tier));
+            live.sort_unstable_by(|one, other| one.start_key.cmp(&other.start_key));
+            let counted = live.into_iter().map(|file| {
+                let [first, last] = [file.start_key, file.end_key].map(|key| user_key(&key.unwrap_or_default()));
+                let facts = FileFacts { level: file.level, first, last, bytes: file.size as u64 };
+                CountedFile { facts, entries: file.num_entries, deletes: file.num_deletions }
+            });
+            Ok(counted.collect())
+        })
     }
 
     /// The bytes of one level of a tier.
@@ -81,7 +113,7 @@ impl Database {
 
     /// The bytes of keys and values for each byte of a tier's files; at least 1.
     pub(crate) fn compression_ratio(&self, tier: usize) -> f64 {
-        match self.property(tier, "rocksdb.live-sst-files-size") {
+        match self.file_bytes(tier) {
             0 => 1.0,
             stored => (self.raw_file_bytes(tier) as f64 / stored as f64).max(1.0),
         }

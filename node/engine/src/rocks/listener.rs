@@ -1,9 +1,11 @@
 //! What RocksDB tells about itself: background failures, write stalls, flushes and compactions.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rocksdb::event_listener::{
     CompactionJobInfo, DBBackgroundErrorReason, DBWriteStallCondition, EventListener, FlushJobInfo, MutableStatus,
     StatusSeverity, WriteStallInfo,
@@ -12,6 +14,9 @@ use rocksdb::event_listener::{
 use super::damage::{Damage, is_unreadable};
 use super::obsolete::Replaced;
 use crate::stats::JobCounters;
+
+/// More flushed files than level 0 holds.
+const REMEMBERED_FLUSHES: usize = 256;
 
 /// Whether an error message reports ENOSPC.
 pub(crate) fn is_out_of_space(message: &str) -> bool {
@@ -55,6 +60,8 @@ pub(crate) struct BackgroundEvents {
     pub(crate) out_of_space: AtomicU64,
     /// Completed flushes and compactions.
     pub(crate) jobs: JobCounters,
+    /// The smallest and largest sequence number of the latest flushed files, by file number.
+    pub(super) flushed: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
 impl BackgroundEvents {
@@ -83,6 +90,11 @@ impl EventListener for Listener {
 
     fn on_flush_completed(&self, info: &FlushJobInfo) {
         self.0.jobs.flushed(&String::from_utf8_lossy(&info.cf_name().unwrap_or_default()));
+        let mut flushed = self.0.flushed.lock();
+        flushed.insert(info.file_number(), (info.smallest_seqno(), info.largest_seqno()));
+        if flushed.len() > REMEMBERED_FLUSHES {
+            flushed.pop_first();
+        }
     }
 
     fn on_compaction_completed(&self, info: &CompactionJobInfo) {

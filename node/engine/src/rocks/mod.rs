@@ -16,8 +16,10 @@ mod file_options;
 mod files;
 mod listener;
 mod obsolete;
+mod range_bytes;
 mod record_set;
 mod retuning;
+mod scale;
 mod shape;
 mod sst_files;
 mod synced;
@@ -33,5 +35,7 @@ pub(crate) use database::{Database, Opened, Opening, TierHandle};
 pub(crate) use files::{FileFacts, last_level};
 pub(crate) use listener::is_out_of_space;
 pub(crate) use record_set::RecordSet;
+#[cfg(test)]
+pub(crate) use scale::Scale;
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

@@ -31,21 +31,23 @@ pub(super) fn options(profile: &Profile, codecs: &Codecs, shape: &Shape) -> [(&'
         ("compression", name(codecs.default_codec()).to_owned()),
         ("compression_per_level", codecs.levels().map(name).collect::<Vec<_>>().join(":")),
         ("compression_opts", zstandard),
-        ("block_based_table_factory", table(profile)),
+        ("block_based_table_factory", table(profile, shape.is_partitioned)),
     ]
 }
 
-fn table(profile: &Profile) -> String {
+fn table(profile: &Profile, is_partitioned: bool) -> String {
     let (filter, index, restarts) = match (profile.filter_bits, profile.ribbon) {
         (0, _) => ("nullptr".to_owned(), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
         (bits, true) => (format!("ribbonfilter:{bits}:-1"), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
         (bits, false) => (format!("bloomfilter:{bits}:false"), "kDataBlockBinaryAndHash", RESTART_INTERVAL),
     };
+    let index_type = if is_partitioned { "kTwoLevelIndexSearch" } else { "kBinarySearch" };
     let block = profile.block_bytes;
     let readahead = if block >= SPINNING_BLOCK { READAHEAD_BYTES } else { DEFAULT_READAHEAD_BYTES };
     format!(
         "{{block_size={block};max_auto_readahead_size={readahead};filter_policy={filter};\
-         data_block_index_type={index};block_restart_interval={restarts}}}"
+         data_block_index_type={index};block_restart_interval={restarts};\
+         index_type={index_type};partition_filters={is_partitioned}}}"
     )
 }
 

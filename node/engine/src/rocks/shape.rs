@@ -1,9 +1,11 @@
 //! The sizes of a tier's files and levels.
 
+use super::scale::Scale;
 use crate::tier::Profile;
 
 /// A compaction between two levels rewrites one file and the ten that it overlaps.
 const FILES_PER_COMPACTION: u64 = 11;
+const BASE_LEVEL_FILES: u64 = 4;
 
 /// The sizes that a tier is compacted by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,6 +15,8 @@ pub(super) struct Shape {
     pub(super) file_bytes: u64,
     /// The first level below level 0.
     pub(super) base_level_bytes: u64,
+    /// Whether indexes and filters are partitioned.
+    pub(super) is_partitioned: bool,
 }
 
 impl Shape {
@@ -25,8 +29,14 @@ impl Shape {
         } else {
             by_buffer.max((size_bytes / 256).min(8 << 20))
         };
-        let base_level_bytes = profile.write_buffer_bytes.max(file_bytes).saturating_mul(4);
-        Self { fastest, file_bytes, base_level_bytes }
+        let base_level_bytes = profile.write_buffer_bytes.max(file_bytes).saturating_mul(BASE_LEVEL_FILES);
+        Self { fastest, file_bytes, base_level_bytes, is_partitioned: false }
+    }
+
+    /// The shape of a tier that has grown.
+    pub(super) fn at(self, Scale { file_bytes, is_partitioned }: Scale) -> Self {
+        let base_level_bytes = self.base_level_bytes.max(file_bytes * BASE_LEVEL_FILES);
+        Self { file_bytes: self.file_bytes.max(file_bytes), base_level_bytes, is_partitioned, ..self }
     }
 
     /// The bytes that a compaction below level 0 writes before it deletes its input.

@@ -1,14 +1,36 @@
-//! The totals of a tier that status polling asks for. None of them does I/O under RocksDB's mutex.
+//! The totals of a tier that status polling asks for.
+//!
+//! RocksDB computes them by visiting every file under its mutex, so they are memoized until the tier's files change.
+
+use std::convert::Infallible;
+
+use rocksdb::ReadTier;
 
 use super::database::Database;
+use super::file_compaction::LAST_LEVEL;
 
 /// RocksDB rounds the size of a level to MiB. A level that rounds to zero gets this weight.
 const SMALLEST_LEVEL_MIB: f64 = 0.1;
+/// A tier with more files below level 0 counts as occupied without a seek, unless it is being drained.
+const SEARCHED_FILES: u64 = 32;
 
 impl Database {
+    /// The bytes of a tier's current files.
+    pub(crate) fn file_bytes(&self, tier: usize) -> u64 {
+        let sum = || Ok::<_, Infallible>(self.property(tier, "rocksdb.live-sst-files-size"));
+        let Ok(bytes) = self.memoized(tier, &self.memos[tier].file_bytes, sum);
+        bytes
+    }
+
     /// The bytes of keys and values in a tier's files before compression, extrapolated from the files whose statistics are in
     /// memory. `rocksdb.aggregated-table-properties` is exact, but opens every other file while it holds the mutex.
     pub(crate) fn raw_file_bytes(&self, tier: usize) -> u64 {
+        let sum = || Ok::<_, Infallible>(self.sum_raw_bytes(tier));
+        let Ok(bytes) = self.memoized(tier, &self.memos[tier].raw_bytes, sum);
+        bytes
+    }
+
+    fn sum_raw_bytes(&self, tier: usize) -> u64 {
         let text = |name: &str| self.raw().property_value_cf(self.tier(tier), name).ok().flatten();
         let (mut raw, mut stored) = (0.0, 0.0);
         for (level, size) in text("rocksdb.levelstats").unwrap_or_default().lines().filter_map(level_size) {
@@ -19,27 +41,39 @@ impl Database {
             }
         }
         let ratio = if stored > 0.0 { raw / stored } else { 1.0 };
-        (self.property(tier, "rocksdb.live-sst-files-size") as f64 * ratio).round() as u64
+        (self.file_bytes(tier) as f64 * ratio).round() as u64
     }
 
-    /// The estimated number of records in a tier, with tombstones. It is 0 exactly if the tier is empty, and may be removed.
+    /// The estimated number of records in a tier, with tombstones. It is 0 only if the tier is empty, and may be removed.
     ///
-    /// A tier that holds only a long run of deletes counts as one record until it is compacted.
-    pub(crate) fn records(&self, tier: usize) -> u64 {
-        if self.is_occupied(tier) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
+    /// A tier with many files or a long run of deletes counts as occupied until it is compacted.
+    pub(crate) fn records(&self, tier: usize, is_draining: bool) -> u64 {
+        let files = |level| self.property(tier, &format!("rocksdb.num-files-at-level{level}"));
+        let is_large = !is_draining && (1..=LAST_LEVEL).map(files).sum::<u64>() > SEARCHED_FILES;
+        if is_large || self.is_occupied(tier) { self.property(tier, "rocksdb.estimate-num-keys").max(1) } else { 0 }
     }
 
-    /// Reads the device only if the tier has changed since it was last found occupied. Looking up the same key again takes
+    /// Reads the device only if the tier has changed and its memtables hold no record. Looking up the same key again takes
     /// at most one I/O, where a seek takes one for each file in level 0.
     fn is_occupied(&self, tier: usize) -> bool {
         let is_flushed = self.property(tier, "rocksdb.num-entries-active-mem-table") == 0;
-        let version = self.property(tier, "rocksdb.current-super-version-number");
-        let known = self.occupants[tier].lock().clone();
-        let exists = |key: &[u8]| matches!(self.raw().get_pinned_cf(self.tier(tier), key), Ok(Some(_)));
-        let known = known.filter(|(then, key)| (is_flushed && *then == version) || exists(key));
-        let key = known.map(|(_, key)| key).or_else(|| self.first_key(tier, None));
+        let current = || self.property(tier, "rocksdb.current-super-version-number");
+        let version = current();
+        let (then, known) = self.memos[tier].occupant.lock().clone().unzip();
+        let known = known.flatten();
+        if is_flushed && then == Some(version) {
+            return known.is_some();
+        }
+        let exists = |key: &Vec<u8>| matches!(self.raw().get_pinned_cf(self.tier(tier), key), Ok(Some(_)));
+        let key = self.first_key(tier, None, ReadTier::Memtable).or_else(|| {
+            // Deletes in a memtable uncover no record, so a seek that found none in the same files is not repeated.
+            if known.as_ref().is_none_or(Vec::is_empty) && then == Some(current()) {
+                return known;
+            }
+            known.filter(exists).or_else(|| self.first_key(tier, None, ReadTier::All))
+        });
         let is_occupied = key.is_some();
-        *self.occupants[tier].lock() = key.map(|key| (version, key));
+        *self.memos[tier].occupant.lock() = Some((version, key));
         is_occupied
     }
 }

@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use rocksdb::statistics::StatsLevel;
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBPath, DBRecoveryMode, DataBlockIndexType, Options};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBPath, DBRecoveryMode, DataBlockIndexType,
+    Options,
+};
 
 use super::shape::Shape;
 use crate::descriptors::{TableFileLimits, limit_table_files};
@@ -133,10 +136,12 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
     // itself must never slow user writes for a slow tier. The fastest one gets its triggers when the store is open.
     never_stall(&mut rocks);
     rocks.set_level_compaction_dynamic_level_bytes(true);
+    // Because of the purge filter, RocksDB would rewrite every file of a tier each 30 days.
+    rocks.set_periodic_compaction_seconds(0);
     rocks.set_target_file_size_base(shape.file_bytes);
     rocks.set_max_bytes_for_level_base(shape.base_level_bytes);
     compression(&mut rocks, profile, codecs, shape);
-    rocks.set_block_based_table_factory(&table(profile, cache));
+    rocks.set_block_based_table_factory(&table(profile, shape, cache));
     Ok(rocks)
 }
 
@@ -144,7 +149,7 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
 /// index: at 8 KiB that takes records of 8 bytes.
 pub(super) const RESTART_INTERVAL: i32 = 4;
 
-fn table(profile: &Profile, cache: &Cache) -> BlockBasedOptions {
+fn table(profile: &Profile, shape: &Shape, cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(usize::try_from(profile.block_bytes).unwrap_or(8 << 10));
@@ -156,6 +161,12 @@ fn table(profile: &Profile, cache: &Cache) -> BlockBasedOptions {
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    if shape.is_partitioned {
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+    }
+    // Pinned blocks can exceed the cache, and a corrupt one keeps the store from opening. Every read of a file keeps these cached.
+    table.set_pin_top_level_index_and_filter(false);
     table.set_optimize_filters_for_memory(true);
     let bits = f64::from(profile.filter_bits);
     if profile.filter_bits == 0 {

@@ -11,6 +11,7 @@ use super::repair::empty_blocks;
 use super::table_format::BlockKind;
 use super::verify::verify;
 use super::{FileDamage, SstFile};
+use crate::rocks::Scale;
 use crate::{
     Attributes, Cancel, Codec, Codecs, Durability, Engine, EngineError, EngineOptions, Environment, KeyRange, Medium,
     MoveRequest, Profile, RecordChange, ScanOptions, TierSpec,
@@ -250,5 +251,45 @@ fn an_emptied_block_is_safe_to_read_before_its_file_is_rewritten() {
         assert!(value_bytes > 1 << 16 || reads.iter().all(Result::is_ok));
         demote(&engine);
         assert_eq!((0..keys).filter_map(|number| engine.get(&key(number)).unwrap()).count(), found);
+    }
+}
+
+#[test]
+fn partitioned_files_are_exported_scrubbed_and_repaired() {
+    for kind in [BlockKind::Data, BlockKind::FilterPartition, BlockKind::Index] {
+        let directory = tempfile::tempdir().unwrap();
+        let (engine, export) = (open(directory.path()), directory.path().join("export"));
+        engine.storage().database.grow(0, Scale { file_bytes: 0, is_partitioned: true }).unwrap();
+        let profile = Profile { filter_bits: 30, ..Profile::for_medium(Medium::Nvme) };
+        engine.set_tier_profile_with("hot", profile, &Codecs::new(Codec::None)).unwrap();
+        let flushed = write(&engine, 1, 0);
+        let data_end = |file: &SstFile| {
+            let findings = verify(&file.path, file.bytes, &mut |_| true).unwrap();
+            assert!(findings.bad.is_empty() && findings.properties.unwrap().index_is_partitioned);
+            assert!(findings.data.windows(2).all(|pair| pair[0].extent.end() == pair[1].extent.offset));
+            findings.data.last().unwrap().extent.end()
+        };
+        assert!(data_end(&flushed) > flushed.bytes / 2);
+        engine.export(&KeyRange::all(), &export).unwrap();
+        let directory = directory.path().join("other");
+        let other = open(&directory);
+        other.install(&other.lease_range(&KeyRange::all()).unwrap(), &export, &[]).unwrap();
+        let file = newest_file(&other, 0);
+        other.close().unwrap();
+        std::fs::remove_dir_all(export).unwrap();
+        let data_end = data_end(&file);
+        let offset = match kind {
+            BlockKind::Data => data_end / 2,
+            BlockKind::FilterPartition => data_end + 5000,
+            _ => file.bytes - 7000,
+        };
+        (offset..offset + 2).for_each(|offset| flip(&file, offset));
+        assert_eq!(verify(&file.path, file.bytes, &mut |_| true).unwrap().bad[0].kind, kind);
+
+        let other = open(&directory);
+        assert_eq!(scrub(&other, &file).unwrap().remains, None, "{kind:?}");
+        let lost = unreadable(&other, |_| 0).len();
+        assert!((lost == 0) == kind.is_filter() && lost < KEYS / 2, "{kind:?}: {lost}");
+        assert!(scrub(&other, &newest_file(&other, 0)).is_none());
     }
 }

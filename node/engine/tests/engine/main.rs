@@ -5,6 +5,7 @@ mod accounts;
 mod attributes;
 mod backpressure;
 mod buffered;
+mod capacity;
 mod checkpoints;
 mod exports;
 mod install_space;

@@ -29,6 +29,9 @@ use crate::telemetry::chain;
 const COUNTED_EVERY: Duration = Duration::from_secs(1);
 /// Between two estimates of sizes, in looks at the counters.
 const SIZED_EVERY: u64 = 4;
+/// After sizing all shards, the next round waits for this many times as long, up to a limit. Estimates may read indexes from disks.
+const SIZING_REST: u32 = 10;
+const LONGEST_SIZING_REST: Duration = Duration::from_secs(60);
 /// Between two counts of hot and cold keys, in looks at the counters.
 const KEYS_EVERY: u64 = 12;
 /// The middle is looked for again once the size has changed by one part in so many ...
@@ -80,6 +83,8 @@ struct Sized {
     found: ShardSize,
     /// The key that halves the bytes, and how many there were when it was looked for.
     middle: Option<(Bytes, u64)>,
+    /// The bytes at the last search for the middle. A search that found none is not repeated while the shard is idle.
+    searched_at: Option<u64>,
 }
 
 impl Figures {
@@ -180,7 +185,7 @@ impl Figures {
         let size = engine.range_size(&range)?;
         let bytes = size.bytes();
         let before = self.sized.lock().get(&replica).filter(|sized| sized.range == range).cloned();
-        let mut middle = before.and_then(|sized| sized.middle);
+        let (mut middle, mut searched_at) = before.map(|sized| (sized.middle, sized.searched_at)).unwrap_or_default();
         let mut split_keys = Vec::new();
         if resident.replica().group().leads() {
             let share_before = |key: &[u8]| {
@@ -193,7 +198,8 @@ impl Figures {
                 }
                 None => true,
             };
-            if bytes >= LEAST_PARTED_BYTES && stale {
+            if bytes >= LEAST_PARTED_BYTES && stale && searched_at != Some(bytes) {
+                searched_at = Some(bytes);
                 middle = match engine.middle_key(&range) {
                     // A shard with a lost range still has a size.
                     Err(EngineError::Corrupt { .. }) => middle,
@@ -212,7 +218,7 @@ impl Figures {
             }
         }
         let found = ShardSize { size, split_keys };
-        self.sized.lock().insert(replica, Sized { range, found, middle });
+        self.sized.lock().insert(replica, Sized { range, found, middle, searched_at });
         Ok(())
     }
 }
@@ -220,19 +226,21 @@ impl Figures {
 /// Works the figures out until the token is cancelled.
 pub async fn measure(host: Arc<NodeHost>, figures: Arc<Figures>, stop: CancellationToken) {
     let mut looked = Instant::now();
+    let (mut rests_until, mut are_counts_due) = (looked, false);
     for round in 1_u64.. {
         if stop.run_until_cancelled(tokio::time::sleep(COUNTED_EVERY)).await.is_none() {
             return;
         }
         figures.advance(looked.elapsed());
         looked = Instant::now();
-        if round.is_multiple_of(SIZED_EVERY) {
+        are_counts_due |= round.is_multiple_of(KEYS_EVERY);
+        if round.is_multiple_of(SIZED_EVERY) && looked >= rests_until {
             let (host, figures) = (Arc::clone(&host), Arc::clone(&figures));
-            let counts = round.is_multiple_of(KEYS_EVERY);
-            // Estimates read indexes from disks.
+            let counts = std::mem::take(&mut are_counts_due);
             if tokio::task::spawn_blocking(move || size_all(&host, &figures, counts)).await.is_err() {
                 return;
             }
+            rests_until = Instant::now() + (looked.elapsed() * SIZING_REST).min(LONGEST_SIZING_REST);
         }
     }
 }
