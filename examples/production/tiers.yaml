@@ -31,3 +31,6 @@ spec:
   medium: HDD
   size: 2Ti
   storageClassName: local-hdd
+  profile:
+    # Keeps the files of all three full tiers open (docs/capacity.md).
+    openFiles: 32000
