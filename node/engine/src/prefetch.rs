@@ -1,8 +1,7 @@
-//! Fetching ahead of readers: what the pure [`Prefetcher`] chooses is read into the row cache by
-//! a thread of its own, so no reader waits for it.
+//! Prefetches records into the row cache, and counts how many get used.
 //!
-//! Only reads that a slower tier answered are watched: there a fetched row saves a device's latency. While something
-//! was fetched lately, row cache hits are watched too, to count what gets used.
+//! The engine's own [`Prefetcher`] sees the reads of slower tiers, and also row cache hits while it is active. A thread carries out
+//! its choices. A node, which knows its connections, requests further keys.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,10 +13,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
-use crate::heat::{PrefetchChoice, PrefetchStatistics, Prefetcher};
+use crate::heat::{PrefetchChoice, PrefetchStatistics, Prefetcher, Usefulness};
 use crate::range::KeyRange;
 use crate::read::Reader;
+use crate::read::probe::Probe;
 use crate::read::scan::Reach;
+use crate::write::batch::check_key;
 
 /// Choices that may wait; more are dropped, readers are ahead of them anyway.
 const QUEUE: usize = 64;
@@ -25,10 +26,14 @@ const QUEUE: usize = 64;
 const STREAM_SUFFIX: usize = 4;
 /// So long after the last fetch hits are still watched.
 const WATCH_HITS: Duration = Duration::from_secs(30);
+/// The requested prefetches that the used share covers. Unused ones expire together after a pause, and must not fill the window.
+const REQUESTED_WINDOW: usize = 16 << 10;
 
 /// The prefetcher of a store and its queue.
 pub(crate) struct Prefetch {
     prefetcher: Mutex<Prefetcher>,
+    /// Separate, so that wasteful runs do not pause requested prefetches.
+    requested: Mutex<Usefulness>,
     queue: Sender<PrefetchChoice>,
     chosen: Receiver<PrefetchChoice>,
     watching_hits: AtomicBool,
@@ -37,13 +42,26 @@ pub(crate) struct Prefetch {
 impl Default for Prefetch {
     fn default() -> Self {
         let (queue, chosen) = bounded(QUEUE);
-        Self { prefetcher: Mutex::new(Prefetcher::new()), queue, chosen, watching_hits: AtomicBool::new(false) }
+        Self {
+            prefetcher: Mutex::new(Prefetcher::new()),
+            requested: Mutex::new(Usefulness::new(REQUESTED_WINDOW)),
+            queue,
+            chosen,
+            watching_hits: AtomicBool::new(false),
+        }
     }
 }
 
 impl Prefetch {
     pub(crate) fn statistics(&self) -> PrefetchStatistics {
-        self.prefetcher.lock().statistics()
+        let own = self.prefetcher.lock().statistics();
+        let requested = self.requested.lock().statistics();
+        PrefetchStatistics {
+            prefetched_bytes: own.prefetched_bytes + requested.prefetched_bytes,
+            used_bytes: own.used_bytes + requested.used_bytes,
+            useful_share: own.useful_share.into_iter().chain(requested.useful_share).reduce(f64::min),
+            enabled: own.enabled && requested.enabled,
+        }
     }
 
     /// A slower tier answered this read.
@@ -60,7 +78,10 @@ impl Prefetch {
     }
 
     /// The row cache answered this read.
-    pub(crate) fn read_cached(&self, key: &[u8], now: impl FnOnce() -> Duration) {
+    pub(crate) fn read_cached(&self, key: &[u8], is_prefetched: bool, now: impl Fn() -> Duration) {
+        if is_prefetched {
+            self.requested.lock().read(key, now());
+        }
         if self.watching_hits.load(Ordering::Relaxed) {
             self.read_below(key, now());
         }
@@ -90,6 +111,26 @@ pub(crate) fn run_prefetch(reader: &Reader) {
 }
 
 impl Reader {
+    pub(crate) fn prefetch_requested(&self, key: &[u8], reach: usize) -> Result<Probe<()>> {
+        check_key(key)?;
+        let (clock, stripes) = (&self.storage.environment.clock, &self.locks.stripes);
+        if self.row_cache.holds(key) || !self.prefetch.requested.lock().enabled(clock.monotonic()) {
+            return Ok(Probe::Ready(()));
+        }
+        let before = self.row_cache.before_read(stripes, key);
+        Ok(self.find_within(key, false, reach)?.map(|found| {
+            let Some(found) = found.filter(|found| found.tier > 0 && found.kind != RecordKind::Tombstone) else {
+                return;
+            };
+            let (tier, bytes) = (found.tier, u32::try_from(found.value.len()).unwrap_or(u32::MAX));
+            // Locked first, so that the row is counted before a reader can use it.
+            let mut usefulness = self.prefetch.requested.lock();
+            if self.row_cache.insert_unchanged(stripes, before, key, &found.into_record(), tier, true) {
+                usefulness.prefetched(key, bytes.max(1), clock.monotonic());
+            }
+        }))
+    }
+
     pub(crate) fn fetch(&self, choice: &PrefetchChoice) -> Result<()> {
         match choice {
             PrefetchChoice::Nothing => Ok(()),
@@ -108,7 +149,12 @@ impl Reader {
                     }
                     following
                 };
-                following.iter().skip(*skip as usize).try_for_each(|key| self.fetch_key(key))
+                // `row170` follows `row17` in key order, but not in its run.
+                following
+                    .iter()
+                    .skip(*skip as usize)
+                    .filter(|key| key.len() == after.len())
+                    .try_for_each(|key| self.fetch_key(key))
             }
         }
     }
@@ -124,7 +170,7 @@ impl Reader {
         let bytes = found.value.len();
         // Counted only where it can be used.
         let tier = found.tier;
-        if self.row_cache.insert_unchanged(&self.locks.stripes, before, key, &found.into_record(), tier) {
+        if self.row_cache.insert_unchanged(&self.locks.stripes, before, key, &found.into_record(), tier, true) {
             let now = self.storage.environment.clock.monotonic();
             self.prefetch.prefetcher.lock().prefetched(key, bytes, now);
         }
@@ -136,7 +182,7 @@ impl Reader {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use crate::write::stripes::Stripes;
-    use crate::{Durability, Engine, EngineOptions, Environment, Medium, TierSpec};
+    use crate::{Cancel, Durability, Engine, EngineOptions, Environment, KeyRange, Medium, MoveRequest, TierSpec};
 
     fn open(folder: &std::path::Path, row_cache_bytes: u64) -> Engine {
         let mut tier = TierSpec::new("hot", 0, Medium::Nvme, folder.join("hot"), 1 << 30);
@@ -145,6 +191,34 @@ mod tests {
         options.background_moves = false;
         options.row_cache_bytes = Some(row_cache_bytes);
         Engine::open(options, Environment::system(7)).unwrap()
+    }
+
+    #[test]
+    fn a_requested_prefetch_is_used_once_and_its_read_is_cold() {
+        let folder = tempfile::tempdir().unwrap();
+        let tiers = [("hot", 0), ("cold", 1)].map(|(name, rank)| {
+            let mut tier = TierSpec::new(name, rank, Medium::Nvme, folder.path().join(name), 1 << 30);
+            tier.settings.reserve_bytes = 1 << 20;
+            tier
+        });
+        let mut options = EngineOptions::new(tiers.into(), 64 << 20);
+        options.background_moves = false;
+        let engine = Engine::open(options, Environment::system(7)).unwrap();
+        engine.put(b"prefetched", b"value", Durability::Wal).unwrap();
+        engine.put(b"slow", b"value", Durability::Wal).unwrap();
+        let (range, to, cancel) = (KeyRange::all(), "cold".to_owned(), &Cancel::default());
+        engine.move_range(&MoveRequest { range, to, bytes_per_second: None, cancel, progress: &|_| {} }).unwrap();
+        engine.put(b"fast", b"value", Durability::Wal).unwrap();
+        for key in ["prefetched", "prefetched", "fast", "missing"] {
+            engine.prefetch(key.as_bytes(), 2).unwrap();
+        }
+        let is_cold = |key: &str| engine.get(key.as_bytes()).unwrap().unwrap().value.is_cold();
+        assert_eq!(
+            ["prefetched", "prefetched", "slow", "slow", "fast"].map(is_cold),
+            [true, false, true, false, false]
+        );
+        let stats = engine.stats();
+        assert_eq!((stats.prefetched_bytes, stats.prefetch_used_bytes), (5, 5));
     }
 
     #[test]

@@ -29,6 +29,14 @@ impl Engine {
         self.components.reader.probe_unheated(key, reach)
     }
 
+    /// Reads a record of a slower tier into the row cache, unless too few such records get used. It adds no heat.
+    ///
+    /// # Errors
+    /// When the key is not allowed or its tier cannot be read.
+    pub fn prefetch(&self, key: &[u8], reach: usize) -> Result<Probe<()>> {
+        self.components.reader.prefetch_requested(key, reach)
+    }
+
     /// Adds the heat of a read that another replica has served in place of `tier`. The key's next local read may promote it.
     pub fn note_remote_read(&self, key: &[u8], value_bytes: usize, tier: usize) {
         self.components.placer.heat.record_remote_read(key, value_bytes, tier);

@@ -12,6 +12,7 @@
 //! Rates are per day. Only the hottest keys are admitted to a rate of their own; the others share that of their range.
 mod adjacency;
 mod admitted;
+mod chain;
 mod codec;
 mod config;
 mod digest;
@@ -31,6 +32,8 @@ mod tracker;
 mod usefulness;
 
 pub use admitted::{AdmittedKeys, KeyHeat};
+#[doc(hidden)]
+pub use chain::ChainPredictor;
 pub use config::{BYTES_PER_FAST_KEY, HeatConfig, LEAST_MEMORY_BYTES};
 pub use digest::{DigestError, HeatDigest};
 pub use event::{AccessEvent, AccessKind, ServedBy};
@@ -41,7 +44,10 @@ pub use range_table::{RangeTable, RangeTableConfig};
 pub use rate::Decay;
 pub(crate) use rates::Rates;
 pub use recorder::HeatRecorder;
+#[doc(hidden)]
+pub use successors::Successors;
 pub(crate) use tracker::Heat;
+pub(crate) use usefulness::Usefulness;
 pub use usefulness::{LEAST_USEFUL_SHARE, PrefetchStatistics};
 
 pub use crate::compat::sketch::FrequencySketch;

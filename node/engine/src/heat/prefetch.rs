@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::adjacency::is_adjacent;
-use super::successors::Successors;
+use super::successors::{Confidence, Link, Successors};
 use super::usefulness::{PrefetchStatistics, Usefulness};
 
 /// Keys in a row that make a run.
@@ -15,7 +17,9 @@ const FIRST_AHEAD: u32 = 8;
 const FURTHEST_AHEAD: u32 = 64;
 /// Readers told apart; more share a place.
 const STREAMS: usize = 64;
-const SUCCESSOR_SLOTS: usize = 4096;
+const SUCCESSOR_BYTES: usize = 256 << 10;
+/// The prefetches that the used share covers.
+const USEFULNESS_WINDOW: usize = 1024;
 
 /// What to fetch into the row cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,8 +71,8 @@ impl Prefetcher {
     pub fn new() -> Self {
         Self {
             streams: vec![Stream::default(); STREAMS].into_boxed_slice(),
-            successors: Successors::new(SUCCESSOR_SLOTS),
-            usefulness: Usefulness::new(),
+            successors: Successors::new(SUCCESSOR_BYTES),
+            usefulness: Usefulness::new(USEFULNESS_WINDOW),
         }
     }
 
@@ -84,7 +88,7 @@ impl Prefetcher {
         let known = !state.last.is_empty();
         let in_run = known && is_adjacent(&state.last, key);
         if known && !in_run && *state.last != *key {
-            self.successors.learn(&state.last, key);
+            self.successors.learn(xxh3_64(&state.last), key);
         }
         state.advance(key, in_run);
         if !enabled {
@@ -94,8 +98,8 @@ impl Prefetcher {
         if let Some(choice) = state.choose(key) {
             return choice;
         }
-        match self.successors.after(key) {
-            Some(next) if !in_run => PrefetchChoice::Key(next.to_vec()),
+        match self.successors.after(xxh3_64(key)) {
+            Some(Link { successor, confidence: Confidence::Confirmed }) if !in_run => PrefetchChoice::Key(successor),
             _ => PrefetchChoice::Nothing,
         }
     }

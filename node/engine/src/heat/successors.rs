@@ -1,62 +1,142 @@
-//! Learned successors: after which key which key is read next, in a bounded, direct-mapped table.
+//! A table of fixed size that links a key's hash to the key that was read next.
 
-use xxhash_rust::xxh3::xxh3_64;
+use std::ops::Range;
 
-/// Sightings in a row after which a successor is believed.
-const BELIEVED: u8 = 2;
-const MOST_SIGHTINGS: u8 = 3;
-/// Longer keys are not learned: the table's memory is `slots` times this.
-const LONGEST_KEY: usize = 256;
+use parking_lot::Mutex;
 
-#[derive(Debug, Clone)]
-struct Learned {
-    /// Hash of the key before.
-    after: u64,
-    successor: Box<[u8]>,
-    sightings: u8,
+const BUCKET_BYTES: usize = 512;
+/// An entry is a 4-byte tag of the hash, the confidence, the successor's length, and the successor.
+const CONFIDENCE: usize = 4;
+const LENGTH: usize = 5;
+const HEADER_BYTES: usize = 6;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Confidence {
+    /// The link has replaced one that did not come true.
+    Contradicted,
+    New,
+    /// It came true last time.
+    Confirmed,
 }
 
-/// Key hash -> the key read after it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Link {
+    pub(super) successor: Vec<u8>,
+    pub(super) confidence: Confidence,
+}
+
+/// Learned successors, shared between threads. Internal to Thermocline.
+#[doc(hidden)]
 #[derive(Debug)]
-pub(super) struct Successors {
-    slots: Box<[Option<Learned>]>,
-}
+pub struct Successors(Box<[Mutex<Bucket>]>);
+
+// The public `Prefetcher` is unwind safe, and no update of a bucket panics halfway.
+impl std::panic::RefUnwindSafe for Successors {}
 
 impl Successors {
-    pub(super) fn new(slots: usize) -> Self {
-        Self { slots: vec![None; slots.max(1)].into_boxed_slice() }
+    /// A table that grows to at most this size.
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
+        let buckets = bytes / (BUCKET_BYTES + size_of::<Mutex<Bucket>>());
+        Self((0..buckets.max(1)).map(|_| Mutex::default()).collect())
     }
 
-    /// `next` was read right after `previous`. A pair that no longer comes true is forgotten step by step.
-    pub(super) fn learn(&mut self, previous: &[u8], next: &[u8]) {
-        if next.len() > LONGEST_KEY {
-            return;
-        }
-        let after = xxh3_64(previous);
-        let Some(slot) = self.slot_mut(after) else { return };
-        match slot {
-            Some(known) if known.after == after && *known.successor == *next => {
-                known.sightings = (known.sightings + 1).min(MOST_SIGHTINGS);
-            }
-            Some(known) if known.sightings > 1 => known.sightings -= 1,
-            _ => *slot = Some(Learned { after, successor: next.into(), sightings: 1 }),
+    /// Notes that `next` followed the key with this hash. A confirmed link survives one exception.
+    pub(super) fn learn(&self, hash: u64, next: &[u8]) {
+        let mut bucket = self.bucket(hash).lock();
+        let Some(entry) = bucket.find(hash) else { return bucket.push(hash, next, Confidence::New) };
+        let is_same = bucket.successor(&entry) == next;
+        if is_same || !bucket.unconfirm(&entry) {
+            bucket.0.drain(entry);
+            bucket.push(hash, next, if is_same { Confidence::Confirmed } else { Confidence::Contradicted });
         }
     }
 
-    /// The key believed to be read after `key`.
-    pub(super) fn after(&self, key: &[u8]) -> Option<&[u8]> {
-        let after = xxh3_64(key);
-        let slot = self.slots.get((after % self.slots.len() as u64) as usize)?;
-        slot.as_ref().filter(|known| known.after == after && known.sightings >= BELIEVED).map(|known| &*known.successor)
+    pub(super) fn after(&self, hash: u64) -> Option<Link> {
+        let bucket = self.bucket(hash).lock();
+        let entry = bucket.find(hash)?;
+        Some(Link { successor: bucket.successor(&entry).to_vec(), confidence: bucket.confidence(&entry) })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let keys: usize = self.slots.iter().flatten().map(|known| known.successor.len()).sum();
-        self.slots.len() * size_of::<Option<Learned>>() + keys
+        self.0.iter().map(|bucket| size_of_val(bucket) + bucket.lock().0.capacity()).sum()
     }
 
-    fn slot_mut(&mut self, after: u64) -> Option<&mut Option<Learned>> {
-        let slot = (after % self.slots.len() as u64) as usize;
-        self.slots.get_mut(slot)
+    fn bucket(&self, hash: u64) -> &Mutex<Bucket> {
+        &self.0[(hash >> 32) as usize % self.0.len()]
+    }
+}
+
+/// Packed entries, the least recently learned first.
+#[derive(Debug, Default)]
+struct Bucket(Vec<u8>);
+
+impl Bucket {
+    fn entry_at(&self, start: usize) -> Option<Range<usize>> {
+        Some(start..start + HEADER_BYTES + usize::from(*self.0.get(start + LENGTH)?))
+    }
+
+    fn find(&self, hash: u64) -> Option<Range<usize>> {
+        let mut entries = std::iter::successors(self.entry_at(0), |entry| self.entry_at(entry.end));
+        entries.find(|entry| self.0[entry.start..].starts_with(&tag(hash)))
+    }
+
+    fn successor(&self, entry: &Range<usize>) -> &[u8] {
+        &self.0[entry.start + HEADER_BYTES..entry.end]
+    }
+
+    fn confidence(&self, entry: &Range<usize>) -> Confidence {
+        match self.0[entry.start + CONFIDENCE] {
+            0 => Confidence::Contradicted,
+            1 => Confidence::New,
+            _ => Confidence::Confirmed,
+        }
+    }
+
+    /// Returns whether the entry was confirmed.
+    fn unconfirm(&mut self, entry: &Range<usize>) -> bool {
+        let is_confirmed = self.confidence(entry) == Confidence::Confirmed;
+        if is_confirmed {
+            self.0[entry.start + CONFIDENCE] = Confidence::New as u8;
+        }
+        is_confirmed
+    }
+
+    /// Evicts the oldest entries, with a second chance for confirmed ones. Ignores a successor of more than 255 bytes.
+    fn push(&mut self, hash: u64, successor: &[u8], confidence: Confidence) {
+        let Ok(length) = u8::try_from(successor.len()) else { return };
+        while self.0.len() + HEADER_BYTES + successor.len() > BUCKET_BYTES
+            && let Some(oldest) = self.entry_at(0)
+        {
+            if self.unconfirm(&oldest) {
+                self.0.rotate_left(oldest.end);
+            } else {
+                self.0.drain(oldest);
+            }
+        }
+        self.0.reserve_exact(BUCKET_BYTES - self.0.len());
+        self.0.extend(tag(hash));
+        self.0.extend([confidence as u8, length]);
+        self.0.extend_from_slice(successor);
+    }
+}
+
+const fn tag(hash: u64) -> [u8; 4] {
+    (hash as u32).to_le_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_stays_within_its_size_and_keeps_the_newest_link() {
+        let successors = Successors::new(16 << 10);
+        for number in 0..10_000_u64 {
+            let (hash, key) = (number.wrapping_mul(0x9e37_79b9_7f4a_7c15), vec![number as u8; number as usize % 300]);
+            (0..=number % 2).for_each(|_| successors.learn(hash, &key));
+            assert_eq!(successors.after(hash).map(|link| link.successor), (key.len() <= 255).then_some(key));
+        }
+        assert!(successors.memory_bytes() <= 16 << 10);
     }
 }

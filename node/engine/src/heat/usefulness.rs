@@ -12,8 +12,6 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const LEAST_USEFUL_SHARE: f64 = 0.6;
 /// Prefetched keys decided before the share means anything.
 const ENOUGH_DECIDED: usize = 64;
-/// Decided keys in the sliding window.
-const WINDOW: usize = 1024;
 /// Keys prefetched and not yet decided, at most.
 const MOST_OUTSTANDING: usize = 4096;
 /// A key not read in this long was prefetched in vain.
@@ -35,10 +33,11 @@ pub struct PrefetchStatistics {
 }
 
 #[derive(Debug)]
-pub(super) struct Usefulness {
+pub(crate) struct Usefulness {
     outstanding: HashMap<u64, (u32, Duration)>,
     order: VecDeque<(u64, Duration)>,
     window: VecDeque<(u32, bool)>,
+    window_keys: usize,
     window_bytes: u64,
     window_used: u64,
     prefetched_bytes: u64,
@@ -48,11 +47,12 @@ pub(super) struct Usefulness {
 }
 
 impl Usefulness {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new(window_keys: usize) -> Self {
         Self {
             outstanding: HashMap::new(),
             order: VecDeque::new(),
             window: VecDeque::new(),
+            window_keys,
             window_bytes: 0,
             window_used: 0,
             prefetched_bytes: 0,
@@ -63,7 +63,7 @@ impl Usefulness {
     }
 
     /// Whether prefetching is on; ends a pause that is over.
-    pub(super) fn enabled(&mut self, now: Duration) -> bool {
+    pub(crate) fn enabled(&mut self, now: Duration) -> bool {
         self.expire(now);
         match self.off_until {
             Some(until) if now < until => false,
@@ -76,7 +76,7 @@ impl Usefulness {
         }
     }
 
-    pub(super) fn prefetched(&mut self, key: &[u8], bytes: u32, now: Duration) {
+    pub(crate) fn prefetched(&mut self, key: &[u8], bytes: u32, now: Duration) {
         self.prefetched_bytes += u64::from(bytes);
         while self.order.len() >= MOST_OUTSTANDING {
             self.give_up_oldest(now);
@@ -93,7 +93,7 @@ impl Usefulness {
     }
 
     /// A key was read; decides it where it was prefetched. True then.
-    pub(super) fn read(&mut self, key: &[u8], now: Duration) -> bool {
+    pub(crate) fn read(&mut self, key: &[u8], now: Duration) -> bool {
         if self.outstanding.is_empty() {
             return false;
         }
@@ -103,7 +103,7 @@ impl Usefulness {
         true
     }
 
-    pub(super) fn statistics(&self) -> PrefetchStatistics {
+    pub(crate) fn statistics(&self) -> PrefetchStatistics {
         PrefetchStatistics {
             prefetched_bytes: self.prefetched_bytes,
             used_bytes: self.used_bytes,
@@ -143,7 +143,7 @@ impl Usefulness {
         self.window.push_back((bytes, used));
         self.window_bytes += u64::from(bytes);
         self.window_used += if used { u64::from(bytes) } else { 0 };
-        if self.window.len() > WINDOW
+        if self.window.len() > self.window_keys
             && let Some((old, was_used)) = self.window.pop_front()
         {
             self.window_bytes -= u64::from(old);
@@ -154,7 +154,7 @@ impl Usefulness {
                 self.off_until = Some(now.saturating_add(self.pause));
                 self.pause = (self.pause * 2).min(LONGEST_PAUSE);
             }
-            Some(_) if self.window.len() == WINDOW => self.pause = FIRST_PAUSE,
+            Some(_) if self.window.len() == self.window_keys => self.pause = FIRST_PAUSE,
             _ => {}
         }
     }

@@ -103,8 +103,11 @@ impl Reader {
         if self.placer.heat.record_cached_read(key, row.value().len(), row.slower_source().is_some()) {
             self.offer_cached(key);
         }
-        self.prefetch.read_cached(key, || self.storage.environment.clock.monotonic());
-        Some(Record::of_row(row))
+        let is_prefetched = row.take_prefetched();
+        self.prefetch.read_cached(key, is_prefetched, || self.storage.environment.clock.monotonic());
+        let mut record = Record::of_row(row);
+        record.value.is_cold = is_prefetched;
+        Some(record)
     }
 
     /// Queues a cached record for promotion, with its value if that spares the promoter a read of a slow device.
@@ -127,7 +130,8 @@ impl Reader {
         let Found { version, attributes, value, tier, kind: _ } = found;
         let read = TierRead { tier, version, attributes, value: &value, before: before.sequence() };
         self.placer.heat.record_tier_read(key, read);
-        let record = Record::of_stored(value, version, attributes);
+        let mut record = Record::of_stored(value, version, attributes);
+        record.value.is_cold = tier > 0;
         self.row_cache.insert(&self.locks.stripes, before, key, &record, tier);
         record
     }
@@ -142,7 +146,7 @@ impl Reader {
         self.find_within(key, false, ALL_TIERS)?.complete()
     }
 
-    fn find_within(&self, key: &[u8], count: bool, reach: usize) -> Result<Probe<Option<Found>>> {
+    pub(crate) fn find_within(&self, key: &[u8], count: bool, reach: usize) -> Result<Probe<Option<Found>>> {
         let _reading = self.locks.readers.enter();
         if let Some(queued) = self.storage.buffered.get(key) {
             let kind = if queued.value.is_some() { RecordKind::Value } else { RecordKind::Tombstone };

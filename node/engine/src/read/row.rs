@@ -23,6 +23,8 @@ struct Header {
     value_start: u16,
     attribute_tag: u8,
     used: AtomicBool,
+    /// Set from its prefetch until its first read.
+    prefetched: AtomicBool,
     /// The tier that served it; 0 once it was offered for promotion.
     source: AtomicU8,
 }
@@ -57,6 +59,7 @@ impl Row {
             value_start: slice.len() as u16,
             attribute_tag: attributes.tag(),
             used: AtomicBool::new(false),
+            prefetched: AtomicBool::new(false),
             source: AtomicU8::new(0),
         };
         slice.extend_from_slice(value);
@@ -104,6 +107,16 @@ impl Row {
 
     pub(super) fn set_source(&self, tier: usize) {
         self.header().source.store(tier as u8, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_prefetched(&self, is_prefetched: bool) {
+        self.header().prefetched.store(is_prefetched, Ordering::Relaxed);
+    }
+
+    /// Whether this is the first read after a prefetch. Other reads do not write to the row.
+    pub(super) fn take_prefetched(&self) -> bool {
+        let prefetched = &self.header().prefetched;
+        prefetched.load(Ordering::Relaxed) && prefetched.swap(false, Ordering::Relaxed)
     }
 
     /// What it costs a cache, in bytes.

@@ -146,7 +146,7 @@ impl RowCache {
         if Guard::CacheInsertCheck.on() && (!before.sequence.quiet() || (full() && !self.doorkeeper.seen(key))) {
             return;
         }
-        self.insert_unchanged(stripes, before, key, record, tier);
+        self.insert_unchanged(stripes, before, key, record, tier, false);
     }
 
     /// Inserts what was read after `before` was noted, if nothing was written since, whether or not it was missed before:
@@ -158,6 +158,7 @@ impl RowCache {
         key: &[u8],
         record: &Record,
         tier: usize,
+        is_prefetched: bool,
     ) -> bool {
         let BeforeRead { stripe, sequence, generation } = before;
         let insert = || {
@@ -167,6 +168,7 @@ impl RowCache {
             }
             let row = Row::new(RowKey { generation, key }, record.version, record.value.attributes(), &record.value);
             row.set_source(tier);
+            row.set_prefetched(is_prefetched);
             self.rows.insert(row);
             true
         };

@@ -18,7 +18,10 @@ use crate::format::attributes::Attributes;
 /// assert_eq!(value.len(), 5);
 /// ```
 #[derive(Clone)]
-pub struct Value(Owner);
+pub struct Value {
+    owner: Owner,
+    pub(super) is_cold: bool,
+}
 
 #[derive(Clone)]
 enum Owner {
@@ -31,20 +34,27 @@ impl Value {
     /// A value with attributes. Comparisons of values ignore the attributes.
     #[must_use]
     pub const fn with_attributes(bytes: Bytes, attributes: Attributes) -> Self {
-        Self(Owner::Bytes(bytes, attributes))
+        Self { owner: Owner::Bytes(bytes, attributes), is_cold: false }
     }
 
     /// The attributes of its record. The empty values of a keys-only scan have them too.
     #[must_use]
     pub fn attributes(&self) -> Attributes {
-        match &self.0 {
+        match &self.owner {
             Owner::Row(row) => row.attributes(),
             Owner::Bytes(_, attributes) => *attributes,
         }
     }
 
+    /// Whether a point read got it from a slower tier or from a prefetch. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_cold(&self) -> bool {
+        self.is_cold
+    }
+
     pub(super) const fn of_row(row: Row) -> Self {
-        Self(Owner::Row(row))
+        Self { owner: Owner::Row(row), is_cold: false }
     }
 }
 
@@ -52,7 +62,7 @@ impl Deref for Value {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        match &self.0 {
+        match &self.owner {
             Owner::Row(row) => row.value(),
             Owner::Bytes(bytes, _) => bytes,
         }
@@ -74,7 +84,7 @@ impl From<Bytes> for Value {
 impl From<Value> for Bytes {
     /// Copies nothing.
     fn from(value: Value) -> Self {
-        match value.0 {
+        match value.owner {
             Owner::Bytes(bytes, _) => bytes,
             Owner::Row(_) => Self::from_owner(value),
         }
