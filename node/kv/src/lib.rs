@@ -25,6 +25,7 @@
 pub mod admission;
 mod backlog;
 pub mod byte_bound;
+pub mod cold;
 mod context;
 mod coordinator;
 pub mod deadlines;

@@ -51,6 +51,10 @@ impl Store {
     pub async fn serve_peer(&self, context: &Context, call: &Call) -> Result<Outcome> {
         match call {
             Call::Coordinate(program) => Box::pin(self.coordinator.enqueue(program.clone())).await,
+            Call::Prefetch(prefetch) => {
+                self.dispatcher.replicas().prefetch(&prefetch.keys);
+                Ok(Outcome::Done(0))
+            }
             call => self.dispatcher.dispatch(context, call).await,
         }
     }

@@ -60,6 +60,11 @@ pub trait Storage: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
+    /// An observer for one login of one connection. An anonymous user's name is empty.
+    fn read_observer(&self, _user: &[u8]) -> Option<Box<dyn ReadObserver>> {
+        None
+    }
+
     /// The versions of keys, in the same order. It needs no archived value.
     fn versions(&self, keys: Vec<Bytes>) -> Pending<'_, Versions> {
         let version =
@@ -97,6 +102,15 @@ pub trait Storage: Send + Sync {
 
     /// The exclusive end of the key's shard, as far as this node knows. Empty: no upper bound.
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes>;
+}
+
+/// Sees a connection's permitted reads of single keys, in their order, so that the storage can prefetch.
+pub trait ReadObserver: Send + Sync {
+    /// The connection starts to read a key.
+    fn before_read(&mut self, key: &[u8]);
+
+    /// That read has ended.
+    fn after_read(&mut self, key: &[u8]);
 }
 
 /// The front ends of the other nodes. Unreachable ones are left out.

@@ -25,7 +25,9 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use backend::{Denied, Failure, Gate, Host, HostStatus, Link, Peers, Pending, Permission, Scan, Storage, Versions};
+pub use backend::{
+    Denied, Failure, Gate, Host, HostStatus, Link, Peers, Pending, Permission, ReadObserver, Scan, Storage, Versions,
+};
 pub use connection::Stream;
 pub use frontend::Frontend;
 pub use hub::{Message, Topic};

@@ -1,6 +1,7 @@
 //! Takes a call to the leader of its shard, on this node or a peer, and retries whatever had no effect.
 
 mod keys;
+mod prefetch;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::host::Consistency;
 use thermocline_shard::operation::{self, Kind, Operation, Outcome, span_of};
 use thermocline_shard::transaction::{Failure, Shards};
+use tokio::sync::Semaphore;
 
 pub use self::keys::Found;
 use self::keys::Marks;
@@ -33,11 +35,13 @@ pub struct Dispatcher {
     router: Arc<Router>,
     replicas: Replicas,
     marks: Marks,
+    prefetch_calls: Arc<Semaphore>,
 }
 
 impl Dispatcher {
     pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, replicas: Replicas) -> Self {
-        Self { node, router, replicas, marks: Marks::default() }
+        let prefetch_calls = Arc::new(Semaphore::new(prefetch::MAX_CALLS));
+        Self { node, router, replicas, marks: Marks::default(), prefetch_calls }
     }
 
     pub fn router(&self) -> &Router {
@@ -179,7 +183,9 @@ fn extent(context: &Context, call: &Call) -> Result<(KeyRange, Access)> {
         Call::Get(get) => (Some(KeyRange::single(&get.key)), Access::Read),
         Call::GetMany(many) => (operation::hull(many.keys.iter()), Access::Read),
         Call::Scan(scan) => (scan.span.as_ref().and_then(operation::range_of), Access::Read),
-        Call::Coordinate(_) => return Err(ErrorKind::Invalid.error("the call is not for one shard")),
+        Call::Coordinate(_) | Call::Prefetch(_) => {
+            return Err(ErrorKind::Invalid.error("the call is not for one shard"));
+        }
         Call::Query(program) => (operation::hull(program.keys.iter()), Access::Read),
     };
     let keys = keys.filter(|keys| context.own_keys || keys.end().is_some_and(|end| end <= FIRST_OWN_KEY));

@@ -4,6 +4,7 @@
 //! that tier's queue. A slow or blocked device therefore fills only its own queue.
 
 mod overflow;
+mod prefetch;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -22,7 +23,7 @@ use self::overflow::{Overflow, Ticket};
 use self::view::ReadSet;
 pub use self::view::View;
 use crate::admission::AdmissionPool;
-use crate::{KvError, Result};
+use crate::{KvError, Result, cold};
 
 /// The keys that one page reads.
 pub const PAGE_KEYS: usize = 1024;
@@ -76,7 +77,7 @@ impl Reader {
 
     /// The first half of [`get`](Self::get): the record if memory has it, or else the tier to [`fetch`](Self::fetch) it from.
     pub(crate) fn get_in_place(&self, key: &[u8]) -> Result<Probe<Option<Record>>> {
-        Ok(self.engine.probe(key, 0)?)
+        Ok(probe(&self.engine, key, 0, true)?)
     }
 
     /// Reads a page: the records of the first keys, at least one. Its misses reach their devices in parallel.
@@ -166,6 +167,13 @@ impl Reader {
         deadline: Option<Instant>,
     ) -> Result<Option<Record>> {
         loop {
+            cold::note(tier > 0);
+            if tier > 0
+                && self.join_prefetch(&key, deadline).await
+                && let Probe::Ready(record) = probe(&self.engine, &key, 0, heats)?
+            {
+                return Ok(record);
+            }
             if let Some(record) = self.try_spill(Miss { key: &key, tier, deadline }, heats).await {
                 return Ok(record);
             }
@@ -173,6 +181,7 @@ impl Reader {
             let read = move || ticket.measure(|| probe(&engine, &key, tier + 1, heats));
             match self.pool.run_on(tier, bytes, deadline, read).await?? {
                 Probe::Ready(record) => {
+                    cold::note(record.as_ref().is_some_and(|record| record.value.is_cold()));
                     self.note_local_read(tier, value_bytes(record.as_ref()));
                     return Ok(record);
                 }
@@ -205,13 +214,21 @@ impl Reader {
         T: Send + 'static,
         F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
     {
-        let mut spills = 0;
+        let (mut spills, mut has_joined) = (0, false);
         loop {
+            cold::note(tier > 0);
             let missed = reads.take_missed();
             let has_fetched = if plan.keys.len() > 1 && (tier > 0 || self.backlog(tier).is_some()) {
                 let keys = reads.unread(std::mem::take(&mut plan.keys));
                 // A record that cannot be read fails `read` only if it needs that record.
                 reads.extend(&keys, self.get_many(ReadPlan { keys: &keys, ..plan }).await.unwrap_or_default());
+                true
+            } else if tier > 0
+                && !has_joined
+                && let Some(key) = &missed
+                && self.join_prefetch(key, plan.deadline).await
+            {
+                has_joined = true;
                 true
             } else if spills < MAX_SPILLS
                 && let Some(key) = &missed
@@ -245,7 +262,9 @@ impl Reader {
 }
 
 fn probe(engine: &Engine, key: &[u8], reach: usize, heats: bool) -> Result<Probe<Option<Record>>, EngineError> {
-    if heats { engine.probe(key, reach) } else { engine.probe_unheated(key, reach) }
+    let probed = if heats { engine.probe(key, reach) } else { engine.probe_unheated(key, reach) };
+    cold::note(matches!(&probed, Ok(Probe::Ready(Some(record))) if record.value.is_cold()));
+    probed
 }
 
 fn value_bytes(record: Option<&Record>) -> usize {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use thermocline_engine::{MAX_TIERS, Record};
 use tokio::time::Instant;
 
+use super::prefetch::InFlight;
 use super::{Reader, value_bytes};
 use crate::backlog::{Backlog, DeviceQueue};
 
@@ -27,6 +28,7 @@ pub(crate) trait Spill: Send + Sync {
 
 pub(super) struct Overflow {
     pub(super) devices: [Arc<Mutex<DeviceQueue>>; MAX_TIERS],
+    pub(super) prefetches: InFlight,
     spill: Box<dyn Spill>,
 }
 
@@ -59,7 +61,8 @@ impl Drop for Place {
 impl Reader {
     /// A reader of the same engine and queues whose misses may spill.
     pub(crate) fn spilling_to(&self, spill: impl Spill + 'static) -> Self {
-        let overflow = Overflow { devices: Default::default(), spill: Box::new(spill) };
+        let overflow =
+            Overflow { devices: Default::default(), prefetches: InFlight::default(), spill: Box::new(spill) };
         Self { engine: self.engine.clone(), pool: self.pool.clone(), overflow: Some(Arc::new(overflow)) }
     }
 

@@ -120,6 +120,15 @@ impl Replicas {
         }
     }
 
+    /// Prefetches the keys that this node leads. It returns no record, so it needs no permit.
+    pub(crate) fn prefetch(&self, keys: &[Bytes]) {
+        for key in keys.iter().take(crate::PAGE_KEYS) {
+            if self.router.topology().resident(key).is_some_and(|resident| resident.replica().leads()) {
+                self.spilling_reader.prefetch(key.clone());
+            }
+        }
+    }
+
     /// The engine's current write stamp.
     pub(crate) fn mark(&self) -> wire::WriteMark {
         wire::WriteMark { incarnation: self.node.incarnation(), stamp: self.reader.engine().write_stamp() }

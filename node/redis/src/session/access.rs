@@ -23,6 +23,7 @@ impl Session {
 
     pub(crate) fn log_out(&mut self) {
         self.login = self.gate.as_mut().map_or(Ok(()), |gate| gate.log_out());
+        self.observer = self.frontend.storage.read_observer(b"");
         DEFAULT_USER.clone_into(&mut self.client.details.lock().user);
         if self.is_logged_in() {
             self.link.admit();
@@ -96,6 +97,7 @@ impl Session {
         if let Some(gate) = &mut self.gate {
             gate.log_in(user, password).await.map_err(|Denied(reason)| format!("WRONGPASS {reason}"))?;
             self.client.details.lock().user = excerpt(user).to_string();
+            self.observer = self.frontend.storage.read_observer(user);
         }
         self.login = Ok(());
         self.link.admit();

@@ -28,7 +28,7 @@ use crate::memory::footprint;
 use crate::output::Output;
 use crate::parser::Request;
 use crate::table::{Action, Call, Control, Local, Spec, Standalone};
-use crate::{Denied, Frontend, Gate, Link};
+use crate::{Denied, Frontend, Gate, Link, ReadObserver};
 
 /// The Redis version whose commands and replies the front end follows. Clients choose commands by it.
 const REDIS_VERSION: &str = "7.0.0";
@@ -44,6 +44,8 @@ pub(crate) struct Session {
     /// Parsed commands that have not run.
     queue: VecDeque<Result<Call>>,
     batching: Batching,
+    /// Replaced with each login.
+    observer: Option<Box<dyn ReadObserver>>,
     /// Seeds the programs.
     random: ChaCha8Rng,
     transaction: Transaction,
@@ -62,6 +64,7 @@ impl Session {
             login: Err(Denied(String::new())),
             queue: VecDeque::new(),
             batching: Batching::default(),
+            observer: None,
             random: ChaCha8Rng::seed_from_u64(frontend.random()),
             transaction: Transaction::new(&frontend.pool),
             subscriptions: Subscriptions::new(&frontend.pool, &client),

@@ -4,6 +4,7 @@
 //! their order. `GET`s are plain reads, which are cheaper. A batch that fails without effect runs again in smaller parts, so
 //! that a command does not fail for its neighbour's sake.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -70,6 +71,10 @@ impl Session {
         let followers = self.queue.iter().take(self.batching.limit(class).saturating_sub(1)).take_while(joins).count();
         let mut batch: Vec<Call> = std::iter::once(first).chain(self.queue.drain(..followers).flatten()).collect();
         let length = if self.batching.by_shard > 0 { Box::pin(self.in_first_shard(&batch)).await } else { batch.len() };
+        let observed = observed_keys(class, &batch[..length]);
+        if let (Some(observer), [key]) = (&mut self.observer, &*observed) {
+            observer.before_read(key);
+        }
         let (kind, answered) = match class {
             Some(Class::Get) if length == 1 => ("read", self.get_one(&batch[0].args()[0]).await),
             Some(Class::Get) => ("read", self.get_many(&batch[..length]).await),
@@ -80,6 +85,10 @@ impl Session {
                 ("other", batch.len())
             }
         };
+        if let (Some(observer), [key]) = (&mut self.observer, &*observed) {
+            observer.after_read(key);
+        }
+        drop(observed);
         batch.drain(answered..).rev().for_each(|call| self.queue.push_front(Ok(call)));
         self.batching.by_shard = self.batching.by_shard.saturating_sub(answered);
         self.batching.singly = self.batching.singly.saturating_sub(answered);
@@ -239,6 +248,15 @@ impl Session {
             program.push(&call.words);
         }
         program
+    }
+}
+
+/// The keys of a read that runs alone. Batched reads reach their devices in parallel without prefetch.
+fn observed_keys(class: Option<Class>, batch: &[Call]) -> Cow<'_, [Bytes]> {
+    match (class, batch) {
+        (Some(Class::Get), [call]) => Cow::Borrowed(call.args()),
+        (Some(Class::Read), [call]) => Cow::Owned(call.keys()),
+        _ => Cow::default(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thermocline_kv::Store;
+use thermocline_kv::{Store, cold};
 use thermocline_redis::Frontend;
 use tokio::net::TcpListener;
 
@@ -25,7 +25,7 @@ impl Node {
         let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());
         self.listen(acceptor, listener, move |connection| {
-            connections::redis::serve(Arc::clone(&served), security.clone(), connection)
+            cold::scope(connections::redis::serve(Arc::clone(&served), security.clone(), connection))
         });
         Some(frontend)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
-use thermocline_kv::{Call, Context, ErrorKind, KvError, Store};
+use thermocline_kv::{Call, Context, ErrorKind, KvError, Store, cold};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCalls;
 use thermocline_shard::operation::Outcome;
@@ -48,7 +48,7 @@ async fn serve_all(store: Arc<Store>, mut calls: Streaming<wire::ShardCall>, ans
         tokio::select! {
             biased;
             call = calls.next(), if is_open && running.len() < MAX_CALLS => match call {
-                Some(Ok(call)) => running.push(answer(&store, call)),
+                Some(Ok(call)) => running.push(cold::scope(answer(&store, call))),
                 Some(Err(_)) | None => is_open = false,
             },
             Some(answer) = running.next() => {
@@ -72,6 +72,7 @@ async fn answer(store: &Store, call: wire::ShardCall) -> Counted {
         Err(error) if is_read => Err(error.into()),
         _ => Ok(outcome),
     });
+    answer.cold = cold::take();
     match counted {
         Ok(outcome) => answer.outcome = Some(wire::Outcome { kind: Some(outcome) }),
         Err(error) => (answer.refusal, answer.shortage) = (Some(error.to_refusal()), error.kind().shortage().into()),

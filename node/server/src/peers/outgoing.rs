@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
-use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result};
+use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result, cold};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
@@ -19,7 +19,7 @@ const LIFETIME: Duration = Duration::from_secs(2);
 /// A node that does not accept a stream in this time is unreachable.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Reply = oneshot::Sender<Result<Outcome>>;
+type Reply = oneshot::Sender<Result<wire::ShardAnswer>>;
 type Queue = mpsc::Receiver<(wire::ShardCall, Reply)>;
 
 /// The open streams.
@@ -31,7 +31,9 @@ impl Exchanges {
         let (reply, answer) = oneshot::channel();
         self.queue_of(lines, node).try_send((call, reply)).map_err(|_| not_sent(node, "its queue takes no calls"))?;
         let broken = |_| ErrorKind::Disconnected.error("the stream ended before the answer");
-        answer.await.map_err(broken)?
+        let answer = answer.await.map_err(broken)??;
+        cold::note(answer.cold);
+        result_of(answer)
     }
 
     fn queue_of(&self, lines: &Lines, node: NodeId) -> mpsc::Sender<(wire::ShardCall, Reply)> {
@@ -88,7 +90,7 @@ async fn exchange(lines: &Lines, node: NodeId, queue: &mut Queue) -> Result<()> 
             answer = answers.next() => {
                 let Some(answer) = answer.transpose()? else { return Ok(()) };
                 if let Some(reply) = waiting.remove(&answer.id) {
-                    drop(reply.send(result_of(answer)));
+                    drop(reply.send(Ok(answer)));
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Connects the Redis front end to the node: `storage` to its records, `peers` and `service` to the other nodes' front ends.
 
 mod peers;
+mod prefetch;
 mod service;
 mod storage;
 
@@ -11,6 +12,7 @@ use thermocline_kv::Store;
 use thermocline_redis::{Frontend, Host, HostStatus};
 
 use self::peers::OtherNodes;
+use self::prefetch::Chains;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
 use crate::cluster::Cluster;
@@ -34,8 +36,9 @@ pub(crate) fn frontend(
     listening: Listening,
     seed: u64,
 ) -> Arc<Frontend> {
-    let buffers = memory::divide(facade.load.borrow().memory_limit_bytes, true).requests.max(MIN_BUFFER_BYTES);
-    let storage = Arc::new(ClusterStorage { store });
+    let memory_limit = facade.load.borrow().memory_limit_bytes;
+    let buffers = memory::divide(memory_limit, true).requests.max(MIN_BUFFER_BYTES);
+    let storage = Arc::new(ClusterStorage { store, chains: Chains::new(memory_limit, seed) });
     let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
     let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
     let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);

@@ -9,16 +9,19 @@ use thermocline_kv::{Context, ErrorKind, Isolation, KvError, Store};
 use thermocline_proto::replica::v1::Program;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
-use thermocline_redis::{Failure, Pending, Scan, Storage, Versions};
+use thermocline_redis::{Failure, Pending, ReadObserver, Scan, Storage, Versions};
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::{Entry, Kind};
 use tokio::time::{Instant, sleep};
+
+use super::prefetch::Chains;
 
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
+    pub(super) chains: Chains,
 }
 
 impl ClusterStorage {
@@ -54,6 +57,10 @@ impl Storage for ClusterStorage {
 
     fn get_leading(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
         Box::pin(async move { retry_overload(|| self.leading(&keys)).await.map_err(failed_read) })
+    }
+
+    fn read_observer(&self, user: &[u8]) -> Option<Box<dyn ReadObserver>> {
+        Some(self.chains.observer(Arc::clone(&self.store), user))
     }
 
     fn versions(&self, keys: Vec<Bytes>) -> Pending<'_, Versions> {

@@ -7,6 +7,7 @@ mod features;
 mod feed;
 mod get_many;
 mod large_writes;
+mod prefetch;
 mod reading;
 mod records;
 mod spill;

@@ -42,10 +42,10 @@ pub fn misrouted(status: &Status) -> Option<v1::Misrouted> {
 
 /// Where the nodes listen for each other. On the address that everything else here uses, a port that is free now may be another
 /// test's, or that of any connection, when its node starts.
-const PEERS: &str = "127.0.0.2";
+pub const PEERS: &str = "127.0.0.2";
 
 /// A port that is free now. The nodes of a cluster must know each other's before they start.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     TcpListener::bind((PEERS, 0)).unwrap().local_addr().unwrap().port()
 }
 
