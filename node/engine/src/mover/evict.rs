@@ -128,7 +128,12 @@ pub(crate) fn run_evictor(mover: &Mover, tier: usize) {
 impl Mover {
     /// Evicts one segment if the tier is too full.
     pub(crate) fn evict_once(&self, tier: usize) -> Result<Step> {
-        self.control.evictors[tier].lock().step(self)
+        self.control.evictors[tier].lock().step(self, u64::MAX)
+    }
+
+    /// As [`evict_once`](Self::evict_once), but the WAL and compactions do not lower the watermarks.
+    pub(super) fn evict_to_watermark(&self, tier: usize) -> Result<Step> {
+        self.control.evictors[tier].lock().step(self, 0)
     }
 }
 
@@ -137,9 +142,9 @@ impl Evictor {
         Self { tier, ..Self::default() }
     }
 
-    fn step(&mut self, mover: &Mover) -> Result<Step> {
+    fn step(&mut self, mover: &Mover, max_transient: u64) -> Result<Step> {
         let started = mover.storage.environment.clock.monotonic();
-        let occupancy = self.observe(mover);
+        let occupancy = self.observe(mover, max_transient);
         self.watch_inflow(mover, &occupancy, started);
         let in_flood = mover.capacity.backpressure.is_flooded(started);
         if self.tier == 0 {
@@ -168,12 +173,13 @@ impl Evictor {
     }
 
     /// Measures the tier, and notes whether it is too full and whether a snapshot holds what was evicted.
-    fn observe(&mut self, mover: &Mover) -> Occupancy {
+    fn observe(&mut self, mover: &Mover, max_transient: u64) -> Occupancy {
         if self.sampled_at.is_none() && self.is_over {
             // The capacity of a tier on a small device includes the space that the last eviction freed.
             mover.storage.refresh_space();
         }
-        let occupancy = mover.capacity.occupancy(self.tier);
+        let mut occupancy = mover.capacity.occupancy(self.tier);
+        occupancy.transient = occupancy.transient.min(max_transient);
         // New versions that arrived during a compaction are no reason for the next one.
         let goes_on = self.is_over && !(self.found_little && self.hand.is_empty() && self.has_no_surplus);
         self.is_over = occupancy.used > if goes_on { occupancy.low_mark() } else { occupancy.high_mark() };

@@ -129,7 +129,7 @@ impl Mover {
         let mut moved = tolerated(self.promote_queued())?.unwrap_or_default();
         for tier in 0..self.storage.tiers.len() - 1 {
             for _ in 0..EVICTIONS + self.storage.database.tier_bytes(tier) / BYTES_PER_EVICTION {
-                let Some(Step::Evicted(step)) = tolerated(self.evict_once(tier))? else { break };
+                let Some(Step::Evicted(step)) = tolerated(self.evict_to_watermark(tier))? else { break };
                 moved += step;
             }
         }
