@@ -152,6 +152,7 @@ fn watch_space(components: &Components, interval: Duration) {
         slept = Duration::ZERO;
         components.storage.refresh_space();
         components.reader.fit_caches();
+        components.update_forecast();
         if let Err(error) = components.storage.database.fit_files() {
             tracing::debug!(error = %chain(&error), "cannot change the file size of a tier; retrying");
         }

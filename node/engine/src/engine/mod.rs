@@ -7,6 +7,7 @@ mod api;
 mod background;
 mod checkpoint;
 mod devices;
+mod forecast;
 mod lost;
 mod metadata_check;
 mod open;

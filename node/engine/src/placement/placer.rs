@@ -9,6 +9,7 @@ use super::{Occupancy, Resident, Rule, Surroundings, hash};
 use crate::capacity::Capacity;
 use crate::classify::ValidPolicy;
 use crate::error::Result;
+use crate::forecast::Forecaster;
 use crate::format::keys;
 use crate::heat::Heat;
 use crate::read::row_cache::RowCache;
@@ -30,6 +31,7 @@ pub(crate) struct Placer {
     row_cache: Arc<RowCache>,
     pub(crate) policy: Arc<ArcSwap<ValidPolicy>>,
     pub(crate) heat: Heat,
+    pub(crate) forecaster: Forecaster,
 }
 
 impl Placer {
@@ -41,6 +43,7 @@ impl Placer {
         heat: Heat,
     ) -> Self {
         Self {
+            forecaster: Forecaster::new(storage.tiers.len(), storage.environment.clock.monotonic()),
             storage: Arc::clone(storage),
             capacity: Arc::clone(capacity),
             row_cache: Arc::clone(row_cache),

@@ -130,6 +130,7 @@ impl Reader {
         let Found { version, attributes, value, tier, kind: _ } = found;
         let read = TierRead { tier, version, attributes, value: &value, before: before.sequence() };
         self.placer.heat.record_tier_read(key, read);
+        self.placer.forecaster.read(key, value.len(), tier);
         let mut record = Record::of_stored(value, version, attributes);
         record.value.is_cold = tier > 0;
         self.row_cache.insert(&self.locks.stripes, before, key, &record, tier);

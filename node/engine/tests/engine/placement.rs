@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use rand::RngExt;
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tempfile::TempDir;
 use thermocline_engine::classify::Policy;
@@ -216,4 +216,22 @@ fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_
         assert_eq!(engine.get(&hashed(1)).unwrap(), None);
         audit(&engine);
     }
+}
+
+#[test]
+fn the_forecast_for_twice_the_size_matches_a_store_of_that_size() {
+    let hot = 0..2 * HOT;
+    let store = |size| Store { random: ChaCha8Rng::seed_from_u64(1), ..Store::new("forecast", &[size, 1024], hashed) };
+    let mut small = store(FAST_MIB);
+    assert!(small.engine.forecast()[0].curve.is_empty(), "nothing was read");
+    for _ in 0..1000 {
+        small.read(hot.clone(), ROUND);
+        // The counts age in the same round, whenever the background thread runs.
+        drop(small.engine.forecast());
+    }
+    let forecast = &small.engine.forecast()[0];
+    let predicted = forecast.curve[3].reads_per_second / forecast.offered_reads_per_second;
+    let measured = store(2 * FAST_MIB).settle(hot, 12)[0];
+    println!("predicted {predicted:.3}, measured {measured:.3}");
+    assert!((predicted - measured).abs() < 0.08, "{forecast:?}");
 }
