@@ -1,6 +1,7 @@
 // The JSON form of a dashboard, derived from the types of @grafana/schema.
 
 import type { Dashboard, DataQuery, FieldConfig, FieldConfigSource, GraphFieldConfig, Panel, RowPanel } from '@grafana/schema';
+import type { Options as BarGauge } from '@grafana/schema/dist/esm/raw/composable/bargauge/panelcfg/x/BarGaugePanelCfg_types.gen';
 import type { Options as Stat } from '@grafana/schema/dist/esm/raw/composable/stat/panelcfg/x/StatPanelCfg_types.gen';
 import type { Options as Table } from '@grafana/schema/dist/esm/raw/composable/table/panelcfg/x/TablePanelCfg_types.gen';
 import type { Options as TimeSeries } from '@grafana/schema/dist/esm/raw/composable/timeseries/panelcfg/x/TimeSeriesPanelCfg_types.gen';
@@ -28,6 +29,10 @@ interface PanelOf<Type, Options, Custom> extends Omit<Panel, 'type' | 'options' 
   targets: PrometheusQuery[];
 }
 
-type KnownPanel = PanelOf<'stat', Stat, never> | PanelOf<'table', Table, never> | PanelOf<'timeseries', TimeSeries, GraphFieldConfig>;
+type KnownPanel =
+  | PanelOf<'bargauge', BarGauge, never>
+  | PanelOf<'stat', Stat, never>
+  | PanelOf<'table', Table, never>
+  | PanelOf<'timeseries', TimeSeries, GraphFieldConfig>;
 
 export type DashboardJson = Json<Omit<Dashboard, 'panels'> & { panels: (KnownPanel | RowPanel)[] }>;

@@ -19,6 +19,7 @@ mod storage_node;
 mod storage_pool;
 mod storage_tier;
 mod storage_user;
+mod tier_forecast;
 mod tuning;
 
 pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
@@ -56,6 +57,7 @@ pub use storage_tier::{
     Medium, Objective, StorageTier, StorageTierSpec, StorageTierStatus, TierInPool, ValidatedTier, Watermarks,
 };
 pub use storage_user::{KeyAccess, KeyPermission, PasswordSecretRef, StorageUser, StorageUserSpec, StorageUserStatus};
+pub use tier_forecast::{SizeForecast, TierForecast};
 pub use tuning::{BACKGROUND_JOBS_ANNOTATION, SNAPPY_LEVELS_ANNOTATION, SnappyLevels};
 
 /// The group of every kind.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::engine_profile::{EngineProfile, ValidatedProfile};
-use super::{FieldError, ValidatedPoolTier, field, optional, sized};
+use super::{FieldError, TierForecast, ValidatedPoolTier, field, optional, sized};
 use crate::names::{ClusterName, TierName, name_rule};
 use crate::quantity::ByteSize;
 use crate::schema::{at_least, byte_size, cluster_name, count, immutable, less_than, positive_byte_size, time_span};
@@ -208,6 +208,9 @@ pub struct StorageTierStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["pool".into()]))]
     pub pools: Vec<TierInPool>,
+    /// Estimated read share and cost of the tier at other sizes, and the days until the slowest tier is full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<TierForecast>,
     /// Conditions of the tier: Ready and MediaDegraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thermocline_engine::{EngineStats, MoveTotal, TierReport};
+use thermocline_engine::{EngineStats, MoveTotal, TierForecast, TierReport};
 use thermocline_proto::v1;
 
 use crate::system::Load;
@@ -87,6 +87,21 @@ fn tier(tier: &TierReport) -> v1::TierStatus {
         high_watermark: tier.settings.high_watermark,
         low_watermark: tier.settings.low_watermark,
         throttle_bytes_per_second: tier.settings.throttle_bytes_per_second.unwrap_or(0),
+        forecast: None,
+        cost_per_gib_month: None,
+    }
+}
+
+/// A tier's forecast as a message.
+pub(crate) fn forecast(forecast: &TierForecast, slowest: bool) -> v1::TierForecast {
+    let points = forecast.curve.iter();
+    v1::TierForecast {
+        slowest,
+        cached_reads_per_second: forecast.cached_reads_per_second,
+        faster_reads_per_second: forecast.faster_reads_per_second,
+        offered_reads_per_second: forecast.offered_reads_per_second,
+        curve: points.map(|at| v1::ForecastPoint { scale: at.scale, reads_per_second: at.reads_per_second }).collect(),
+        growth_bytes_per_day: forecast.growth_bytes_per_day,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What the control plane, the probes and the metrics read of a running node, in one place.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,6 +58,8 @@ pub struct Facade {
     pub started: Instant,
     /// The generation of the tiers' settings in force; 0: those of the configuration.
     pub tiers_generation: AtomicU64,
+    /// The monthly price of a GiB by tier name, as the controller last set it.
+    pub(crate) tier_prices: Mutex<BTreeMap<String, f64>>,
     /// The policy in force, as stated; held while it is replaced, so that an older one cannot overtake a newer.
     pub policy: Mutex<Policy>,
     /// Counts changes that a Status stream should tell at once.
@@ -97,6 +100,7 @@ impl Facade {
         let read = move || StorageFigures {
             stats: engine.stats(),
             lsm: engine.lsm_stats(),
+            forecasts: engine.forecast(),
             disk_usage: folders.iter().map(|folder| space_of(folder).map(|space| space.used_ratio())).collect(),
         };
         Ok(self.metrics.storage.get(read).await?)
@@ -130,7 +134,7 @@ impl Facade {
     /// The state as the Status stream tells it.
     pub async fn status(self: &Arc<Self>) -> Result<v1::NodeStatus, FacadeError> {
         let (facade, storage) = (Arc::clone(self), self.storage_figures().await?);
-        let status = tokio::task::spawn_blocking(move || facade.read_status(&storage.stats));
+        let status = tokio::task::spawn_blocking(move || facade.read_status(&storage));
         Ok(status.await?)
     }
 
@@ -144,7 +148,17 @@ impl Facade {
         self.cluster.as_ref().is_none_or(|cluster| cluster.book.require(feature).is_ok())
     }
 
-    fn read_status(&self, stats: &EngineStats) -> v1::NodeStatus {
+    fn engine_status(&self, storage: &StorageFigures) -> v1::NodeStatus {
+        let mut status = convert::status(&storage.stats, self.policy.lock().paused);
+        for (index, (tier, forecast)) in status.tiers.iter_mut().zip(&storage.forecasts).enumerate() {
+            tier.forecast = Some(convert::forecast(forecast, index + 1 == storage.forecasts.len()));
+            tier.cost_per_gib_month = self.tier_prices.lock().get(&tier.name).copied();
+        }
+        status
+    }
+
+    fn read_status(&self, storage: &StorageFigures) -> v1::NodeStatus {
+        let stats = &storage.stats;
         let health = self.health.now();
         let unfitness = |(cause, reason): (Cause, String)| v1::Unfitness { cause: cause.label().to_owned(), reason };
         let uptime = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -175,7 +189,7 @@ impl Facade {
             range_end: self.range.end().to_vec().into(),
             tiers_generation: self.tiers_generation.load(Ordering::Relaxed),
             load: Some(convert::load(&self.load.borrow())),
-            ..convert::status(stats, self.policy.lock().paused)
+            ..self.engine_status(storage)
         }
     }
 

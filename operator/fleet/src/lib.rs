@@ -28,6 +28,8 @@ mod copies;
 pub mod desired;
 pub mod event;
 mod followed;
+#[doc(hidden)]
+pub mod forecast;
 pub mod held_tiers;
 pub mod home;
 mod last_copy;

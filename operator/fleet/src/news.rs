@@ -43,6 +43,7 @@ fn tier(tier: v1::TierStatus) -> v1::TierStatus {
         read_p50_nanos: 0,
         read_p99_nanos: 0,
         compression_ratio: 0.0,
+        forecast: None,
         ..tier
     }
 }

@@ -66,6 +66,7 @@ impl<'a> Annotated<'a> {
             low_watermark: f64::from(tier.low_percent) / 100.0,
             throttle_bytes_per_second: tier.throttle.map_or(0, |throttle| throttle.bytes()),
             profile: serde_json::to_string(&profile).unwrap_or_default(),
+            cost_per_gib_month: Some(tier.cost_per_gib_month),
         }
     }
 }

@@ -118,6 +118,15 @@ pub struct ExportOptions {
     pub allow_loss: bool,
 }
 
+/// `tiers`
+#[derive(Debug, Default, Args)]
+pub struct TiersOptions {
+    /// Instead, estimate each tier's share of the reads and monthly cost at other sizes, and the days until the slowest tier
+    /// is full
+    #[arg(long)]
+    pub forecast: bool,
+}
+
 /// `bench`
 #[derive(Debug, Default, Args)]
 pub struct BenchOptions {
@@ -147,6 +156,7 @@ pub struct AddedOptions {
     pub import: ImportOptions,
     pub redis: RedisOptions,
     pub export: ExportOptions,
+    pub tiers: TiersOptions,
     pub bench: BenchOptions,
     pub demo: DemoOptions,
 }
@@ -160,6 +170,7 @@ impl AddedOptions {
             "scan" | "move" => augment::<RangeOptions>(command),
             "import" => augment::<RedisOptions>(augment::<ImportOptions>(command)),
             "export" => augment::<ExportOptions>(command),
+            "tiers" => augment::<TiersOptions>(command),
             "demo" => augment::<DemoOptions>(command),
             "bench" => augment::<BenchOptions>(command),
             _ => command,
@@ -178,6 +189,7 @@ impl AddedOptions {
                 added.redis = RedisOptions::from_arg_matches(matches)?;
             }
             Some(("export", matches)) => added.export = ExportOptions::from_arg_matches(matches)?,
+            Some(("tiers", matches)) => added.tiers = TiersOptions::from_arg_matches(matches)?,
             Some(("demo", matches)) => added.demo = DemoOptions::from_arg_matches(matches)?,
             Some(("bench", matches)) => added.bench = BenchOptions::from_arg_matches(matches)?,
             _ => {}

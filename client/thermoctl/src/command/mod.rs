@@ -15,6 +15,7 @@ mod expire;
 mod explain;
 mod export;
 mod fleet;
+mod forecast;
 mod get;
 mod heat;
 mod import;
@@ -100,6 +101,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Export(arguments) => export::run(context, &arguments, &added.export).await,
         Command::Heat(arguments) => heat::run(context, &arguments).await,
         Command::Explain(arguments) => explain::run(context, &arguments).await,
+        Command::Tiers if added.tiers.forecast => forecast::run(context).await,
         Command::Tiers => tiers::run(context).await,
         Command::Shards => shards::run(context).await,
         Command::Policy(arguments) => policy::run(context, &arguments.command).await,

@@ -199,6 +199,7 @@ async fn a_running_tier_takes_a_new_size_and_watermarks() {
         low_watermark: 0.5,
         throttle_bytes_per_second: 1 << 20,
         profile: String::new(),
+        cost_per_gib_month: Some(0.5),
     };
     let mut set = async |generation, tiers| admin.set_tiers(v1::SetTiersRequest { generation, tiers }).await;
     let answer = set(4, vec![setting("warm"), setting("archive")]).await.unwrap().into_inner();
@@ -210,6 +211,7 @@ async fn a_running_tier_takes_a_new_size_and_watermarks() {
     assert_eq!((warm.high_watermark, warm.low_watermark), (0.7, 0.5));
     assert_eq!(warm.throttle_bytes_per_second, 1 << 20);
     assert!(warm.capacity_bytes <= 64 << 20);
+    assert_eq!(warm.cost_per_gib_month, Some(0.5));
 
     let contradiction = v1::TierSetting { low_watermark: 0.8, ..setting("cold") };
     let refused = set(5, vec![setting("hot"), contradiction]).await.unwrap_err();

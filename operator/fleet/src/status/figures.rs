@@ -1,7 +1,7 @@
 //! What of a status is a figure, and when a status is worth writing.
 
 use thermocline_crds::Object;
-use thermocline_crds::v1alpha1::{NodeHealthStatus, TierInPool};
+use thermocline_crds::v1alpha1::{NodeHealthStatus, SizeForecast, TierForecast, TierInPool};
 use thermocline_planner::policy::defaults::{HYSTERESIS, IMBALANCE_PERCENT};
 
 /// Down to this nodes are levelled. Under it their imbalance changes all the time, and asks for nothing.
@@ -13,11 +13,31 @@ pub fn is_urgent(old: &Object, new: &Object) -> bool {
     without_figures(old) != without_figures(new)
 }
 
-/// Whether a figure moved by 5 % or more.
+/// Whether a figure moved by 5 % or more, or a forecast has changed.
 #[must_use]
 pub fn is_material(old: &Object, new: &Object) -> bool {
+    if forecast_differs(forecast(old), forecast(new)) {
+        return true;
+    }
     let (old, new) = (figures(old), figures(new));
     old.len() != new.len() || old.iter().zip(&new).any(|(old, new)| (old - new).abs() > 0.05 * old.abs().max(new.abs()))
+}
+
+fn forecast(object: &Object) -> Option<&TierForecast> {
+    let Object::StorageTier(tier) = object else { return None };
+    tier.status.as_ref()?.forecast.as_ref()
+}
+
+/// Estimates are noisy: shares count from two points, and days from a fifth.
+fn forecast_differs(old: Option<&TierForecast>, new: Option<&TierForecast>) -> bool {
+    let (Some(old), Some(new)) = (old, new) else { return old.is_some() != new.is_some() };
+    let gap = |old: Option<f64>, new: Option<f64>| (old.unwrap_or(0.0) - new.unwrap_or(0.0)).abs();
+    let share_differs = |(old, new): (&SizeForecast, &SizeForecast)| {
+        gap(old.read_share_percent, new.read_share_percent).max(gap(old.hit_percent, new.hit_percent)) >= 2.0
+    };
+    old.reason != new.reason
+        || gap(old.days_until_full, new.days_until_full) > old.days_until_full.unwrap_or(0.0) / 5.0
+        || old.sizes.iter().zip(&new.sizes).any(share_differs)
 }
 
 fn figures(object: &Object) -> Vec<f64> {
@@ -74,6 +94,9 @@ fn without_figures(object: &Object) -> Object {
             }
         }
         Object::StorageTier(tier) => {
+            if let Some(status) = &mut tier.status {
+                status.forecast = None;
+            }
             for pool in tier.status.iter_mut().flat_map(|status| &mut status.pools) {
                 *pool = TierInPool {
                     pool: pool.pool.clone(),

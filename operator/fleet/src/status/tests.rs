@@ -381,3 +381,19 @@ fn a_health_score_is_a_figure_and_its_reason_is_written_at_once() {
     assert!(!is_urgent(&old, &much) && is_material(&old, &much));
     assert!(is_urgent(&old, &with_health(90, "SlowDisk")));
 }
+
+#[test]
+fn a_forecast_is_never_urgent_and_its_noise_is_not_written() {
+    let tier = |served: Option<f64>| {
+        let mut scene = scene("0.1.0");
+        let curve = Vec::from_iter(served.map(|reads_per_second| v1::ForecastPoint { scale: 1.0, reads_per_second }));
+        scene.statuses.get_mut("main-0").unwrap().tiers[0].forecast =
+            Some(v1::TierForecast { offered_reads_per_second: 100.0, curve, ..v1::TierForecast::default() });
+        scene.told(1).into_iter().find(|object| object.kind() == Kind::StorageTier).unwrap()
+    };
+    let old = tier(Some(10.0));
+    for (served, is_written) in [(Some(11.0), false), (Some(13.0), true), (None, true)] {
+        let new = tier(served);
+        assert_eq!((is_urgent(&old, &new), is_material(&old, &new)), (false, is_written), "{served:?}");
+    }
+}

@@ -9,6 +9,7 @@ use thermocline_crds::v1alpha1::{StorageTier, TierInPool, ValidatedTier};
 use thermocline_proto::v1;
 
 use super::{View, count, said};
+use crate::forecast;
 
 const GIB: f64 = (1_u64 << 30) as f64;
 
@@ -43,6 +44,8 @@ impl View<'_> {
             let told =
                 pools.iter().map(|(pool, tiers)| in_pool(pool, tiers, reads.get(pool).copied().unwrap_or(0), &valid));
             status.pools = told.collect();
+            let nodes: Vec<&v1::TierStatus> = pools.values().flatten().copied().collect();
+            status.forecast = forecast::combine(&nodes, valid.cost_per_gib_month);
         }
         let used_by = self
             .desired

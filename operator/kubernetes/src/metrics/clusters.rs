@@ -10,7 +10,8 @@ use prometheus::proto::MetricFamily;
 use thermocline_crds::condition::{ConditionType, is_true};
 use thermocline_crds::time_span::TimeSpan;
 use thermocline_crds::v1alpha1::{
-    BackupSchedule, Migration, MigrationPhase, MigrationPriority, StorageCluster, StorageNode, StoragePool, StorageTier,
+    BackupSchedule, Migration, MigrationPhase, MigrationPriority, StorageCluster, StorageNode, StoragePool,
+    StorageTier, TierForecast,
 };
 
 use super::figure::Figure;
@@ -32,7 +33,7 @@ pub struct Objects {
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: [Desc; 10],
+    descriptions: [Desc; 13],
 }
 
 /// One set of them, for one answer.
@@ -41,6 +42,9 @@ struct Gauges {
     nodes: Figure,
     prices: Figure,
     objectives: Figure,
+    forecast_shares: Figure,
+    forecast_costs: Figure,
+    forecast_full: Figure,
     imbalance: Figure,
     moves_back: Figure,
     migrations: Figure,
@@ -93,6 +97,21 @@ impl Gauges {
             objectives: gauge(
                 "thermocline_tier_read_objective_seconds",
                 "Objective for the tier's p99 read latency (spec.objective.readP99). Absent if the tier has none.",
+                &["tier"],
+            )?,
+            forecast_shares: gauge(
+                "thermocline_tier_forecast_read_ratio",
+                "Share of the tier reads that the tier would serve at a multiple of its size. Absent with too few reads.",
+                &["tier", "times_size"],
+            )?,
+            forecast_costs: gauge(
+                "thermocline_tier_forecast_monthly_cost",
+                "Monthly cost of the tier's capacity on all nodes at a multiple of its size.",
+                &["tier", "times_size"],
+            )?,
+            forecast_full: gauge(
+                "thermocline_tier_forecast_full_seconds",
+                "Time until the slowest tier is full on the first node. Absent unless it is growing or full.",
                 &["tier"],
             )?,
             imbalance: gauge(
@@ -155,6 +174,9 @@ impl Gauges {
             for (place, tier) in tiers.iter().enumerate() {
                 let labels = [at[0], at[1], &tier.name_any(), &place.to_string()];
                 self.prices.add(&labels, tier.spec.cost_per_gib_month());
+                if let Some(forecast) = tier.status.as_ref().and_then(|status| status.forecast.as_ref()) {
+                    self.forecast(&labels[..3], forecast);
+                }
                 let objective = tier.spec.objective.as_ref().and_then(|objective| objective.read_p99.as_deref());
                 if let Some(Ok(span)) = objective.map(str::parse::<TimeSpan>) {
                     self.objectives.add(&labels[..3], span.as_duration().as_secs_f64());
@@ -191,10 +213,51 @@ impl Gauges {
         }
     }
 
-    fn all(self) -> [Figure; 10] {
-        let Self { ready, nodes, prices, objectives, imbalance, moves_back, migrations, urgent, health, backups_due } =
-            self;
-        [ready, nodes, prices, objectives, imbalance, moves_back, migrations, urgent, health, backups_due]
+    fn forecast(&mut self, tier: &[&str], forecast: &TierForecast) {
+        if let Some(days) = forecast.days_until_full {
+            self.forecast_full.add(tier, days * 86_400.0);
+        }
+        for size in &forecast.sizes {
+            let scale = size.scale.to_string();
+            let labels: Vec<&str> = tier.iter().copied().chain([scale.as_str()]).collect();
+            self.forecast_costs.add(&labels, size.cost_per_month);
+            if let Some(percent) = size.read_share_percent {
+                self.forecast_shares.add(&labels, percent / 100.0);
+            }
+        }
+    }
+
+    fn all(self) -> [Figure; 13] {
+        let Self {
+            ready,
+            nodes,
+            prices,
+            objectives,
+            forecast_shares,
+            forecast_costs,
+            forecast_full,
+            imbalance,
+            moves_back,
+            migrations,
+            urgent,
+            health,
+            backups_due,
+        } = self;
+        [
+            ready,
+            nodes,
+            prices,
+            objectives,
+            forecast_shares,
+            forecast_costs,
+            forecast_full,
+            imbalance,
+            moves_back,
+            migrations,
+            urgent,
+            health,
+            backups_due,
+        ]
     }
 }
 
@@ -284,7 +347,8 @@ mod tests {
                     object(&kind(
                         "StorageTier",
                         "hot",
-                        "spec: {cluster: demo, rank: 0, medium: NVMe, size: 1Gi, costPerGiBMonth: 0.5, objective: {readP99: 5ms}}",
+                        "spec: {cluster: demo, rank: 0, medium: NVMe, size: 1Gi, costPerGiBMonth: 0.5, objective: {readP99: 5ms}}, \
+                         status: {forecast: {reason: Estimated, daysUntilFull: 2, sizes: [{scale: 0.5, capacityBytes: 1, costPerMonth: 3, readSharePercent: 50}]}}",
                     )),
                 ],
                 pools: vec![object(&kind(
@@ -332,6 +396,9 @@ mod tests {
         has(r#"thermocline_tier_price_per_gibibyte_month{cluster="demo",namespace="a",place="1",tier="cold"} 0.02"#);
         has(r#"thermocline_tier_read_objective_seconds{cluster="demo",namespace="a",tier="hot"} 0.005"#);
         assert_eq!(text.matches("thermocline_tier_read_objective_seconds{").count(), 1, "cold has no objective");
+        has(r#"thermocline_tier_forecast_read_ratio{cluster="demo",namespace="a",tier="hot",times_size="0.5"} 0.5"#);
+        has(r#"thermocline_tier_forecast_monthly_cost{cluster="demo",namespace="a",tier="hot",times_size="0.5"} 3"#);
+        has(r#"thermocline_tier_forecast_full_seconds{cluster="demo",namespace="a",tier="hot"} 172800"#);
         has(r#"thermocline_cluster_migrations{cluster="demo",namespace="a",phase="Failed"} 1"#);
         has(r#"thermocline_cluster_migrations{cluster="demo",namespace="a",phase="Running"} 0"#);
         has(r#"thermocline_cluster_urgent_proposals{cluster="demo",namespace="a"} 1"#);

@@ -10,8 +10,8 @@ use crate::load::Load;
 use crate::place::Place;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-/// Panels that are empty where all is well.
-const OF_TROUBLE: [&str; 2] = ["Errors by code", "Firing alerts"];
+/// Panels that are empty where all is well, or until the cluster has a history of reads and growth.
+const MAY_BE_EMPTY: [&str; 4] = ["Errors by code", "Firing alerts", "Read share by tier size", "Slowest tier full in"];
 /// Panels that must show the load of both gRPC and Redis.
 const OF_LOAD: [&str; 4] = ["Request rate", "Byte throughput", "Request latency (p50)", "Request latency (p99)"];
 
@@ -77,7 +77,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
         assert!(panels.iter().any(|(title, query)| title == wanted && is_redis(query)), "{wanted} leaves out Redis");
     }
     let mut open = panels.clone();
-    open.retain(|(title, query)| !OF_TROUBLE.contains(&title.as_str()) || is_redis(query));
+    open.retain(|(title, query)| !MAY_BE_EMPTY.contains(&title.as_str()) || is_redis(query));
     for (_, query) in open.iter_mut().filter(|(title, _)| OF_LOAD.contains(&title.as_str())) {
         *query = format!("({query}) > 0");
     }
@@ -88,7 +88,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
         println!("without an answer: {without:#?}");
         open.is_empty()
     });
-    for (_, query) in panels.iter().filter(|(title, _)| OF_TROUBLE.contains(&title.as_str())) {
+    for (_, query) in panels.iter().filter(|(title, _)| MAY_BE_EMPTY.contains(&title.as_str())) {
         ask(query);
     }
     // A name that nobody tells would make an alert that never speaks. When they speak is tested by `scripts/alerts`.

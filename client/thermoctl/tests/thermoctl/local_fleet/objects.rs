@@ -194,3 +194,17 @@ async fn annotations_set_snappy_and_the_background_jobs_of_running_nodes() {
     }
     assert_eq!(fleet.pids(), before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_and_the_command_agree_on_the_forecast_of_an_unread_cluster() {
+    let fleet = Fleet::new();
+    fleet.up();
+    until("both have the same costs, and too few reads", || {
+        let printed: serde_json::Value =
+            serde_json::from_str(&fleet.ok(&["tiers", "--forecast", "-o", "json"])).ok()?;
+        let tier = fleet.get(&["tct", "hot"]);
+        let (printed, status) = (&printed["tiers"][0], &tier["status"]["forecast"]);
+        (status["reason"] == "TooFewReads" && printed["sizes"] == status["sizes"]).then_some(())
+    });
+    assert!(fleet.ok(&["tiers", "--forecast"]).contains("hot: too few reads"));
+}

@@ -39,6 +39,9 @@ pub(super) async fn set(
     if let Some(cluster) = &service.facade.cluster {
         cluster.host.limit_logs(service.call(deadline, |engine| Ok(crate::cluster::log_room(engine))).await?);
     }
+    for setting in request.tiers.iter().filter(|setting| tiers.iter().any(|open| open.name == setting.name)) {
+        service.facade.tier_prices.lock().extend(setting.cost_per_gib_month.map(|price| (setting.name.clone(), price)));
+    }
     service.facade.tiers_generation.fetch_max(generation, Ordering::Relaxed);
     service.facade.changed();
     tracing::info!(generation, "applied new tier settings");
@@ -108,6 +111,9 @@ fn check(field: &str, setting: &v1::TierSetting) -> Result<(), Rejection> {
     if setting.size_bytes < 1 << 20 {
         return unknown("size_bytes", setting.size_bytes.to_string(), "at least 1 MiB");
     }
+    if let Some(price) = setting.cost_per_gib_month.filter(|price| !(0.0..=1e6).contains(price)) {
+        return unknown("cost_per_gib_month", price.to_string(), "0 to 1000000");
+    }
     let (low, high) = (setting.low_watermark, setting.high_watermark);
     if !(high > 0.0 && high <= 1.0) {
         return unknown("high_watermark", high.to_string(), "more than 0, at most 1");
@@ -145,6 +151,7 @@ mod tests {
             low_watermark: 0.5,
             throttle_bytes_per_second: 0,
             profile: String::new(),
+            cost_per_gib_month: None,
         }
     }
 
@@ -161,6 +168,7 @@ mod tests {
         let corpus = [
             (v1::TierSetting { name: String::new(), ..setting() }, "tiers[0].name"),
             (v1::TierSetting { size_bytes: 0, ..setting() }, "tiers[0].size_bytes"),
+            (v1::TierSetting { cost_per_gib_month: Some(-1.0), ..setting() }, "tiers[0].cost_per_gib_month"),
             (v1::TierSetting { high_watermark: 1.1, ..setting() }, "tiers[0].high_watermark"),
             (v1::TierSetting { high_watermark: f64::NAN, ..setting() }, "tiers[0].high_watermark"),
             (v1::TierSetting { low_watermark: 0.9, ..setting() }, "tiers[0].low_watermark"),

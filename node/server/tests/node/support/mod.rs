@@ -347,6 +347,7 @@ pub async fn slow_read(folder: &Folder, arguments: &[&str]) -> (NodeProcess, &'s
         low_watermark: 0.75,
         throttle_bytes_per_second: 64 << 10,
         profile: String::new(),
+        cost_per_gib_month: None,
     };
     admin.set_tiers(v1::SetTiersRequest { generation: 1, tiers: vec![throttled] }).await.unwrap();
     (node, key)

@@ -1,0 +1,118 @@
+//! `tiers --forecast`: what each tier would serve and cost at other sizes.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use thermocline_crds::v1alpha1::{Medium, SizeForecast, TierForecast};
+use thermocline_fleet::forecast::combine;
+use thermocline_proto::v1::TierStatus;
+
+use super::Ended;
+use crate::{
+    answers::{Answers, Coverage},
+    context::Context,
+    output::{bytes, percent},
+};
+
+const HEADER: [&str; 7] = ["TIER", "SIZE", "CAPACITY", "COST/MONTH", "SHARE", "HIT RATIO", "FULL IN"];
+
+#[derive(Debug, Serialize)]
+struct TierView {
+    tier: String,
+    rank: u32,
+    #[serde(flatten)]
+    forecast: TierForecast,
+}
+
+#[derive(Debug, Serialize)]
+struct ForecastView {
+    tiers: Vec<TierView>,
+    #[serde(flatten)]
+    coverage: Coverage,
+}
+
+pub(super) async fn run(context: &Context) -> Ended {
+    let Answers { told, coverage } = context.nodes().await?.statuses().await?;
+    let view = ForecastView { tiers: views(told.iter().flat_map(|(_, status)| &status.tiers)), coverage };
+    context.printer.print(&view, |view| {
+        let rows = view.tiers.iter().flat_map(|tier| tier.forecast.sizes.iter().map(|size| row(&tier.tier, size)));
+        let mut lines = vec![context.printer.table(&HEADER, rows.collect()).trim_end().to_owned()];
+        for TierView { tier, forecast, .. } in &view.tiers {
+            lines.extend(forecast.message.as_ref().map(|message| format!("{tier}: {message}")));
+        }
+        lines.join("\n")
+    })?;
+    Ok(view.coverage.conclude(&context.printer))
+}
+
+fn views<'a>(statuses: impl IntoIterator<Item = &'a TierStatus>) -> Vec<TierView> {
+    let mut tiers: BTreeMap<(u32, String), Vec<&TierStatus>> = BTreeMap::new();
+    for status in statuses {
+        tiers.entry((status.rank, status.name.clone())).or_default().push(status);
+    }
+    let views = tiers.into_iter().map(|((rank, tier), nodes)| {
+        let forecast = combine(&nodes, price(&nodes)).unwrap_or_else(|| TierForecast {
+            reason: "NotReported".to_owned(),
+            message: Some("no node reports a forecast; upgrade the nodes".to_owned()),
+            ..TierForecast::default()
+        });
+        TierView { tier, rank, forecast }
+    });
+    views.collect()
+}
+
+/// A node without a controller knows no price, so its medium's default applies.
+fn price(nodes: &[&TierStatus]) -> f64 {
+    nodes.iter().find_map(|tier| tier.cost_per_gib_month).unwrap_or_else(|| {
+        let is_used = |medium: &Medium| nodes.iter().any(|tier| tier.medium == medium.as_str());
+        [Medium::Nvme, Medium::Ssd, Medium::Hdd]
+            .into_iter()
+            .find(is_used)
+            .map_or(0.0, Medium::default_cost_per_gib_month)
+    })
+}
+
+fn row(tier: &str, size: &SizeForecast) -> Vec<String> {
+    let share = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| percent(value / 100.0));
+    let decimals: usize = if size.cost_per_month < 0.1 { 4 } else { 2 };
+    vec![
+        tier.to_owned(),
+        if size.scale == 1.0 { "current".to_owned() } else { format!("{}x", size.scale) },
+        bytes(size.capacity_bytes.unsigned_abs()),
+        format!("{:.decimals$}", size.cost_per_month),
+        share(size.read_share_percent),
+        share(size.hit_percent),
+        match size.days_until_full {
+            Some(days) if days > 0.0 => format!("{days:.1} days"),
+            Some(_) => "full".to_owned(),
+            None => "-".to_owned(),
+        },
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use thermocline_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn a_row_has_the_declared_price_or_that_of_the_medium() {
+        let curve = vec![v1::ForecastPoint { scale: 2.0, reads_per_second: 8.0 }];
+        let mut tier = TierStatus {
+            medium: "NVMe".to_owned(),
+            capacity_bytes: 1 << 30,
+            forecast: Some(v1::TierForecast { offered_reads_per_second: 10.0, curve, ..v1::TierForecast::default() }),
+            ..TierStatus::default()
+        };
+        let twice = |tier: &TierStatus| row("hot", &views([tier])[0].forecast.sizes[3]);
+        assert_eq!(twice(&tier), ["hot", "2x", "2.0 GiB", "0.60", "80.0 %", "80.0 %", "-"]);
+        tier.cost_per_gib_month = Some(2.0);
+        assert_eq!(twice(&tier)[3], "4.00");
+    }
+
+    #[test]
+    fn a_tier_of_older_nodes_is_listed_with_the_reason() {
+        assert_eq!(views([&TierStatus::default()])[0].forecast.reason, "NotReported");
+    }
+}
