@@ -1,5 +1,7 @@
 //! The merge of one iterator per tier: in key order, the faster tier wins, tombstones hide.
 
+use std::cmp::Ordering;
+
 use rocksdb::DBRawIteratorWithThreadMode;
 
 use crate::format::attributes::Attributes;
@@ -14,6 +16,8 @@ type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
 /// Iterators over the tiers, fastest first, positioned on or past the same place.
 pub(crate) struct TierMerge<'a> {
     iterators: Vec<RawIterator<'a>>,
+    /// One bit for each tier whose iterator has ended without an error.
+    exhausted: u32,
     reverse: bool,
     /// The last key passed: says where an unreadable block is.
     near: Vec<u8>,
@@ -85,7 +89,7 @@ impl<'a> TierMerge<'a> {
                 iterator.seek_to_first();
             }
         }
-        Self { iterators, reverse, near: Vec::new(), barrier }
+        Self { iterators, exhausted: 0, reverse, near: Vec::new(), barrier }
     }
 
     /// The next record in order, tombstones included.
@@ -101,7 +105,10 @@ impl<'a> TierMerge<'a> {
         &mut self,
         take: impl FnOnce(&[u8], RecordRef<'_>, usize) -> T,
     ) -> Result<Option<T>, MergeError> {
-        let next = self.winner()?.and_then(|tier| Some((tier, self.iterators[tier].item()?)));
+        let nearest = self.nearest()?;
+        let winner = (nearest != 0)
+            .then(|| if Guard::FasterWins.on() { nearest.trailing_zeros() } else { nearest.ilog2() } as usize);
+        let next = winner.and_then(|tier| Some((tier, self.iterators[tier].item()?)));
         self.barrier.pass(next.map(|(_, (key, _))| key), self.reverse)?;
         let Some((tier, (key, value))) = next else {
             return Ok(None);
@@ -111,34 +118,33 @@ impl<'a> TierMerge<'a> {
         let taken = take(key, record, tier);
         self.near.clear();
         self.near.extend_from_slice(key);
-        self.pass();
+        self.pass(nearest);
         Ok(Some(taken))
     }
 
-    /// The fastest tier among those that stand on the nearest key.
-    fn winner(&self) -> Result<Option<usize>, MergeError> {
-        let mut best: Option<(usize, &[u8])> = None;
-        for (tier, iterator) in self.iterators.iter().enumerate() {
+    /// One bit for each tier that stands on the nearest key.
+    fn nearest(&mut self) -> Result<u32, MergeError> {
+        let (mut tiers, mut best, exhausted) = (0, None::<&[u8]>, self.exhausted);
+        for (tier, iterator) in self.iterators.iter().enumerate().filter(|(tier, _)| exhausted & (1 << tier) == 0) {
             let Some(key) = iterator.key() else {
                 let status = iterator.status();
                 status.map_err(|source| MergeError::Rocks { tier, near: self.near.clone(), source })?;
+                self.exhausted |= 1 << tier;
                 continue;
             };
-            let nearer = best.is_none_or(|(_, known)| {
-                let order = if self.reverse { known.cmp(key) } else { key.cmp(known) };
-                order.is_lt() || (order.is_eq() && !Guard::FasterWins.on())
-            });
-            if nearer {
-                best = Some((tier, key));
+            match best.map(|known| if self.reverse { known.cmp(key) } else { key.cmp(known) }) {
+                None | Some(Ordering::Less) => (tiers, best) = (1 << tier, Some(key)),
+                Some(Ordering::Equal) => tiers |= 1 << tier,
+                Some(Ordering::Greater) => {}
             }
         }
-        Ok(best.map(|(tier, _)| tier))
+        Ok(tiers)
     }
 
-    /// Moves every iterator that stands on the key `near` past it.
-    fn pass(&mut self) {
-        for iterator in &mut self.iterators {
-            if iterator.key() == Some(&self.near) {
+    /// Advances the iterators of these tiers.
+    fn pass(&mut self, tiers: u32) {
+        for (tier, iterator) in self.iterators.iter_mut().enumerate() {
+            if tiers & (1 << tier) != 0 {
                 if self.reverse {
                     iterator.prev();
                 } else {

@@ -154,10 +154,13 @@ impl Writer {
     }
 
     fn write_mutations(&self, batch: &Batch, version: u64) -> Result<()> {
+        // Consecutive memtable inserts then share their search path. The sort is stable, so a key's last change still wins.
+        let mut sorted: Vec<&Mutation> = batch.mutations().iter().collect();
+        sorted.sort_by_key(|mutation| mutation.key());
         BATCH.with_borrow_mut(|rocks| {
             rocks.clear();
             BUFFERS.with_borrow_mut(|(key_buffer, record_buffer)| {
-                for mutation in batch.mutations() {
+                for mutation in sorted {
                     keys::encode_into(mutation.key(), key_buffer);
                     let value = mutation.value().map(AsRef::as_ref);
                     self.storage.database.stage(rocks, key_buffer, version, value, record_buffer);
