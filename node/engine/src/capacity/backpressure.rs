@@ -212,7 +212,7 @@ impl Capacity {
         relief::rate(usual, capacity.saturating_sub(fastest.used), overdraft)
     }
 
-    fn note_put(&self, bytes: u64) {
+    pub(crate) fn note_put(&self, bytes: u64) {
         if self.backpressure.enforced {
             self.backpressure.written.add(bytes);
         }

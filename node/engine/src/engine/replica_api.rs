@@ -52,6 +52,16 @@ impl Engine {
         self.components.replicas.apply_changes(changes, records)
     }
 
+    /// As [`apply_changes`](Self::apply_changes). The changes at the ascending positions `bulk` may go directly to the slowest tier.
+    /// Internal to Thermocline.
+    ///
+    /// # Errors
+    /// As [`apply_changes`](Self::apply_changes).
+    #[doc(hidden)]
+    pub fn apply_with_bulk(&self, changes: &[RecordChange], bulk: &[usize], records: &[CallerRecord]) -> Result<()> {
+        self.components.replicas.apply_with_bulk(changes, bulk, records)
+    }
+
     /// As [`get`](Self::get), but adds no heat and bypasses the row cache.
     ///
     /// # Errors

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
 use super::levels::{self, SlowerTier};
 use super::segment::{Outcome, demote_segment};
@@ -71,6 +72,7 @@ pub(crate) struct Evictor {
     inflow: Inflow,
     /// The seeks that scans have spent on the batch in level 0 of the next tier.
     extra_seeks: u64,
+    imported: ImportedFiles,
 }
 
 /// What has to change for a stuck tier to be worth another turn: the count of writes, the target, the low mark.
@@ -239,19 +241,20 @@ impl Evictor {
     /// The next tier collects several evictions for one compaction.
     fn pace_compactions_below(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
         let (database, next) = (&mover.storage.database, self.tier + 1);
-        let (below, seeks) = (mover.capacity.occupancy(next), database.take_seeks(next));
+        let (below, is_slowest) = (mover.capacity.occupancy(next), next + 1 == mover.storage.tiers.len());
+        let seeks = database.take_seeks(next) + if is_slowest { self.imported.observe(mover)? } else { 0 };
         let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
         self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
         if !self.has_filled && below.used < FILE_BYTES {
             return Ok(());
         }
         let tier = SlowerTier {
-            is_slowest: next + 1 == mover.storage.tiers.len(),
+            is_slowest,
             stored_bytes: below.used,
             room_bytes: below.room(),
             file_bytes: occupancy.flood_mark().min(FILE_BYTES),
             overwrite_share: database.overwrite_share(next),
-            extra_seeks: self.extra_seeks,
+            extra_seeks: if self.imported.are_due() { u64::MAX } else { self.extra_seeks },
         };
         database.set_compactions(next, Compactions::Batched(tier.levels()))
     }

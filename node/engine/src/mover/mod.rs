@@ -11,6 +11,7 @@
 
 #[cfg(test)]
 mod backlog_test;
+mod bypass;
 mod chunk;
 #[cfg(test)]
 mod clean_copy_test;
@@ -85,6 +86,8 @@ pub(crate) struct Mover {
     pub(crate) live_keys: Mutex<LiveKeys>,
     pub(crate) classified_at: Mutex<Option<Duration>>,
     move_budget: Bucket,
+    /// Whether an import has written to the slowest tier since the evictor above it last checked.
+    has_bypassed: AtomicBool,
     /// The most bytes of records that one move holds in memory.
     chunk_bytes: u64,
 }
@@ -111,6 +114,7 @@ impl Mover {
             live_keys: Mutex::new(LiveKeys::new(&records)),
             classified_at: Mutex::new(None),
             move_budget: Bucket::default(),
+            has_bypassed: AtomicBool::new(false),
             chunk_bytes: chunk::chunk_bytes(memory_bytes),
         }
     }

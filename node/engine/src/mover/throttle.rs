@@ -31,7 +31,8 @@ impl Backlog {
         Self { level0_files: 24, pending_bytes: 2 << 30, waiting_buffers: 1, delayed_write_rate: 0 };
 
     /// The limit of a tier that batches its compactions. Its level 0 grows while a long compaction runs.
-    const BATCHED_LIMIT: Self = Self { level0_files: 2 * SLOWEST_LEVEL0_FILES, pending_bytes: u64::MAX, ..Self::LIMIT };
+    pub(super) const BATCHED_LIMIT: Self =
+        Self { level0_files: 2 * SLOWEST_LEVEL0_FILES, pending_bytes: u64::MAX, ..Self::LIMIT };
 
     /// The delay of a move into a tier that batches. It grows with level 0, so that the limit is approached slowly.
     fn batched_delay(self) -> Duration {
@@ -39,7 +40,7 @@ impl Backlog {
         DELAY_STEP * (excess * excess) as u32
     }
 
-    const fn exceeds(self, limit: Self) -> bool {
+    pub(super) const fn exceeds(self, limit: Self) -> bool {
         let Self { level0_files, pending_bytes, waiting_buffers, delayed_write_rate } = limit;
         self.level0_files > level0_files
             || self.pending_bytes > pending_bytes

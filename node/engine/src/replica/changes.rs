@@ -12,7 +12,7 @@ use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
 use crate::stats::Timer;
 use crate::write::batch::{check_key, check_value};
-use crate::write::stripes::Stripes;
+use crate::write::stripes::{Stripes, StripesGuard};
 use crate::write::versions::check_version;
 
 /// A batch reserves this much for the headers of a change, and for the caller's records, so that it rarely has to grow.
@@ -51,10 +51,24 @@ impl RecordChange {
     fn added_bytes(&self) -> Option<usize> {
         self.value.as_ref().filter(|_| !self.is_stub()).map(Bytes::len)
     }
+
+    /// The bytes of key and value that it adds.
+    pub(crate) fn put_bytes(&self) -> u64 {
+        self.added_bytes().map_or(0, |bytes| (self.key.len() + bytes) as u64)
+    }
 }
 
 impl Replicas {
     pub(crate) fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {
+        self.apply_with_bulk(changes, &[], records)
+    }
+
+    pub(crate) fn apply_with_bulk(
+        &self,
+        changes: &[RecordChange],
+        bulk: &[usize],
+        records: &[CallerRecord],
+    ) -> Result<()> {
         changes.iter().try_for_each(RecordChange::check)?;
         self.storage.database.check()?;
         self.storage.admit_undamaged()?;
@@ -62,14 +76,35 @@ impl Replicas {
             self.storage.allow_attributes()?;
         }
         let timer = self.storage.stats.write_timer(&self.storage.environment);
-        let added = changes.iter().filter_map(|change| Some((change.key.len() + change.added_bytes()?) as u64));
-        self.capacity.wait_to_apply(added.sum())?;
-        let mut batch = self.stage_changes(changes)?;
-        self.stage_records(&mut batch, records);
+        if let Some(lease) = self.mover.lease_bypass(changes, bulk)
+            && let Ok(effect) = lease.effect("bypassing the faster tiers")
+        {
+            let stripes = self.lock_changes(changes)?;
+            let tiers = self.mover.place_bulk(changes, bulk);
+            self.write_changes(&stripes, changes, &self.stage_changes(changes, |position| tiers[position], records)?)?;
+            drop((stripes, effect));
+            let in_fastest = changes.iter().zip(tiers).filter(|(_, tier)| *tier == 0);
+            self.capacity.note_put(in_fastest.map(|(change, _)| change.put_bytes()).sum());
+        } else {
+            self.capacity.wait_to_apply(changes.iter().map(RecordChange::put_bytes).sum())?;
+            let batch = self.stage_changes(changes, |_| 0, records)?;
+            self.write_changes(&self.lock_changes(changes)?, changes, &batch)?;
+        }
+        let deletes = changes.iter().filter(|change| change.value.is_none());
+        self.storage.quarantine.note_deleted(&self.storage.database, deletes.map(|change| &change.key[..]));
+        self.report_changes(changes, timer);
+        Ok(())
+    }
 
-        let mut stripes = changes.iter().map(|change| Stripes::of(&change.key)).collect();
-        let writer = self.locks.stripes.write_many(&mut stripes);
+    /// Takes the keys' stripes, and flushes their buffered writes.
+    fn lock_changes(&self, changes: &[RecordChange]) -> Result<StripesGuard<'_>> {
+        let mut indexes = changes.iter().map(|change| Stripes::of(&change.key)).collect();
+        let stripes = self.locks.stripes.write_many(&mut indexes);
         self.storage.buffered.flush_before(&self.storage.database, changes.iter().map(|change| &change.key[..]))?;
+        Ok(stripes)
+    }
+
+    fn write_changes(&self, _stripes: &StripesGuard<'_>, changes: &[RecordChange], batch: &WriteBatch) -> Result<()> {
         let mut cached = Vec::new();
         // In reverse, so that the last change of a key is the one that finds its row.
         for change in changes.iter().rev() {
@@ -80,28 +115,29 @@ impl Replicas {
         self.writer
             .versions
             .observe(&self.storage.database, changes.iter().map(|change| change.version).max().unwrap_or(0))?;
-        self.storage.database.write(&batch, &self.storage.database.wal, "apply replicated changes")?;
+        self.storage.database.write(batch, &self.storage.database.wal, "apply replicated changes")?;
         for (vacated, change) in &cached {
             if let Some(value) = &change.value {
                 self.reader.row_cache.refill(vacated, change.version, change.attributes, value);
             }
         }
-        drop(writer);
-        let deletes = changes.iter().filter(|change| change.value.is_none());
-        self.storage.quarantine.note_deleted(&self.storage.database, deletes.map(|change| &change.key[..]));
-        self.report_changes(changes, timer);
         Ok(())
     }
 
-    fn stage_changes(&self, changes: &[RecordChange]) -> Result<WriteBatch> {
+    fn stage_changes(
+        &self,
+        changes: &[RecordChange],
+        tier_at: impl Fn(usize) -> usize,
+        records: &[CallerRecord],
+    ) -> Result<WriteBatch> {
         let bytes = changes.iter().map(|change| change.key.len() + change.added_bytes().unwrap_or(0) + CHANGE_OVERHEAD);
         let mut batch = WriteBatch::with_capacity_bytes(bytes.sum::<usize>() + RECORDS_BYTES);
         let (mut data_key, mut buffer) = (Vec::new(), Vec::new());
-        for RecordChange { key, value, version, attributes } in changes {
+        for (position, RecordChange { key, value, version, attributes }) in changes.iter().enumerate() {
             keys::encode_into(key, &mut data_key);
             if let Some(value) = value {
                 record::encode_with(RecordKind::Value, *version, *attributes, value, &mut buffer);
-                batch.put_cf(self.storage.database.tier(0), &data_key, &buffer);
+                batch.put_cf(self.storage.database.tier(tier_at(position)), &data_key, &buffer);
             } else {
                 self.storage.database.stage(&mut batch, &data_key, *version, None, &mut buffer);
             }
@@ -110,6 +146,7 @@ impl Replicas {
         if let Some((first, last)) = stubs.clone().min().zip(stubs.max()) {
             self.mover.stage_dead_range(&mut batch, &KeyRange::single(first).hull(&KeyRange::single(last)))?;
         }
+        self.stage_records(&mut batch, records);
         Ok(batch)
     }
 

@@ -274,6 +274,14 @@ impl Database {
         **self.shapes[index].load()
     }
 
+    /// Raises a tier's write buffer to `bytes`, or just past the WAL's bound, which forces a flush anyway. 0 restores the profile's size.
+    pub(crate) fn enlarge_write_buffer(&self, tier: usize, bytes: u64) -> Result<()> {
+        // If the buffer filled first, the bound would then close its nearly empty successor too.
+        let bytes =
+            bytes.min(self.max_wal_bytes.saturating_mul(5) / 4).max(self.shape(tier).write_buffer_bytes).to_string();
+        self.raw().set_options_cf(self.tier(tier), &[("write_buffer_size", &bytes)]).attempting("resize a write buffer")
+    }
+
     /// The bytes that the fastest tier's device may soon hold beside the tier's files: the WAL, and the output of the largest
     /// compaction. `leaving` bytes are being evicted and will not be part of that output.
     pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {

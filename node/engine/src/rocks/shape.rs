@@ -11,6 +11,7 @@ const BASE_LEVEL_FILES: u64 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shape {
     pub(super) fastest: bool,
+    pub(super) write_buffer_bytes: u64,
     /// A full table file.
     pub(super) file_bytes: u64,
     /// The first level below level 0.
@@ -30,7 +31,13 @@ impl Shape {
             by_buffer.max((size_bytes / 256).min(8 << 20))
         };
         let base_level_bytes = profile.write_buffer_bytes.max(file_bytes).saturating_mul(BASE_LEVEL_FILES);
-        Self { fastest, file_bytes, base_level_bytes, is_partitioned: false }
+        Self {
+            fastest,
+            write_buffer_bytes: profile.write_buffer_bytes,
+            file_bytes,
+            base_level_bytes,
+            is_partitioned: false,
+        }
     }
 
     /// The shape of a tier that has grown.
