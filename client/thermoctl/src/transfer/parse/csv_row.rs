@@ -113,7 +113,10 @@ impl<R: Read> Parser<'_, R> {
 
     fn unquoted_field(&mut self) -> Result<Boundary, LineError> {
         let start = self.row.length;
+        let delimiter = self.dialect.delimiter;
+        let is_special = |byte: u8| byte == delimiter || matches!(byte, b'\r' | b'\n');
         let boundary = loop {
+            self.row.length += self.scanner.plain_run(self.row.length, self.limit, is_special);
             if let Some(boundary) = self.boundary()? {
                 break boundary;
             }

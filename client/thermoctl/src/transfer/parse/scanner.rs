@@ -5,6 +5,8 @@ use std::io::Read;
 use super::{LineError, MAX_RECORD_BYTES};
 
 const INITIAL_BUFFER_BYTES: usize = 64 * 1024;
+/// Text without special bytes is skipped in blocks of this size, which the compiler vectorizes.
+const BLOCK_BYTES: usize = 32;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// A position in the text, after decompression and transcoding.
@@ -96,9 +98,20 @@ impl<R: Read> Scanner<R> {
         &self.buffer[self.start..self.end.min(self.start + length)]
     }
 
+    /// The number of buffered bytes from `index` up to the first special one, or up to the index `limit`. Reads no input.
+    pub fn plain_run(&self, index: usize, limit: usize, is_special: impl Fn(u8) -> bool) -> usize {
+        let text = self.peeked(limit).get(index..).unwrap_or_default();
+        let is_plain = |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |found, byte| found | is_special(*byte));
+        let skipped = text.as_chunks::<BLOCK_BYTES>().0.iter().take_while(is_plain).count() * BLOCK_BYTES;
+        skipped + text[skipped..].iter().take_while(|byte| !is_special(**byte)).count()
+    }
+
     /// The location of a byte that was peeked.
     pub fn locate(&self, index: usize) -> Location {
-        self.peeked(index).iter().fold(self.location, |location, byte| location.after(*byte, self.cr_ends_line))
+        let plain = self.plain_run(0, index, |byte| matches!(byte, b'\r' | b'\n'));
+        let Location { line, column, after_cr } = self.location;
+        let start = Location { line, column: column + plain as u64, after_cr: after_cr && plain == 0 };
+        self.peeked(index)[plain..].iter().fold(start, |location, byte| location.after(*byte, self.cr_ends_line))
     }
 
     /// Consumes bytes that were peeked.
