@@ -104,6 +104,11 @@ impl Fleet {
         self.run(&["drain", name]).map(drop)
     }
 
+    /// Runs `thermoctl import` with its default options.
+    pub fn import(&self, file: &Path) -> anyhow::Result<()> {
+        self.run(&["import", &file.display().to_string()]).map(drop)
+    }
+
     fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.thermoctl);
         command.envs(self.environment.iter().cloned());

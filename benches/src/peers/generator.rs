@@ -41,7 +41,7 @@ pub struct Sample {
 }
 
 pub struct Generator {
-    values: Values,
+    pub values: Values,
     seed: u64,
     /// Each client of each load has its own random stream, and connects to the next node.
     next_client: Cell<usize>,

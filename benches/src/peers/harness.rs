@@ -45,16 +45,19 @@ impl Harness<'_> {
 
     /// Writes the records in random key order, waits for compactions and tier moves, and then turns the delays on.
     pub async fn fill(&self, system: &System) -> anyhow::Result<()> {
-        let (keys, start) = (Keys::Each(system.records), Instant::now());
+        let rate = self.write_records(system).await?.rate;
+        await_settled(system, rate).await
+    }
+
+    /// Writes the records in random key order, through the Redis port.
+    pub async fn write_records(&self, system: &System) -> anyhow::Result<Sample> {
+        let keys = Keys::Each(system.records);
         let load = match system.nodes() {
             Ok(_) => Load::new(Command::Set, keys).clients(128).depth(16),
             // Kvrocks syncs each command of a pipeline.
             Err(_) => Load::new(Command::MSet, keys).clients(4).depth(100),
         };
-        let rate = self.generator.run(system, load, FILL_TIMEOUT).await?.rate;
-        ensure!(system.settle(3 * SECOND, SETTLE_TIMEOUT).await?, "{} does not settle after the fill", system.name);
-        eprintln!("{}: filled at {rate:.0} records/s, settled after {:.0?}", system.name, start.elapsed());
-        system.set_slow_device(Speed::NVME)
+        self.generator.run(system, load, FILL_TIMEOUT).await
     }
 
     /// Waits for the splits that a fill has made due. Fails if they leave too few shards for a valid measurement.
@@ -140,6 +143,14 @@ impl Harness<'_> {
             .single(&format!("{when}: peak RSS of a node"), "MiB", &[peak], "<= 256", |peak| peak <= MEMORY_MIB as f64);
         Ok(())
     }
+}
+
+/// Waits for the compactions and tier moves after a fill at this rate, and then turns the delays on.
+pub async fn await_settled(system: &System, rate: f64) -> anyhow::Result<()> {
+    let start = Instant::now();
+    ensure!(system.settle(3 * SECOND, SETTLE_TIMEOUT).await?, "{} does not settle after the fill", system.name);
+    eprintln!("{}: filled at {rate:.0} records/s, settled {:.0?} later", system.name, start.elapsed());
+    system.set_slow_device(Speed::NVME)
 }
 
 /// The order of so many sides in a round.

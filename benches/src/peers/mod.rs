@@ -1,11 +1,12 @@
 //! A cluster as applications use it: several shards, ordinary connections to all nodes, and more data than cache.
 //!
-//! The parts are in [`comparison`], [`cold`], [`splits`] and [`transport`]. `docs/benchmarks.md` describes the method.
+//! The parts are in [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`]. `docs/benchmarks.md` describes the method.
 
 mod cold;
 mod comparison;
 mod generator;
 mod harness;
+mod import;
 mod kvrocks;
 mod resp;
 mod settings;
@@ -55,6 +56,9 @@ async fn run_parts(harness: &mut Harness<'_>) -> anyhow::Result<()> {
     let settings = harness.settings;
     if settings.wants(&AGAINST_KVROCKS) || settings.wants(&[Part::ColdBatches, Part::Isolation]) {
         Box::pin(run_on_all_records(harness)).await?;
+    }
+    if settings.wants(&[Part::Import]) {
+        Box::pin(import::run(harness)).await?;
     }
     if settings.wants(&[Part::Shards]) {
         splits::shards(harness).await?;

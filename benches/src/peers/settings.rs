@@ -45,6 +45,8 @@ pub enum Part {
     Isolation,
     /// SET of new keys, against Kvrocks.
     Writes,
+    /// `thermoctl import` into an empty cluster, against the fill of Kvrocks.
+    Import,
     /// 40 shards against 8.
     Shards,
     /// A contended MULTI block on two shards, against one.
