@@ -92,5 +92,8 @@ pub const ZONE_METADATA: &str = "thermocline-zone-bin";
 pub const MAX_RESPONSE_METADATA: &str = "thermocline-max-response-bytes";
 /// The metadata key with which a BeginRestore call raises the versions of every shard above a decimal number.
 pub const VERSION_FLOOR_METADATA: &str = "thermocline-version-floor";
+/// The metadata key that marks a Write or Import call as part of a bulk load, whose records may bypass the faster tiers.
+#[doc(hidden)]
+pub const BULK_METADATA: &str = "thermocline-bulk";
 /// In a cluster with shards the keys from this one on are the cluster's own.
 pub const FIRST_OWN_KEY: &[u8] = &[0xff, 0xff];

@@ -27,7 +27,12 @@ const OUTDATED: Duration = Duration::from_secs(30);
 impl ShardRouting {
     /// Learns beside the calls whether a shard that any replica may answer for has others by now.
     pub(crate) fn refresh(self: &Arc<Self>, key: &Bytes) {
-        let is_old = |route: &&Arc<ShardRoute>| route.learned.elapsed() >= OUTDATED;
+        self.refresh_older(key, OUTDATED);
+    }
+
+    /// Refreshes a key's route in the background if it has reached this age.
+    pub(crate) fn refresh_older(self: &Arc<Self>, key: &Bytes, age: Duration) {
+        let is_old = |route: &&Arc<ShardRoute>| route.learned.elapsed() >= age;
         let Some(route) = self.routes.read().owner(key).filter(is_old).cloned() else { return };
         if self.refreshing.swap(true, Ordering::Relaxed) {
             return;

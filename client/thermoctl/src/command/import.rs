@@ -78,7 +78,7 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
         now_ms: u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0),
         resume_hint: resume_hint.to_owned(),
     };
-    let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()));
+    let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
     let first = reader.mark();
     if let Some(file) = &progress_file {
         // Before the first record is written: where the file cannot be, the import could not be gone on with.

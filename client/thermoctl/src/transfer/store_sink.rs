@@ -1,6 +1,13 @@
 //! A cluster as the target of an import.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -8,7 +15,7 @@ use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRang
 use thermocline_proto::v1::TypedRecord;
 use tokio::time::Instant;
 
-use super::import::BatchSink;
+use super::{import::BatchSink, whole_record};
 use crate::interrupt::Interrupt;
 
 /// Writes batches through a client, one part for each shard.
@@ -21,6 +28,8 @@ pub struct StoreSink {
     interrupt: Interrupt,
     /// See [`Self::sole_writer`].
     resends_unknown: bool,
+    /// The bytes sent so far, if this is a [bulk load](Self::bulk).
+    bulk_bytes: Option<Arc<AtomicU64>>,
 }
 
 /// The changes of one batch are all plain or all typed.
@@ -37,6 +46,13 @@ impl Change {
             Self::Plain(key, _) | Self::Typed(TypedRecord { key, .. }) => key,
         }
     }
+
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Plain(key, value) => (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64,
+            Self::Typed(record) => whole_record::weight(record) as u64,
+        }
+    }
 }
 
 enum Attempt {
@@ -47,6 +63,8 @@ enum Attempt {
 
 /// Between two tries of a batch; the client has paused within each of its own already.
 const PAUSE: Duration = Duration::from_millis(250);
+/// A smaller import stays in the fastest tier, and leaves no small files in the slowest.
+const BULK_AFTER_BYTES: u64 = 4 << 20;
 
 impl StoreSink {
     /// Writes through `client`. Unless its timeout was changed, one call may take all of `patience`: a node whose fastest tier
@@ -55,7 +73,7 @@ impl StoreSink {
     pub fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
         let is_default = client.timeout() == Options::default().timeout;
         let client = if is_default { client.with_timeout(patience.max(client.timeout())) } else { client };
-        Self { client, patience, interrupt, resends_unknown: false }
+        Self { client, patience, interrupt, resends_unknown: false, bulk_bytes: None }
     }
 
     /// For keys that no other client writes: a batch whose outcome is unknown is sent again too. That happens when a shard
@@ -63,6 +81,12 @@ impl StoreSink {
     #[must_use]
     pub fn sole_writer(self) -> Self {
         Self { resends_unknown: true, ..self }
+    }
+
+    /// Lets the records after the first 4 MiB bypass the faster tiers.
+    #[must_use]
+    pub fn bulk(self) -> Self {
+        Self { bulk_bytes: Some(Arc::default()), ..self }
     }
 
     /// Deletes keys, as patiently as records are written.
@@ -125,10 +149,15 @@ impl StoreSink {
                 Change::Typed(record) => typed.push(record.clone()),
             }
         }
-        if typed.is_empty() {
-            self.client.write(plain).await.map(|_version| 0)
+        let bytes: u64 = changes.iter().map(Change::bytes).sum();
+        let sent = self.bulk_bytes.as_ref().map_or(0, |sent| sent.fetch_add(bytes, Ordering::Relaxed));
+        let is_bulk = sent >= BULK_AFTER_BYTES;
+        if !typed.is_empty() {
+            Box::pin(self.client.import_records(&typed, is_bulk)).await
+        } else if is_bulk {
+            Box::pin(self.client.write_bulk(plain)).await.map(|_version| 0)
         } else {
-            Box::pin(self.client.import_records(&typed)).await
+            self.client.write(plain).await.map(|_version| 0)
         }
     }
 

@@ -25,6 +25,8 @@ pub(crate) struct Overlay {
     pub(crate) changes: Vec<RecordChange>,
     /// One for each change.
     pub(crate) causes: Vec<Cause>,
+    /// The positions of the changes that belong to a bulk load, ascending.
+    pub(crate) bulk: Vec<usize>,
     /// The latest change of each key among the first `indexed`. Blind writes never need it.
     latest: BTreeMap<Bytes, usize>,
     indexed: usize,
@@ -44,6 +46,7 @@ impl Overlay {
             None => Attributes { visible_version, ..Attributes::default() },
         };
         self.bytes += change.key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.bulk.extend(change.bulk.then_some(self.changes.len()));
         self.changes.push(RecordChange { key: change.key, value, version, attributes });
         self.causes.push(cause);
         attributes.expires_at_ms

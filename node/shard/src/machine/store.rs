@@ -110,6 +110,20 @@ pub trait ShardStore: Send + Sync + 'static {
         self.apply(&entries, &mut |_| records.to_vec()).map(drop)
     }
 
+    /// As [`apply_changes`](Self::apply_changes), with the ascending positions of the changes that belong to a bulk load. They affect
+    /// only placement, so the default ignores them.
+    ///
+    /// # Errors
+    /// When storage fails or refuses; nothing was written then.
+    fn apply_with_bulk(
+        &self,
+        changes: &[RecordChange],
+        _bulk: &[usize],
+        records: &[CallerRecord],
+    ) -> Result<(), EngineError> {
+        self.apply_changes(changes, records)
+    }
+
     /// Deletes a range atomically. The default refuses.
     ///
     /// # Errors
@@ -220,6 +234,15 @@ impl ShardStore for Engine {
 
     fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<(), EngineError> {
         Self::apply_changes(self, changes, records)
+    }
+
+    fn apply_with_bulk(
+        &self,
+        changes: &[RecordChange],
+        bulk: &[usize],
+        records: &[CallerRecord],
+    ) -> Result<(), EngineError> {
+        Self::apply_with_bulk(self, changes, bulk, records)
     }
 
     fn delete_range(&self, range: &KeyRange) -> Result<(), EngineError> {

@@ -61,7 +61,7 @@ impl<S: ShardStore> Machine<S> {
             add_changes(&mut recorded, &overlay);
             (position, recorder.spool(position, recorded))
         });
-        let written = self.store.apply_changes(&overlay.changes, &records);
+        let written = self.store.apply_with_bulk(&overlay.changes, &overlay.bulk, &records);
         written.map_err(|source| MachineError::Store { replica, source })?;
         if let Some((recorder, (position, frame))) = self.recording.recorder.as_mut().zip(spooled) {
             recorder.publish(position, frame);

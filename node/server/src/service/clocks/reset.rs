@@ -202,7 +202,7 @@ async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Res
         expiry,
         r#type: record.r#type,
         frees_space: true,
-        step: 0,
+        ..Change::default()
     };
     Ok(Box::pin(store.write(vec![unchanged], vec![change])).await?.condition_failed.is_none())
 }

@@ -161,7 +161,8 @@ impl Kv for KvService {
             Plane::Alone(plane) => self.timed(Rpc::Write, plane.write(request)).await,
             Plane::Shards(plane) => {
                 let deadline = deadline::of(request.metadata());
-                self.timed(Rpc::Write, plane.write(request.into_inner(), deadline)).await
+                let is_bulk = request.metadata().contains_key(thermocline_proto::BULK_METADATA);
+                self.timed(Rpc::Write, plane.write(request.into_inner(), deadline, is_bulk)).await
             }
         }
     }

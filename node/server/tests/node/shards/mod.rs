@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods)] // processes live in real time
 
 mod any_node;
+mod bulk;
 mod cluster;
 mod features;
 mod feed;

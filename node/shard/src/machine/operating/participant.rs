@@ -29,7 +29,8 @@ impl<S: ShardStore> Scope<'_, S> {
         for change in update.changes {
             let (earlier, last) = keys.entry(change.key.clone()).or_default();
             earlier.extend(last.take().filter(|last| last.step < change.step));
-            *last = Some(change);
+            // Replicas must agree on the size of the locks, and older builds drop this field.
+            *last = Some(Change { bulk: false, ..change });
         }
         let version = self.version;
         let transaction =

@@ -47,10 +47,12 @@ impl ShardPlane {
         &self,
         request: v1::WriteRequest,
         deadline: Option<Instant>,
+        is_bulk: bool,
     ) -> Result<v1::WriteResponse, Status> {
         let (id, context) = (request_id(request.header.as_ref())?, context_of(request.header, deadline)?);
-        let update = update_of(request.conditions, request.mutations, None)?;
-        for (number, change) in update.changes.iter().enumerate() {
+        let mut update = update_of(request.conditions, request.mutations, None)?;
+        for (number, change) in update.changes.iter_mut().enumerate() {
+            change.bulk = is_bulk;
             limits::named(format_args!("mutations[{number}].key"), |name| check_key(&context, name, &change.key))?;
         }
         Ok(self.store.update_plain(&context, update, id).await?)

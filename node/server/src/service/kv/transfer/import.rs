@@ -36,12 +36,14 @@ pub(super) struct Importer<'a> {
 
 impl Importer<'_> {
     /// Returns the length of the last record's collection.
-    pub(super) async fn import(&self, request: v1::ImportRequest) -> Result<u64, Status> {
+    pub(super) async fn import(&self, request: v1::ImportRequest, is_bulk: bool) -> Result<u64, Status> {
         let v1::ImportRequest { header, mut records } = request;
         check(&records)?;
         if let Some(part) = records.pop_if(|record| record.offset > 0) {
             return self.extend(part).await;
         }
+        // Later parts read what the first one wrote.
+        let bulk = is_bulk && !records.iter().any(|record| record.more);
         let mut placed = Vec::with_capacity(records.len());
         for record in records {
             placed.push((self.shard_end(&record).await?, record));
@@ -49,6 +51,7 @@ impl Importer<'_> {
         let random = self.random;
         let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, random)).await;
         let (length, changes) = computed.map_err(|error| status::of_admission(&error))??;
+        let changes = changes.into_iter().map(|change| Change { bulk, ..change }).collect();
         self.store.update(Update { changes, ..Update::default() }, request_id(header.as_ref())?).await?;
         Ok(length)
     }

@@ -93,12 +93,13 @@ impl Transfer for TransferService {
     }
 
     async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {
+        let is_bulk = request.metadata().contains_key(thermocline_proto::BULK_METADATA);
         let request = authorized(request)?.into_inner();
         let (Plane::Shards(plane), Some(store)) = (&self.plane, &self.store) else {
             return Err(Status::unimplemented("this node is standalone, and stores neither collections nor TTLs"));
         };
         let timer = plane.local.metrics.start(Rpc::Write);
-        let length = Box::pin(Importer { plane, store, random: self.random }.import(request)).await;
+        let length = Box::pin(Importer { plane, store, random: self.random }.import(request, is_bulk)).await;
         timer.finish(length.as_ref().err().map(Status::code));
         Ok(Response::new(v1::ImportResponse { length: length? }))
     }
