@@ -146,9 +146,8 @@ fn rows(results: &Results, engine: &Run) -> Vec<Row> {
                 ("throughput / F", throughput(Fast), None, None),
             ]
         }
-        Phase::Scan | Phase::YcsbA | Phase::YcsbB | Phase::YcsbC | Phase::YcsbD | Phase::YcsbE | Phase::YcsbF => {
-            Vec::new()
-        }
+        Phase::Scan | Phase::FirstHalf | Phase::SecondHalf => Vec::new(),
+        Phase::YcsbA | Phase::YcsbB | Phase::YcsbC | Phase::YcsbD | Phase::YcsbE | Phase::YcsbF => Vec::new(),
     }
 }
 

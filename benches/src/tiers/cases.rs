@@ -1,7 +1,9 @@
 //! The named cases, and the plan that runs a selection of them with as few loads as possible.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use clap::{Args, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,8 @@ const STANDARD_RECORDS: u64 = 1_000_000;
 /// The warm-up limit of the standard hot set.
 const WARM_UP_SECONDS: u64 = 90;
 const MIN_MEMORY: u64 = 16 * MIB;
+/// In a smaller fast tier, the minimum sizes of files and write buffers would decide the hit ratio.
+const MIN_TRACE_TIER: u64 = 4 * MIB;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Case {
@@ -91,6 +95,7 @@ pub enum Setup {
     Large,
     ThreeTiers,
     Hdd,
+    Trace,
 }
 
 /// The options that replace the defaults of the cases.
@@ -105,7 +110,7 @@ pub struct Overrides {
     /// Size of a value in bytes.
     #[arg(long, value_parser = value_parser!(u32).range(1..=1 << 20))]
     pub value_size: Option<u32>,
-    /// Memory of each system or node in MiB [default with --records or --value-size: 1/16 of the data, at least 16].
+    /// Memory of each system or node in MiB [default with --records or --value-size: 1/16 of the data, at least 16; with --trace: 16].
     #[arg(long, value_parser = value_parser!(u64).range(1..=1 << 20))]
     pub memory: Option<u64>,
     /// Longest warm-up of the engine in seconds [default: depends on the case].
@@ -117,7 +122,7 @@ pub struct Overrides {
     /// Speeds of the devices [default: ssd].
     #[arg(long)]
     pub profile: Option<Profile>,
-    /// Order of the load [default: sorted for small-records, large and three-tiers, else random].
+    /// Order of the load [default: sorted for small-records, large, three-tiers and a trace, else random].
     #[arg(long)]
     pub load_order: Option<LoadOrder>,
     /// Size of the slowest tier in percent of the data [default: 200].
@@ -133,6 +138,7 @@ impl Overrides {
             Setup::Large => (10_000_000, 1000, None, Profile::Ssd, LoadOrder::Sorted),
             Setup::ThreeTiers => (4_000_000, 1000, Some(64 * MIB), Profile::Ssd, LoadOrder::Sorted),
             Setup::Hdd => (250_000, 1000, None, Profile::Hdd, LoadOrder::Random),
+            Setup::Trace => (0, 4000, None, Profile::Ssd, LoadOrder::Sorted),
         };
         let dataset = Dataset {
             records: self.records.unwrap_or(records),
@@ -148,6 +154,18 @@ impl Overrides {
         Dataset { memory_bytes: memory.unwrap_or_else(|| (dataset.bytes() / 16).max(MIN_MEMORY)), ..dataset }
     }
 
+    /// One record for each key of a trace. The memory is small by default, so that the caches add little to the fast tier.
+    pub fn trace_dataset(&self, records: u64) -> anyhow::Result<Dataset> {
+        let memory_bytes = self.memory.map_or(MIN_MEMORY, |mebibytes| mebibytes * MIB);
+        let dataset = Dataset { records, memory_bytes, ..self.dataset(Setup::Trace) };
+        ensure!(
+            dataset.tier_bytes()[0] >= MIN_TRACE_TIER,
+            "its {records} distinct keys give a fast tier under {} MiB; use a longer trace or raise --value-size",
+            MIN_TRACE_TIER / MIB
+        );
+        Ok(dataset)
+    }
+
     pub fn fixed_seconds(&self) -> u64 {
         self.baseline_seconds.unwrap_or(10)
     }
@@ -155,7 +173,7 @@ impl Overrides {
     fn length(&self, dataset: &Dataset, system: System, phase: Phase) -> Length {
         let fixed = self.fixed_seconds();
         let limit = match phase {
-            Phase::Load | Phase::Scan => return Length::Completion,
+            Phase::Load | Phase::Scan | Phase::FirstHalf | Phase::SecondHalf => return Length::Completion,
             // Updates move hot records to the upper levels, so P warms up too. All systems get the same time.
             Phase::Updates => return Length::Fixed(3 * fixed),
             Phase::AfterScan => return Length::Fixed(fixed.min(5)),
@@ -193,6 +211,7 @@ pub struct Job {
     pub system: System,
     pub phases: Vec<(Phase, Length)>,
     pub seed: u64,
+    pub trace: Option<PathBuf>,
 }
 
 /// The first phase of the group that shares a load. Reads move the engine's data, so most of its cases start from a new load.
@@ -218,9 +237,19 @@ pub fn plan(cases: &[Case], overrides: &Overrides, seed: u64) -> Vec<Job> {
     let job = |((setup, _, system), phases): (_, BTreeSet<Phase>)| {
         let dataset = overrides.dataset(setup);
         let phases = phases.into_iter().map(|phase| (phase, overrides.length(&dataset, system, phase))).collect();
-        Job { setup, dataset, system, phases, seed }
+        Job { setup, dataset, system, phases, seed, trace: None }
     };
     groups.into_iter().map(job).collect()
+}
+
+/// The jobs that replay a trace, by default on the engine alone. Each round sets their seed.
+pub fn plan_replays(path: &Path, dataset: Dataset, systems: &[System]) -> Vec<Job> {
+    let systems = if systems.is_empty() { &[System::Engine] } else { systems };
+    let job = |&system| {
+        let phases = vec![(Phase::FirstHalf, Length::Completion), (Phase::SecondHalf, Length::Completion)];
+        Job { setup: Setup::Trace, dataset, system, phases, seed: 0, trace: Some(path.to_owned()) }
+    };
+    systems.iter().map(job).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,7 @@ use super::plateau::{Goal, WINDOW, has_plateaued};
 use super::results::{Measurement, Run};
 use super::store::Store;
 use super::timeline::{Sample, Tally, Timeline};
+use super::trace::Trace;
 use super::usage::usage;
 use super::workload::{Phase, Workload};
 use super::{name, tables};
@@ -37,7 +38,8 @@ pub fn run(job: &str, root: &Path) -> anyhow::Result<()> {
     let job: Job = serde_json::from_str(job).context("parse the job")?;
     let store = Store::create(job.system, &job.dataset, root, job.seed)?;
     let target = Target::new(store, Values::new(job.dataset.value_bytes, job.seed), job.dataset.records);
-    let runner = Runner { job: &job, root, devices: Devices::open(root)?, target };
+    let trace = job.trace.as_deref().map(Trace::read).transpose()?;
+    let runner = Runner { job: &job, root, devices: Devices::open(root)?, target, trace };
     if !runner.measures_load() {
         runner.load()?;
     }
@@ -60,6 +62,7 @@ struct Runner<'a> {
     root: &'a Path,
     devices: Devices,
     target: Target,
+    trace: Option<Trace>,
 }
 
 impl Runner<'_> {
@@ -74,6 +77,11 @@ impl Runner<'_> {
 
     fn phase(&self, phase: Phase, length: Length, hotspot_throughput: f64) -> anyhow::Result<Measurement> {
         let dataset = &self.job.dataset;
+        if let Some((first, second)) = self.trace.as_ref().map(Trace::halves) {
+            let (records, next) = (if phase == Phase::FirstHalf { first } else { second }, AtomicUsize::new(0));
+            let timeline = self.observe(phase, CLIENTS, |client| client.replay(records, &next), |_| false)?;
+            return timeline.summary(usize::MAX, dataset.record_bytes());
+        }
         let (limit, window) = match length {
             Length::Completion if phase == Phase::Load => return self.load(),
             Length::Completion => {

@@ -1,6 +1,6 @@
 //! The client threads: closed loops that run operations on a store and tally them.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -80,6 +80,20 @@ impl Client<'_> {
             tally.reads += reads;
             tally.writes += writes;
             tally.record(latency, hot && operation != Operation::Insert);
+        }
+        Ok(())
+    }
+
+    /// Reads `records` in order, together with the other clients that share `next`.
+    pub fn replay(&self, records: &[u32], next: &AtomicUsize) -> anyhow::Result<()> {
+        while !self.stop.load(Ordering::Relaxed)
+            && let Some(&record) = records.get(next.fetch_add(1, Ordering::Relaxed))
+        {
+            let start = Instant::now();
+            self.read(Key::of_record(record.into()))?;
+            let mut tally = self.tally.lock();
+            tally.reads += 1;
+            tally.record(start.elapsed(), false);
         }
         Ok(())
     }

@@ -11,11 +11,13 @@ mod clients;
 pub mod dataset;
 pub mod devices;
 mod plateau;
+mod reference;
 mod replicated;
 mod results;
 mod store;
 mod tables;
 mod timeline;
+mod trace;
 mod usage;
 mod workload;
 
@@ -30,7 +32,9 @@ use serde::Serialize;
 
 use self::cases::{Case, Job, Overrides};
 use self::devices::Devices;
+use self::reference::Reference;
 use self::results::Results;
+use self::trace::Trace;
 use crate::load::Bench;
 use crate::machine::Machine;
 
@@ -47,6 +51,10 @@ pub struct Settings {
     /// Run shorter phases, and by default only the cases of the chart.
     #[arg(long)]
     quick: bool,
+    /// Replay this trace instead of the cases, beside LRU and Belady's optimum: one key per line, plain or as .xz, .gz or .zst.
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["cases", "quick", "svg", "include", "records", "seconds", "baseline_seconds"])]
+    trace: Option<PathBuf>,
     #[command(flatten)]
     overrides: Overrides,
     /// Draw the chart into this file [default when all cases or --quick run on their own data: docs/images/bench-tiers.svg].
@@ -66,7 +74,7 @@ impl Settings {
             &self.cases
         } else if self.quick {
             &Case::QUICK
-        } else if self.include.is_empty() {
+        } else if self.include.is_empty() && self.trace.is_none() {
             &Case::ALL
         } else {
             &[]
@@ -84,7 +92,7 @@ impl Settings {
     /// Only a run of the standard comparison replaces the README's chart without being asked to.
     fn chart_path(&self) -> Option<&Path> {
         let standard = self.cases.is_empty() && self.include.is_empty() && self.overrides == Overrides::default();
-        self.svg.as_deref().or_else(|| standard.then(|| Path::new(HEADLINE)))
+        self.svg.as_deref().or_else(|| (standard && self.trace.is_none()).then(|| Path::new(HEADLINE)))
     }
 }
 
@@ -109,10 +117,18 @@ pub fn run(bench: &Bench, settings: &Settings, json: Option<PathBuf>) -> anyhow:
     let directory = || tempfile::tempdir_in(&bench.folder).context("create a directory for the data");
     let (cases, overrides) = (settings.selected_cases(), settings.effective_overrides());
     let mut results = read_results(&settings.include)?;
+    let mut replays = Vec::new();
+    if let Some(path) = &settings.trace {
+        let trace = Trace::read(path)?;
+        let dataset = overrides.trace_dataset(trace.records).with_context(|| format!("replay {}", path.display()))?;
+        results.reference = Some(Reference::of(&trace, dataset.records_above_slowest()));
+        replays = cases::plan_replays(path, dataset, &overrides.systems);
+    }
     save(&results)?;
     for round in 0..bench.rounds {
         let seed = bench.seed.wrapping_add(round as u64);
-        let jobs = cases::plan(cases, &overrides, seed);
+        let mut jobs = cases::plan(cases, &overrides, seed);
+        jobs.extend(replays.iter().map(|job| Job { seed, ..job.clone() }));
         for (index, job) in jobs.iter().enumerate() {
             let label = format!("{} {}", name(&job.setup), name(&job.system));
             let (round, number, elapsed) = (round + 1, index + 1, start.elapsed().as_secs());
@@ -147,6 +163,7 @@ fn read_results(paths: &[PathBuf]) -> anyhow::Result<Results> {
     for path in paths {
         let text = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
         let results: Results = serde_json::from_slice(&text).with_context(|| format!("parse {}", path.display()))?;
+        all.reference = all.reference.or(results.reference);
         all.runs.extend(results.runs);
         all.cluster.extend(results.cluster);
     }

@@ -8,6 +8,7 @@ use super::cases::Setup;
 use super::dataset::Dataset;
 use super::devices::PerDevice;
 use super::plateau::Point;
+use super::reference::Reference;
 use super::store::System;
 use super::workload::Phase;
 
@@ -78,6 +79,9 @@ pub struct ClusterRun {
 pub struct Results {
     pub runs: Vec<Run>,
     pub cluster: Vec<ClusterRun>,
+    /// Of the replayed trace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference: Option<Reference>,
     /// The jobs that did not finish.
     pub failures: Vec<String>,
 }

@@ -3,11 +3,14 @@
 use std::fmt::{self, Write};
 
 use super::acceptance::{Bound, Check, provisioned_cost, used_cost};
+use super::cases::Setup;
 use super::dataset::MIB;
 use super::devices::PerDevice;
 use super::name;
+use super::reference::Reference;
 use super::results::{ClusterRun, Measurement, Results};
 use super::store::System;
+use super::workload::Phase;
 
 /// One line about the recent seconds of a phase.
 pub fn progress(measured: &Measurement) -> String {
@@ -31,6 +34,9 @@ pub fn markdown(results: &Results, checks: &[Check]) -> Result<String, fmt::Erro
             row(&mut text, &[case.clone(), (*measure).to_owned(), number(*value), must, aim])?;
         }
     }
+    if let Some(reference) = &results.reference {
+        trace(&mut text, results, reference)?;
+    }
     if !results.runs.is_empty() {
         throughput(&mut text, results)?;
         details(&mut text, results)?;
@@ -42,6 +48,18 @@ pub fn markdown(results: &Results, checks: &[Check]) -> Result<String, fmt::Erro
         writeln!(text, "\n**Failed:** {failure}")?;
     }
     Ok(text)
+}
+
+fn trace(text: &mut String, results: &Results, reference: &Reference) -> fmt::Result {
+    header(text, "Trace, % of the reads", &["phase", "Thermocline hits", "LRU hits", "Belady hits", "promoted"])?;
+    for (half, phase) in [Phase::FirstHalf, Phase::SecondHalf].into_iter().enumerate() {
+        let engine = results.median(Setup::Trace, System::Engine, phase);
+        let (hits, promoted) = engine.map_or((None, None), |run| (run.measured.hit_share, run.measured.promoted_share));
+        let cells = [hits, Some(reference.lru[half]), Some(reference.belady[half]), promoted]
+            .map(|share| share.map_or_else(dash, |share| format!("{:.1}", 100.0 * share)));
+        row(text, &[&[name(&phase)][..], &cells].concat())?;
+    }
+    writeln!(text, "\n- LRU and Belady hold {} records, the fast tier's full size.", reference.capacity)
 }
 
 fn throughput(text: &mut String, results: &Results) -> fmt::Result {

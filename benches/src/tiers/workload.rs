@@ -39,6 +39,9 @@ pub enum Phase {
     YcsbF,
     YcsbD,
     YcsbE,
+    /// The halves of a trace.
+    FirstHalf,
+    SecondHalf,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +88,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// The generator of a phase over so many loaded records. A load and a full scan draw nothing, and count as uniform.
+    /// The generator of a phase over so many loaded records. A load, a full scan and a trace draw nothing, and count as uniform.
     pub fn new(phase: Phase, records: u64) -> anyhow::Result<Self> {
         use Operation::{Insert, Read, ReadModifyWrite, ShortScan, Update};
         let zipf = |items: u64| Zipf::new(items as f64, ZIPF_EXPONENT).context("set up the zipf distribution");
@@ -93,7 +96,9 @@ impl Workload {
         let scattered =
             |first: u64, layer: Layer| ((first..first + count(layer)).map(Key::of_record).collect(), layer.operations);
         let keys = match phase {
-            Phase::Load | Phase::Scan | Phase::Uniform => Keys::Layers(Vec::new()),
+            Phase::Load | Phase::Scan | Phase::FirstHalf | Phase::SecondHalf | Phase::Uniform => {
+                Keys::Layers(Vec::new())
+            }
             Phase::Hotspot | Phase::AfterScan | Phase::Updates => Keys::Layers(vec![scattered(0, HOTSPOT)]),
             Phase::Shift => Keys::Layers(vec![scattered(records / 2, HOTSPOT)]),
             Phase::Contiguous => {
