@@ -49,6 +49,8 @@ pub(crate) struct Evictor {
     hand: Vec<u8>,
     /// From passing the high mark until reaching the low one.
     is_over: bool,
+    /// Whether early promotions, rather than writes, fill the tier.
+    is_bursty: bool,
     /// Whether the tier has been over its high mark, or has slowed writers, since the store opened.
     has_filled: bool,
     /// Whether the last eviction found few records to move: the writes replace records, and compaction is what frees space.
@@ -149,6 +151,7 @@ impl Evictor {
         let occupancy = self.observe(mover, max_transient);
         self.watch_inflow(mover, &occupancy, started);
         let in_flood = mover.capacity.backpressure.is_flooded(started);
+        self.is_bursty = !in_flood && mover.placer.heat.placement.is_bursty(self.tier);
         if self.tier == 0 {
             self.pace_compactions(mover, &occupancy, in_flood)?;
         }
@@ -183,7 +186,9 @@ impl Evictor {
         let mut occupancy = mover.capacity.occupancy(self.tier);
         occupancy.transient = occupancy.transient.min(max_transient);
         // New versions that arrived during a compaction are no reason for the next one.
-        let goes_on = self.is_over && !(self.found_little && self.hand.is_empty() && self.has_no_surplus);
+        // Nor are promotions, which would keep the tier just above its low mark with many small evictions.
+        let goes_on =
+            self.is_over && !self.is_bursty && !(self.found_little && self.hand.is_empty() && self.has_no_surplus);
         self.is_over = occupancy.used > if goes_on { occupancy.low_mark() } else { occupancy.high_mark() };
         if !self.is_over {
             (self.evicted_in_turn, self.least_cutoff, self.stuck) = (None, 0, None);
@@ -273,7 +278,8 @@ impl Evictor {
         let files = mover.storage.database.files(self.tier)?;
         let sorted_bytes = last_level(&files).map(|file| file.bytes).sum();
         let residents = mover.placer.heat.placement.residents(self.tier);
-        let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded };
+        let is_bursty = self.is_bursty;
+        let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded, is_bursty };
         let Some(mut eviction) = pressure.eviction() else { return Ok(None) };
         eviction.cutoff = eviction.cutoff.max(self.least_cutoff);
         let target = mover.capacity.eviction_target(self.tier);
@@ -296,7 +302,7 @@ impl Evictor {
         let has_unsorted =
             occupancy.used.saturating_sub(sorted_bytes) > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER);
         let cold_bytes = (sorted_bytes as f64 * residents.share_below(eviction.cutoff)) as u64;
-        let has_few_cold = self.found_little && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
+        let has_few_cold = self.found_little && !is_bursty && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
         Ok(Some(Plan {
             eviction,
             segment: mover.locks.leases.free_part(&segment).unwrap_or(segment),
@@ -345,7 +351,7 @@ impl Evictor {
             RecordKind::Tombstone => false,
             RecordKind::Value if plan.to.is_none() => true,
             RecordKind::Value | RecordKind::CleanCopy => {
-                mover.placer.heat.placement.count(from, key) >= plan.eviction.cutoff
+                mover.placer.heat.placement.priority(from, key) >= plan.eviction.cutoff
             }
         };
         let demotion = Demotion {

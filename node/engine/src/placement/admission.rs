@@ -2,9 +2,10 @@
 //!
 //! A count is a noisy measurement: under a uniform load, too, some keys are read three times in a row. The threshold is the
 //! lowest count that chance does not explain, given how often an average record below the tier is read and how often the
-//! records are read that a promotion would evict.
+//! records are read that a promotion would evict. A lower, early threshold applies while measured reuse shows that it pays.
 
 use super::histogram::{Histogram, at_least, exactly};
+use super::reuse::{Rate, Reuse};
 use super::sketch::MAX_COUNT;
 
 /// A threshold that no count reaches.
@@ -17,6 +18,10 @@ const CHANCE: f64 = 0.002;
 /// A lower count is proof if the recent misses show it this many times as often as chance would, in this many misses.
 const EXCESS: f64 = 4.0;
 const ENOUGH_MISSES: u64 = 32;
+/// A measured rate must be this many times that of a uniform load, which rests on an estimated number of records.
+const OVER_CHANCE: f64 = 2.0;
+/// A copy costs writes even if it displaces nothing, so it must earn hits at this rate.
+const HITS_PER_TURNOVER: f64 = 0.5;
 
 /// The measurements that set a tier's threshold.
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,6 +53,18 @@ pub(super) fn threshold(evidence: &Evidence) -> u8 {
     let proven = (LOWEST..=MAX_COUNT).find(is_proof).unwrap_or(NEVER);
     let required = (floor.floor() + 1.0).max((victims * hysteresis).ceil());
     proven.max(required.min(f64::from(NEVER)) as u8)
+}
+
+/// The lowest count after which keys are measured to be read sooner than the victims, and soon enough to pay for the copy.
+pub(super) fn early_threshold(reuse: &Reuse, evidence: &Evidence) -> u8 {
+    let victims = reuse.victims.map_or(0.0, Rate::expected);
+    let certain = victims.max(reuse.chance * OVER_CHANCE);
+    let required = (victims * evidence.hysteresis).max(reuse.turnover * HITS_PER_TURNOVER);
+    let pays = |count: &u8| {
+        let rate = reuse.missed[usize::from(*count)];
+        f64::from(*count) > evidence.floor.ceil() && rate.at_least() > certain && rate.expected() > required
+    };
+    (reuse.least_count..=MAX_COUNT).find(pays).unwrap_or(NEVER)
 }
 
 /// Whether a saturated count means more than that the whole store is read often. `mean` is the count of an average record.
@@ -97,6 +114,21 @@ mod tests {
     #[test]
     fn misses_that_are_colder_than_the_residents_are_no_evidence() {
         assert!(threshold(&evidence(poisson(1.0), 0.1, 6.0)) >= 12);
+    }
+
+    #[test]
+    fn the_early_threshold_is_the_lowest_count_that_beats_every_alternative() {
+        let rate = |hits| Rate { hits, exposure: 1000.0 };
+        let missed = std::array::from_fn(|count| rate(100.0 * count as f64));
+        let reuse = Reuse { missed, victims: Some(rate(10.0)), chance: 0.01, turnover: 0.1, least_count: 1 };
+        let policy = evidence(Histogram::default(), 0.0, 0.0);
+        assert_eq!(early_threshold(&reuse, &policy), 1);
+        assert_eq!(early_threshold(&Reuse { victims: Some(rate(70.0)), ..reuse }, &policy), 2);
+        assert_eq!(early_threshold(&Reuse { chance: 0.1, ..reuse }, &policy), 3);
+        assert_eq!(early_threshold(&Reuse { turnover: 0.7, ..reuse }, &policy), 4);
+        assert_eq!(early_threshold(&Reuse { missed: Default::default(), ..reuse }, &policy), NEVER);
+        assert_eq!(early_threshold(&reuse, &Evidence { floor: 5.0, ..policy }), 6);
+        assert_eq!(early_threshold(&reuse, &Evidence { hysteresis: 1000.0, ..policy }), NEVER);
     }
 
     #[test]

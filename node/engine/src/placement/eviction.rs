@@ -6,6 +6,8 @@ use super::{Histogram, Occupancy};
 const UNREAD_BELOW: u8 = 2;
 /// An eviction takes at least this part of the capacity: each one ends with a compaction.
 const LEAST_SHARE: u64 = 32;
+/// Under early promotion, an eviction finds its bytes within this share of a turn: it rewrites the records that it passes.
+const BURSTY_TURN: f64 = 0.5;
 
 /// What is known of a tier before an eviction.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +21,8 @@ pub(crate) struct Pressure {
     pub(crate) is_over: bool,
     /// Whether new records arrive about as fast as it can evict them.
     pub(crate) is_flooded: bool,
+    /// Whether early promotions, rather than writes, fill it.
+    pub(crate) is_bursty: bool,
 }
 
 /// One eviction.
@@ -34,8 +38,14 @@ pub(crate) struct Eviction {
 
 impl Pressure {
     pub(crate) fn eviction(&self) -> Option<Eviction> {
-        let Self { occupancy, sorted_bytes, residents, is_over, is_flooded } = *self;
+        let Self { occupancy, sorted_bytes, residents, is_over, is_flooded, is_bursty } = *self;
         let excess = if is_over { occupancy.excess() } else { 0 };
+        if is_bursty && excess > 0 {
+            // The records above the last level are fresh promotions, so older ones have to make room for them.
+            let bytes = excess.max(occupancy.capacity / LEAST_SHARE);
+            let cutoff = residents.cutoff(bytes as f64 / occupancy.used as f64 / BURSTY_TURN);
+            return Some(Eviction { cutoff, bytes, takes_all: false });
+        }
         let surplus = sorted_bytes.saturating_sub(occupancy.kept_bytes());
         let cutoff = residents.cutoff(surplus as f64 / sorted_bytes.max(1) as f64);
         let read = sorted_bytes as f64 * (1.0 - residents.share_below(UNREAD_BELOW));
@@ -59,7 +69,14 @@ mod tests {
         sorted.iter().for_each(|(count, bytes)| residents.add(*count, *bytes));
         let used = residents.total() + new;
         let occupancy = Occupancy { capacity: 1000, used, transient: 0, high_watermark: 0.85, low_watermark: 0.75 };
-        Pressure { occupancy, sorted_bytes: residents.total(), residents, is_over: used > 850, is_flooded: false }
+        Pressure {
+            occupancy,
+            sorted_bytes: residents.total(),
+            residents,
+            is_over: used > 850,
+            is_flooded: false,
+            is_bursty: false,
+        }
     }
 
     #[test]
@@ -71,6 +88,12 @@ mod tests {
     fn the_coldest_records_leave_down_to_the_low_mark() {
         let eviction = pressure(&[(0, 50), (3, 150), (9, 700)], 0).eviction();
         assert_eq!(eviction, Some(Eviction { cutoff: 4, bytes: 150, takes_all: false }));
+    }
+
+    #[test]
+    fn early_promotions_displace_older_records() {
+        let bursty = Pressure { is_bursty: true, ..pressure(&[(1, 150), (2, 150), (9, 400)], 200) };
+        assert_eq!(bursty.eviction(), Some(Eviction { cutoff: 3, bytes: 150, takes_all: false }));
     }
 
     #[test]

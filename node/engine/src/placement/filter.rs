@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::admission::{self, Evidence, NEVER};
 use super::histogram::Histogram;
+use super::reuse::{HORIZON, ReuseMonitor, Traffic};
 use super::rule::Rule;
 use super::sketch::{MAX_COUNT, Sketch};
 
@@ -24,6 +25,10 @@ const SHIFT_SPEEDUP: u64 = 4;
 const RECENT_MISSES: u64 = 8192;
 /// After this many halvings every count is zero.
 const HALVINGS_TO_ZERO: u32 = 4;
+/// The recency bonuses take this part of the memory.
+const BONUS_SHARE: u64 = 4;
+/// A read adds half of the range of counts to its key's priority. That halves with each [`HORIZON`], and is gone after a turnover.
+const BONUS: u8 = 8;
 
 /// The state of a tier that its threshold depends on.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +37,8 @@ pub(crate) struct Surroundings {
     pub(crate) capacity_bytes: u64,
     /// The share of the tier that the next eviction takes; `None` while the tier has room.
     pub(crate) evicted_share: Option<f64>,
+    /// Whether the tier is at its limit, where it drops promotions.
+    pub(crate) is_full: bool,
     /// Whether the tier has room for everything in the slower tiers.
     pub(crate) everything_fits: bool,
     /// Records in slower tiers, and in the whole store.
@@ -58,10 +65,16 @@ struct Window {
     recent: Histogram,
     recent_reads: u64,
     reads_before: u64,
+    /// Turnovers since the bonuses halved.
+    bonus_age: f64,
 }
 
 pub(super) struct Filter {
     pub(super) sketch: Sketch,
+    /// The recency bonuses, which reads earn while the load `is_bursty`.
+    bonuses: Sketch,
+    is_bursty: AtomicBool,
+    reuse: ReuseMonitor,
     threshold: AtomicU8,
     promotes_cached: AtomicBool,
     /// The count at which a record stays when its range is demoted by age.
@@ -76,7 +89,10 @@ pub(super) struct Filter {
 impl Filter {
     pub(super) fn new(sketch_bytes: u64, now: Duration) -> Self {
         Self {
-            sketch: Sketch::new(sketch_bytes),
+            sketch: Sketch::new(sketch_bytes - sketch_bytes / BONUS_SHARE),
+            bonuses: Sketch::new(sketch_bytes / BONUS_SHARE),
+            is_bursty: AtomicBool::new(false),
+            reuse: ReuseMonitor::new(),
             threshold: AtomicU8::new(NEVER),
             promotes_cached: AtomicBool::new(false),
             retained_from: AtomicU8::new(NEVER),
@@ -87,12 +103,43 @@ impl Filter {
         }
     }
 
+    pub(super) fn memory_bytes(&self) -> u64 {
+        (self.sketch.words() + self.bonuses.words()) * 8
+    }
+
+    /// Counts a read that this tier served.
+    pub(super) fn hit(&self, hash: u64) {
+        self.sketch.increment(hash);
+        self.reuse.read(hash);
+        self.protect(hash);
+    }
+
+    pub(super) fn is_bursty(&self) -> bool {
+        self.is_bursty.load(Ordering::Relaxed)
+    }
+
+    fn protect(&self, hash: u64) {
+        if self.is_bursty() && self.bonuses.count(hash) < BONUS {
+            self.bonuses.raise_to(hash, BONUS);
+        }
+    }
+
+    pub(super) fn priority(&self, hash: u64) -> u8 {
+        (self.sketch.count(hash) + self.bonuses.count(hash)).min(MAX_COUNT)
+    }
+
     /// Counts a read that a slower tier served. Returns whether the record belongs in this tier.
     pub(super) fn miss(&self, hash: u64, bytes: u64) -> bool {
         let before = self.sketch.increment(hash);
         self.misses[usize::from(before)].fetch_add(1, Ordering::Relaxed);
         self.age_by(bytes);
-        (before + 1).min(MAX_COUNT) >= self.threshold.load(Ordering::Relaxed)
+        let count = (before + 1).min(MAX_COUNT);
+        self.reuse.miss(hash, count);
+        let is_admitted = count >= self.threshold.load(Ordering::Relaxed);
+        if is_admitted {
+            self.protect(hash);
+        }
+        is_admitted
     }
 
     /// Counts a read that the row cache served. A record that `is_below` is admitted at the threshold. Any record is admitted when
@@ -115,17 +162,19 @@ impl Filter {
         *self.residents.lock() = sample;
     }
 
-    /// The bytes of the sampled residents, by their current counts.
+    /// The bytes of the sampled residents, by their current priorities.
     pub(super) fn residents(&self) -> Histogram {
         let mut histogram = Histogram::default();
-        self.residents.lock().iter().for_each(|(hash, bytes)| histogram.add(self.sketch.count(*hash), *bytes));
+        self.residents.lock().iter().for_each(|(hash, bytes)| histogram.add(self.priority(*hash), *bytes));
         histogram
     }
 
     /// Ages the counts if that is due, and sets the thresholds from the reads since the last call.
     pub(super) fn tune(&self, around: &Surroundings, now: Duration) {
         let mut window = self.window.lock();
-        self.absorb(&mut window, around.reads);
+        let traffic = self.absorb(&mut window, around);
+        let reuse = self.reuse.measure(traffic, around, &self.victims(around));
+        self.age_bonuses(&mut window, traffic);
         self.age(&mut window, around, now);
 
         let covered = (window.span + now.saturating_sub(window.halved_at)).max(around.rule.halve_after);
@@ -138,7 +187,9 @@ impl Filter {
             hysteresis: around.rule.hysteresis,
             floor,
         };
-        let threshold = if around.rule.promotes { admission::threshold(&evidence) } else { NEVER };
+        let (proven, early) = (admission::threshold(&evidence), admission::early_threshold(&reuse, &evidence));
+        let threshold = if around.rule.promotes { proven.min(early) } else { NEVER };
+        self.is_bursty.store(early < proven, Ordering::Relaxed);
         let stands_out = admission::saturation_is_rare(window.reads / around.records.max(1) as f64);
         self.threshold.store(threshold, Ordering::Relaxed);
         self.promotes_cached.store(threshold < NEVER && (stands_out || around.everything_fits), Ordering::Relaxed);
@@ -146,7 +197,23 @@ impl Filter {
         self.retained_from.store(retained_from.clamp(2.0, f64::from(NEVER)) as u8, Ordering::Relaxed);
     }
 
-    fn absorb(&self, window: &mut Window, reads: u64) {
+    /// The sampled residents that the next eviction would take.
+    fn victims(&self, around: &Surroundings) -> Vec<u64> {
+        let Some(share) = around.evicted_share else { return Vec::new() };
+        let cutoff = self.residents().cutoff(share);
+        self.residents.lock().iter().map(|(hash, _)| *hash).filter(|hash| self.priority(*hash) < cutoff).collect()
+    }
+
+    fn age_bonuses(&self, window: &mut Window, new: Traffic) {
+        window.bonus_age += new.turnovers;
+        if window.bonus_age >= HORIZON {
+            window.bonus_age = 0.0;
+            self.bonuses.halve();
+        }
+    }
+
+    fn absorb(&self, window: &mut Window, around: &Surroundings) -> Traffic {
+        let (reads, bytes) = (around.reads, self.missed_bytes.swap(0, Ordering::Relaxed));
         let new = Histogram(self.misses.each_ref().map(|misses| misses.swap(0, Ordering::Relaxed)));
         if window.recent.total() + new.total() > RECENT_MISSES {
             window.recent.0 = window.recent.0.map(|misses| misses / 2);
@@ -155,11 +222,14 @@ impl Filter {
         (0..).zip(new.0).for_each(|(count, misses)| window.recent.add(count, misses));
         window.misses += new.total() as f64;
         window.new_misses += new.total();
-        window.new_bytes += self.missed_bytes.swap(0, Ordering::Relaxed);
+        window.new_bytes += bytes;
         let new_reads = reads.saturating_sub(window.reads_before);
         window.reads += new_reads as f64;
         window.recent_reads += new_reads;
         window.reads_before = reads;
+        let misses = new.total() as f64;
+        let turnovers = (bytes as f64 / around.capacity_bytes.max(1) as f64).max(misses / self.sketch.words() as f64);
+        Traffic { reads: new_reads as f64, misses, turnovers }
     }
 
     fn age(&self, window: &mut Window, around: &Surroundings, now: Duration) {
@@ -175,6 +245,7 @@ impl Filter {
             return;
         }
         (0..halvings).for_each(|_| self.sketch.halve());
+        (0..by_time.min(halvings)).for_each(|_| self.bonuses.halve());
         let divisor = 1 << halvings;
         *window = Window {
             misses: window.misses / f64::from(divisor),
@@ -182,6 +253,7 @@ impl Filter {
             span: ((window.span + elapsed) / divisor).min(around.rule.halve_after),
             halved_at: now,
             reads_before: window.reads_before,
+            bonus_age: window.bonus_age,
             ..Window::default()
         };
     }
@@ -198,6 +270,7 @@ mod tests {
         rule: Rule { promotes: true, least_reads_per_second: 0.0, halve_after: HOUR, hysteresis: 2.0 },
         capacity_bytes: 1 << 20,
         evicted_share: None,
+        is_full: false,
         everything_fits: false,
         records_below: 100_000,
         records: 100_000,
@@ -210,6 +283,36 @@ mod tests {
         let admitted: Vec<bool> = (0..8).map(|_| filter.miss(hot, 1)).collect();
         assert_eq!(admitted[..5], [false, false, false, true, true]);
         (filter, hot)
+    }
+
+    /// Misses a new key at each step, and again 50 steps later if it `repeats`. Returns whether a first read is then admitted.
+    fn admits_after(filter: &Filter, steps: std::ops::Range<u64>, repeats: bool, around: Surroundings) -> bool {
+        let miss = |key: u64| filter.miss(xxh3_64(&key.to_le_bytes()), 256);
+        for step in steps.clone() {
+            miss(step + 50);
+            miss(if repeats { step } else { !step });
+            if step.is_multiple_of(100) {
+                filter.tune(&Surroundings { reads: 2 * step, ..around }, Duration::ZERO);
+            }
+        }
+        miss(steps.end << 32)
+    }
+
+    #[test]
+    fn first_reads_are_promoted_and_protected_only_while_keys_are_soon_read_again() {
+        let (filter, key) = (Filter::new(1 << 20, Duration::ZERO), xxh3_64(b"key"));
+        assert!(admits_after(&filter, 0..2000, true, AROUND));
+        filter.miss(key, 1);
+        assert_eq!(filter.priority(key), 1 + BONUS);
+        assert!(!admits_after(&filter, 2000..6000, false, AROUND));
+        assert_eq!(filter.priority(key), filter.sketch.count(key));
+    }
+
+    #[test]
+    fn early_promotion_backs_off_while_the_tier_is_full() {
+        let filter = Filter::new(1 << 20, Duration::ZERO);
+        assert!(!admits_after(&filter, 0..2000, true, Surroundings { is_full: true, ..AROUND }));
+        assert!(admits_after(&filter, 2000..10_000, true, AROUND));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //!
 //! - [`sketch`]: the counts, in 4 bits a key, without the keys.
 //! - [`admission`]: the count at which a record is promoted. [`eviction`]: the count under which one is evicted.
+//! - [`reuse`]: how soon keys are read again, which lowers the promotion threshold under bursts.
 //! - [`rule`]: the bounds that the policy sets. [`occupancy`]: when a tier evicts, and when writers wait for it.
 //! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
 
@@ -18,6 +19,7 @@ mod inflow;
 mod occupancy;
 mod placer;
 mod queue;
+mod reuse;
 mod rule;
 mod sketch;
 
@@ -88,7 +90,7 @@ impl Placement {
     pub(crate) fn count_read(&self, key: &[u8], value_bytes: usize, source: usize) -> Option<usize> {
         let hash = hash(key);
         if let Some(own) = self.filters.get(source) {
-            own.sketch.increment(hash);
+            own.hit(hash);
         }
         let bytes = (key.len() + value_bytes) as u64;
         let mut to = None;
@@ -140,6 +142,16 @@ impl Placement {
         self.filters.get(tier).map_or(0, |filter| filter.sketch.count(hash(key)))
     }
 
+    /// A key's count, raised if it was read lately in a bursty load. Eviction takes the lowest first.
+    pub(crate) fn priority(&self, tier: usize, key: &[u8]) -> u8 {
+        self.filters.get(tier).map_or(0, |filter| filter.priority(hash(key)))
+    }
+
+    /// Whether a tier promotes early, because keys are read again sooner than their counts predict.
+    pub(crate) fn is_bursty(&self, tier: usize) -> bool {
+        self.filters.get(tier).is_some_and(Filter::is_bursty)
+    }
+
     /// Whether a key is read often enough to stay in `tier` when its range is demoted by age.
     pub(crate) fn retains(&self, tier: usize, key: &[u8]) -> bool {
         self.filters.get(tier).is_some_and(|filter| filter.retains(hash(key)))
@@ -150,7 +162,7 @@ impl Placement {
         self.filters[tier].set_residents(sample);
     }
 
-    /// The bytes of a tier by their counts, as sampled.
+    /// The bytes of a tier by their priorities, as sampled.
     pub(crate) fn residents(&self, tier: usize) -> Histogram {
         self.filters[tier].residents()
     }
@@ -162,6 +174,6 @@ impl Placement {
 
     /// The memory of the sketches.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.filters.iter().map(|filter| filter.sketch.words() * 8).sum()
+        self.filters.iter().map(Filter::memory_bytes).sum()
     }
 }
