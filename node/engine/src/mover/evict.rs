@@ -32,6 +32,8 @@ const REVOKE_AFTER: Duration = Duration::from_secs(5);
 const LARGEST_SEGMENT: u64 = 512 << 20;
 /// The sample of a tier's records is renewed when the tier's size has changed by this part of its capacity.
 const RESAMPLE_SHARE: u64 = 32;
+/// Promotions are compared with writes over this part of the capacity.
+const LEAD_SHARE: u64 = 32;
 /// A turn of the hand that frees less than this part of the tier is fruitless.
 const FRUITLESS_SHARE: u64 = 50;
 /// An empty write buffer of a small tier takes less than this.
@@ -51,6 +53,9 @@ pub(crate) struct Evictor {
     is_over: bool,
     /// Whether early promotions, rather than writes, fill the tier.
     is_bursty: bool,
+    /// The bytes by which promotions have lately exceeded writes, and the written bytes at the last look.
+    promotion_lead: u64,
+    written: u64,
     /// Whether the tier has been over its high mark, or has slowed writers, since the store opened.
     has_filled: bool,
     /// Whether the last eviction found few records to move: the writes replace records, and compaction is what frees space.
@@ -151,7 +156,7 @@ impl Evictor {
         let occupancy = self.observe(mover, max_transient);
         self.watch_inflow(mover, &occupancy, started);
         let in_flood = mover.capacity.backpressure.is_flooded(started);
-        self.is_bursty = !in_flood && mover.placer.heat.placement.is_bursty(self.tier);
+        self.watch_promotions(mover, &occupancy, in_flood);
         if self.tier == 0 {
             self.pace_compactions(mover, &occupancy, in_flood)?;
         }
@@ -212,6 +217,15 @@ impl Evictor {
         if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark()) {
             mover.capacity.backpressure.note_flood(now);
         }
+    }
+
+    /// New records are unread and leave first. Only promotions may displace records that are read.
+    fn watch_promotions(&mut self, mover: &Mover, occupancy: &Occupancy, in_flood: bool) {
+        let (placement, written) = (&mover.placer.heat.placement, mover.capacity.backpressure.written.sum());
+        let new = written.saturating_sub(std::mem::replace(&mut self.written, written));
+        let lead = (self.promotion_lead + placement.take_admitted_bytes(self.tier)).saturating_sub(new);
+        self.promotion_lead = lead.min(occupancy.capacity / LEAD_SHARE);
+        self.is_bursty = !in_flood && lead > occupancy.capacity / LEAD_SHARE / 2 && placement.is_bursty(self.tier);
     }
 
     fn state(&self, mover: &Mover, occupancy: &Occupancy) -> Stuck {

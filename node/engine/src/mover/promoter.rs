@@ -60,7 +60,7 @@ impl Mover {
             let batch = records.split_off(records.partition_point(|record| record.to < to));
             if !self.placer.policy.load().paused
                 && self.storage.accepts_moves(to)
-                && self.capacity.occupancy(to).room() > 0
+                && self.capacity.occupancy(to).takes_promotions()
             {
                 moved += self.promote_batch(to, batch)?;
             }

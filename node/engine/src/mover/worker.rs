@@ -169,7 +169,7 @@ impl Mover {
                 let occupancy = self.capacity.occupancy(to);
                 // A digest's keys have no counts, so an eviction would take them first.
                 let may_grow = exceeds_sketch || occupancy.used < occupancy.low_mark();
-                may_grow && occupancy.room() > 0 && self.storage.accepts_moves(to)
+                may_grow && occupancy.takes_promotions() && self.storage.accepts_moves(to)
             };
             // A digest names a key's tier on its sender.
             let is_candidate = |key: &KeyInput| follows_digest || (exceeds_sketch && key.tier > to);

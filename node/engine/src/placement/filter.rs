@@ -74,6 +74,8 @@ pub(super) struct Filter {
     /// The recency bonuses, which reads earn while the load `is_bursty`.
     bonuses: Sketch,
     is_bursty: AtomicBool,
+    /// The bytes of the admitted misses, until the evictor takes them.
+    pub(super) admitted_bytes: AtomicU64,
     reuse: ReuseMonitor,
     threshold: AtomicU8,
     promotes_cached: AtomicBool,
@@ -92,6 +94,7 @@ impl Filter {
             sketch: Sketch::new(sketch_bytes - sketch_bytes / BONUS_SHARE),
             bonuses: Sketch::new(sketch_bytes / BONUS_SHARE),
             is_bursty: AtomicBool::new(false),
+            admitted_bytes: AtomicU64::new(0),
             reuse: ReuseMonitor::new(),
             threshold: AtomicU8::new(NEVER),
             promotes_cached: AtomicBool::new(false),
@@ -137,6 +140,7 @@ impl Filter {
         self.reuse.miss(hash, count);
         let is_admitted = count >= self.threshold.load(Ordering::Relaxed);
         if is_admitted {
+            self.admitted_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.protect(hash);
         }
         is_admitted
@@ -147,6 +151,9 @@ impl Filter {
     pub(super) fn cached(&self, hash: u64, is_below: bool) -> bool {
         let count = self.sketch.increment(hash) + 1;
         let is_due = count == MAX_COUNT || (is_below && count >= self.threshold.load(Ordering::Relaxed));
+        if is_due {
+            self.protect(hash);
+        }
         is_due && self.promotes_cached.load(Ordering::Relaxed)
     }
 

@@ -23,6 +23,7 @@ mod reuse;
 mod rule;
 mod sketch;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -150,6 +151,11 @@ impl Placement {
     /// Whether a tier promotes early, because keys are read again sooner than their counts predict.
     pub(crate) fn is_bursty(&self, tier: usize) -> bool {
         self.filters.get(tier).is_some_and(Filter::is_bursty)
+    }
+
+    /// The bytes of the misses that a tier has admitted since the last call.
+    pub(crate) fn take_admitted_bytes(&self, tier: usize) -> u64 {
+        self.filters[tier].admitted_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Whether a key is read often enough to stay in `tier` when its range is demoted by age.

@@ -20,6 +20,8 @@ const LEAST_HEADROOM: f64 = 0.05;
 const FLOOD_SHARE: f64 = 0.3;
 /// Hot records may always fill this share of the low watermark.
 const ALWAYS_KEPT: f64 = 0.8;
+/// The share of the capacity under the limit that promotions leave to writers.
+const WRITERS_RESERVE: f64 = 0.01;
 /// A tier counts as having no room for promotions from this share of its low mark on.
 const NEARLY: f64 = 0.95;
 
@@ -77,6 +79,11 @@ impl Occupancy {
     /// The bytes that the tier can still take.
     pub(crate) fn room(&self) -> u64 {
         self.limit().saturating_sub(self.used)
+    }
+
+    /// Promotions stop short of the limit, where writers would stall.
+    pub(crate) fn takes_promotions(&self) -> bool {
+        self.room() > self.share(WRITERS_RESERVE)
     }
 
     /// The share of the tier that a promotion competes with; `None` while it has room.

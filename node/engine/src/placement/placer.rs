@@ -66,7 +66,7 @@ impl Placer {
                 rule: Rule::of(&policy, &names, tier),
                 capacity_bytes: occupancy.capacity,
                 evicted_share: occupancy.evicted_share(),
-                is_full: occupancy.room() == 0,
+                is_full: !occupancy.takes_promotions(),
                 everything_fits: tiers[tier..].iter().map(|tier| tier.used).sum::<u64>() <= occupancy.low_mark(),
                 records_below: records[tier + 1..].iter().sum(),
                 records: records.iter().sum(),

@@ -133,7 +133,12 @@ impl Reader {
         self.placer.forecaster.read(key, value.len(), tier);
         let mut record = Record::of_stored(value, version, attributes);
         record.value.is_cold = tier > 0;
-        self.row_cache.insert(&self.locks.stripes, before, key, &record, tier);
+        if tier > 0 && self.placer.heat.placement.is_bursty(0) {
+            // The next read of a burst often comes before a promotion could finish, so the row skips the doorkeeper.
+            self.row_cache.insert_unchanged(&self.locks.stripes, before, key, &record, tier, false);
+        } else {
+            self.row_cache.insert(&self.locks.stripes, before, key, &record, tier);
+        }
         record
     }
 
