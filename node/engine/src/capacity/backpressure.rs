@@ -54,7 +54,7 @@ enum Verdict {
 /// The state of the write throttle.
 pub(crate) struct Backpressure {
     /// Without background moves nothing would end a stall: the caller then keeps the tiers' sizes.
-    enforced: bool,
+    pub(crate) enforced: bool,
     /// Whether the verdict is anything but unlimited. Most writes read no more than this.
     limited: AtomicBool,
     verdict: Mutex<Verdict>,
@@ -213,9 +213,7 @@ impl Capacity {
     }
 
     pub(crate) fn note_put(&self, bytes: u64) {
-        if self.backpressure.enforced {
-            self.backpressure.written.add(bytes);
-        }
+        self.backpressure.written.add(bytes);
         self.note_inflow(bytes);
     }
 

@@ -212,7 +212,9 @@ impl Evictor {
     /// Once the tier has filled up, heavy writes count as a flood even if no writer waits. Evicting only the gap between the
     /// watermarks would rewrite both tiers for every few records.
     fn watch_inflow(&mut self, mover: &Mover, occupancy: &Occupancy, now: Duration) {
-        self.inflow.observe(now, mover.capacity.backpressure.written.sum());
+        if mover.capacity.backpressure.enforced {
+            self.inflow.observe(now, mover.capacity.backpressure.written.sum());
+        }
         self.has_filled |= self.is_over || mover.capacity.backpressure.is_flooded(now);
         if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark()) {
             mover.capacity.backpressure.note_flood(now);

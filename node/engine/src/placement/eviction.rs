@@ -1,5 +1,6 @@
 //! How much one eviction takes from a tier, and which records. A pure decision.
 
+use super::filter::BONUS;
 use super::{Histogram, Occupancy};
 
 /// Records with a lower count are evicted beyond the low watermark in a flood of new records.
@@ -40,14 +41,14 @@ impl Pressure {
     pub(crate) fn eviction(&self) -> Option<Eviction> {
         let Self { occupancy, sorted_bytes, residents, is_over, is_flooded, is_bursty } = *self;
         let excess = if is_over { occupancy.excess() } else { 0 };
-        if is_bursty && excess > 0 {
-            // The records above the last level are fresh promotions, so older ones have to make room for them.
-            let bytes = excess.max(occupancy.capacity / LEAST_SHARE);
-            let cutoff = residents.cutoff(bytes as f64 / occupancy.used as f64 / BURSTY_TURN);
-            return Some(Eviction { cutoff, bytes, takes_all: false });
-        }
         let surplus = sorted_bytes.saturating_sub(occupancy.kept_bytes());
         let cutoff = residents.cutoff(surplus as f64 / sorted_bytes.max(1) as f64);
+        if is_bursty && excess > 0 {
+            // The records above the last level are fresh promotions. Older ones make room, unless they are hot or were just read.
+            let bytes = excess.max(occupancy.capacity / LEAST_SHARE);
+            let raised = residents.cutoff(bytes as f64 / occupancy.used as f64 / BURSTY_TURN).min(BONUS);
+            return Some(Eviction { cutoff: cutoff.max(raised), bytes, takes_all: false });
+        }
         let read = sorted_bytes as f64 * (1.0 - residents.share_below(UNREAD_BELOW));
         let unread = occupancy.used.saturating_sub(read as u64);
         // Beside a large hot set the tier is full before the flood mark. Taking only the excess would rewrite that set each time.
@@ -94,6 +95,8 @@ mod tests {
     fn early_promotions_displace_older_records() {
         let bursty = Pressure { is_bursty: true, ..pressure(&[(1, 150), (2, 150), (9, 400)], 200) };
         assert_eq!(bursty.eviction(), Some(Eviction { cutoff: 3, bytes: 150, takes_all: false }));
+        let hot = Pressure { is_bursty: true, ..pressure(&[(15, 700)], 200) };
+        assert_eq!(hot.eviction().map(|eviction| eviction.cutoff), Some(BONUS));
     }
 
     #[test]

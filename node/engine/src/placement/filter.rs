@@ -28,7 +28,7 @@ const HALVINGS_TO_ZERO: u32 = 4;
 /// The recency bonuses take this part of the memory.
 const BONUS_SHARE: u64 = 4;
 /// A read adds half of the range of counts to its key's priority. That halves with each [`HORIZON`], and is gone after a turnover.
-const BONUS: u8 = 8;
+pub(super) const BONUS: u8 = 8;
 
 /// The state of a tier that its threshold depends on.
 #[derive(Debug, Clone, Copy)]
