@@ -150,6 +150,16 @@ fn a_power_loss_after_an_ingest_leaves_no_slower_tier_ahead_of_a_faster_one() {
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
+#[test]
+fn a_power_loss_keeps_synced_imports_and_splits_no_batch_between_tiers() {
+    for (round, survival) in [(2, Survival::Nothing), (3, Survival::Random(3)), (4, Survival::Random(4))] {
+        let mut machine = Machine::new();
+        let task = machine.task(Scenario::Imports, 1, Some((CrashPoint::FileWritten, round)));
+        let violations = machine.run(&task, Duration::ZERO, survival);
+        assert!(violations.is_empty(), "{survival:?}: {violations:?}");
+    }
+}
+
 /// The check is worth nothing if it does not see a store that only claims to sync.
 #[test]
 fn a_store_that_does_not_sync_is_noticed() {

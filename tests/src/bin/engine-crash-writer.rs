@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_engine::{
-    Batch, Cancel, Condition, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange, MoveRequest,
-    WriteOutcome,
+    Attributes, Batch, Cancel, Condition, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange,
+    MoveRequest, RecordChange, WriteOutcome,
 };
 use thermocline_tests::crash::history::{Change, HistoryWriter, Step, value_of};
 use thermocline_tests::crash::process::{RUNNING, Scenario, Task, WRITERS, history_path, phases_path};
@@ -44,6 +44,9 @@ fn main() -> Result<()> {
     println!("{RUNNING}");
     if task.scenario == Scenario::UnsyncedMove {
         return unsynced_move(&engine, writers);
+    }
+    if task.scenario == Scenario::Imports {
+        return imports(&engine, writers);
     }
     std::thread::scope(|scope| {
         let mut threads: Vec<_> = writers
@@ -82,6 +85,8 @@ struct Writer {
     history: HistoryWriter,
     sequence: u64,
     skip_syncs: bool,
+    /// Whether its `Wal` steps may skip the faster tiers.
+    is_importing: bool,
     /// Per key: version, sequence and length of the value it was given in this process; a length of `None`: deleted.
     known: Vec<Option<(u64, u64, Option<usize>)>>,
 }
@@ -94,6 +99,7 @@ impl Writer {
             history: HistoryWriter::create(&history_path(&task.notes, number))?,
             sequence: task.first_sequence,
             skip_syncs: task.skip_syncs,
+            is_importing: false,
             known: vec![None; KEYS],
         })
     }
@@ -118,6 +124,7 @@ impl Writer {
                 .map(|index| (index, (!self.random.random_ratio(1, 5)).then(|| self.random.random_range(20..3000))))
                 .collect();
             self.step(engine, durability, &changes)?;
+            self.is_importing = self.random.random_ratio(1, 3);
             let looked_at = self.random.random_range(0..KEYS);
             self.look(engine, looked_at)?;
         }
@@ -131,6 +138,7 @@ impl Writer {
         self.history.intend(&step)?;
         let done = if self.skip_syncs && durability == Durability::Sync { Durability::Wal } else { durability };
         let version = match &step.changes[..] {
+            changes if self.is_importing && durability == Durability::Wal => self.import(engine, changes, sequence)?,
             [Change { key, length: Some(length) }] if !self.random.random_ratio(1, 8) => {
                 with_room(|| engine.put(key.as_bytes(), &value_of(key, sequence, *length), done))?
             }
@@ -142,6 +150,20 @@ impl Writer {
             self.known[*index] = Some((version, sequence, *length));
         }
         Ok(())
+    }
+
+    /// Needs an earlier step of this process, whose version exceeds those of earlier processes.
+    fn import(&self, engine: &Engine, changes: &[Change], sequence: u64) -> Result<u64> {
+        let version = self.known.iter().flatten().map(|known| known.0 + 1).max().context("an earlier step")?;
+        let record = |change: &Change| RecordChange {
+            key: change.key.clone().into(),
+            value: change.length.map(|length| value_of(&change.key, sequence, length).into()),
+            version,
+            attributes: Attributes::NONE,
+        };
+        let (bulk, records): (Vec<_>, Vec<_>) = changes.iter().map(record).enumerate().unzip();
+        engine.apply_with_bulk(&records, &bulk, &[])?;
+        Ok(version)
     }
 
     /// A batch, under the condition that the first key is what this writer made it.
@@ -292,4 +314,24 @@ fn unsynced_move(engine: &Engine, mut writers: Vec<Writer>) -> Result<()> {
     }
     move_range(engine, KeyRange::all(), "warm")?;
     bail!("the move ended without a crash")
+}
+
+/// The `Sync` step brings one key back to the fastest tier, so the imports after it span two tiers.
+fn imports(engine: &Engine, mut writers: Vec<Writer>) -> Result<()> {
+    let writer = writers.first_mut().context("one writer")?;
+    let all: Vec<_> = (0..KEYS).map(|index| (index, Some(2900))).collect();
+    let mut has_bypassed = false;
+    loop {
+        writer.is_importing = false;
+        writer.step(engine, Durability::Wal, &all)?;
+        move_range(engine, KeyRange::all(), "cold")?;
+        writer.is_importing = true;
+        writer.step(engine, Durability::Wal, &all)?;
+        has_bypassed |= engine.explain(writer.key(0).as_bytes())?.copies.iter().all(|copy| copy.tier == "cold");
+        ensure!(has_bypassed, "the first import did not skip the faster tiers");
+        writer.step(engine, Durability::Sync, &all[..1])?;
+        for _ in 0..3 {
+            writer.step(engine, Durability::Wal, &all)?;
+        }
+    }
 }

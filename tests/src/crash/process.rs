@@ -26,6 +26,8 @@ pub enum Scenario {
     WritersOnly,
     /// Records written as `Sync`, overwritten as `Wal`, and moved down as one file.
     UnsyncedMove,
+    /// Rounds in which records are written, moved to the slowest tier, and overwritten there by an import.
+    Imports,
 }
 
 /// The task of a process, handed over as its one argument.

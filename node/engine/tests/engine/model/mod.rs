@@ -19,7 +19,8 @@ const KEYS: u32 = 70;
 
 fn step<'a>(run: &mut Run, engine: &'a Engine, snapshots: &mut Vec<(Snapshot<'a>, Records)>) {
     match run.random.random_range(0..100_u32) {
-        0..=19 => {
+        0..=3 => import(run, engine),
+        4..=19 => {
             let (key, value, durability) = (run.key(), run.value(), run.durability());
             run.note(format!("put {} {durability:?}", printable_key(&key)));
             let version = engine.put(&key, &value, durability).unwrap();
@@ -303,6 +304,25 @@ fn apply(run: &mut Run, engine: &Engine) {
     let outcomes = engine.apply(&ApplyBatch { entries, meta }, Durability::Wal).unwrap();
     assert_eq!(outcomes, expected);
     assert_eq!(engine.caller_meta(&name).unwrap(), run.caller.get(&name).cloned());
+}
+
+/// Replicated changes, most of which may skip the faster tiers.
+fn import(run: &mut Run, engine: &Engine) {
+    let (batch, version) = (run.batch(), run.highest + 1);
+    let change = |mutation: &Mutation| RecordChange {
+        key: mutation.key().clone(),
+        value: mutation.value().cloned(),
+        version,
+        attributes: Attributes::NONE,
+    };
+    let changes: Vec<_> = batch.mutations().iter().map(change).collect();
+    let bulk: Vec<_> = (0..changes.len()).filter(|_| run.random.random_ratio(7, 8)).collect();
+    run.note(format!("import {} changes, bulk {bulk:?}", changes.len()));
+    engine.apply_with_bulk(&changes, &bulk, &[]).unwrap();
+    run.change(batch.mutations(), version);
+    if !changes.is_empty() {
+        run.highest = version;
+    }
 }
 
 fn install(run: &mut Run, engine: &Engine) {
