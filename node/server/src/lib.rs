@@ -31,6 +31,7 @@ pub mod metrics;
 pub mod node;
 pub mod owned_range;
 mod peers;
+mod prefetch;
 pub mod process;
 pub mod ready_file;
 mod redis;

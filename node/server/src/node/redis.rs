@@ -2,25 +2,26 @@
 
 use std::sync::Arc;
 
-use thermocline_kv::{Store, cold};
+use thermocline_kv::cold;
 use thermocline_redis::Frontend;
 use tokio::net::TcpListener;
 
 use super::descriptors::ConnectionLimits;
 use super::{Node, connections, seed};
 use crate::redis::{self, Listening};
+use crate::service::kv::ShardPlane;
 
 impl Node {
     /// The listener takes half of the client connections from `limits`.
     pub(super) fn serve_redis(
         &mut self,
         listener: TcpListener,
-        store: Arc<Store>,
+        plane: &ShardPlane,
         limits: &mut ConnectionLimits,
     ) -> Option<Arc<Frontend>> {
         let listening =
             Listening { port: listener.local_addr().map_or(0, |address| address.port()), max_clients: limits.kv / 2 };
-        let frontend = redis::frontend(&self.facade, self.facade.cluster.clone()?, store, listening, seed("redis"));
+        let frontend = redis::frontend(&self.facade, self.facade.cluster.clone()?, plane, listening, seed("redis"));
         limits.kv -= listening.max_clients;
         let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());

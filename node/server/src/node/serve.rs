@@ -44,6 +44,7 @@ use crate::cluster::{FeaturesService, FitnessService, RepairService, ReplicasSer
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
 use crate::peers::ShardCallsService;
+use crate::prefetch::Chains;
 use crate::redis::PeersService;
 use crate::scrub::Scrubber;
 use crate::security::{Port, Security, SecurityService};
@@ -87,15 +88,18 @@ impl Node {
         });
         let plane = match &facade.cluster {
             None => Plane::Alone(plane),
-            Some(cluster) => Plane::Shards(Arc::new(ShardPlane::new(Arc::clone(cluster), plane))),
+            Some(cluster) => {
+                let chains = Chains::new(facade.load.borrow().memory_limit_bytes, seed("prefetch"));
+                Plane::Shards(Arc::new(ShardPlane::new(Arc::clone(cluster), plane, chains)))
+            }
         };
         let shards = match &plane {
             Plane::Alone(_) => None,
             Plane::Shards(plane) => Some(Arc::clone(plane)),
         };
         let store = shards.as_ref().map(|plane| Arc::clone(&plane.store));
-        let redis = listeners.redis.zip(store.clone());
-        let redis = redis.and_then(|(listener, store)| self.serve_redis(listener, store, &mut limits));
+        let redis = listeners.redis.zip(shards.as_deref());
+        let redis = redis.and_then(|(listener, plane)| self.serve_redis(listener, plane, &mut limits));
         let reads = shards.map(|plane| ReadsServer::new(ReadsService(plane)));
         let transfer = TransferService::new(plane.clone(), store.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);

@@ -1,23 +1,21 @@
 //! Connects the Redis front end to the node: `storage` to its records, `peers` and `service` to the other nodes' front ends.
 
 mod peers;
-mod prefetch;
 mod service;
 mod storage;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_kv::Store;
 use thermocline_redis::{Frontend, Host, HostStatus};
 
 use self::peers::OtherNodes;
-use self::prefetch::Chains;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
 use crate::cluster::Cluster;
 use crate::facade::Facade;
 use crate::memory;
+use crate::service::kv::ShardPlane;
 
 /// Leaves room for a largest value in a request, a reply and a subscriber's queue.
 const MIN_BUFFER_BYTES: u64 = 32 << 20;
@@ -32,13 +30,13 @@ pub(crate) struct Listening {
 pub(crate) fn frontend(
     facade: &Arc<Facade>,
     cluster: Arc<Cluster>,
-    store: Arc<Store>,
+    plane: &ShardPlane,
     listening: Listening,
     seed: u64,
 ) -> Arc<Frontend> {
     let memory_limit = facade.load.borrow().memory_limit_bytes;
     let buffers = memory::divide(memory_limit, true).requests.max(MIN_BUFFER_BYTES);
-    let storage = Arc::new(ClusterStorage { store, chains: Chains::new(memory_limit, seed) });
+    let storage = Arc::new(ClusterStorage { store: Arc::clone(&plane.store), chains: plane.chains.clone() });
     let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
     let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
     let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);

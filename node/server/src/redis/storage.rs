@@ -14,7 +14,7 @@ use thermocline_shard::program::{change_of, entry_of};
 use thermocline_structures::{Entry, Kind};
 use tokio::time::{Instant, sleep};
 
-use super::prefetch::Chains;
+use crate::prefetch::Chains;
 
 const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_security::{Access, Identity, MemberRole, Rights};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status};
+use tonic::{Extensions, Request, Status};
 
 use crate::owned_range::printable;
 
@@ -27,6 +27,11 @@ impl Caller {
     /// The caller whose permissions limit a request. `None` for a member, and on a node without security.
     pub(crate) fn restricted<T>(request: &Request<T>) -> Option<Arc<Self>> {
         request.extensions().get::<Arc<Self>>().filter(|caller| !caller.is_member).cloned()
+    }
+
+    /// Names the sender of a request with these extensions. Empty on a node without security.
+    pub(crate) fn name(extensions: &Extensions) -> &str {
+        extensions.get::<Arc<Self>>().map_or("", |caller| caller.description.as_str())
     }
 
     /// Whether a request may use the capacity that is reserved for edges.

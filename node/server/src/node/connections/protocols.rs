@@ -26,12 +26,13 @@ use tonic::transport::server::Connected;
 use super::activity::{Activity, OpenRequest};
 use super::stream::Connection;
 use super::tls::TlsConnection;
+use crate::prefetch::ObserverSlot;
 use crate::security::handshake::{Peer, TLS_RECORD};
 use crate::security::{Guarded, Port, Security};
 
 /// Serves gRPC until the connection has shut down.
 pub async fn grpc(server: Server, routes: Routes, connection: Connection) {
-    serve_grpc(server, Tracked { routes, activity: Arc::clone(&connection.activity) }, connection).await;
+    serve_grpc(server, Tracked::new(routes, Arc::clone(&connection.activity)), connection).await;
 }
 
 /// As [`grpc`], behind authentication, and with TLS if the client starts a handshake.
@@ -45,7 +46,7 @@ pub async fn secured_grpc(
     let activity = Arc::clone(&connection.activity);
     let source = connection.connect_info().remote_addr().map(|address| address.ip().to_canonical());
     let (mut peer, shutdown) = (Peer::plaintext(port, source), activity.shutdown.clone());
-    let service = |peer| Tracked { routes: Guarded::new(routes, Arc::clone(&security), peer), activity };
+    let service = |peer| Tracked::new(Guarded::new(routes, Arc::clone(&security), peer), activity);
     let Ok(first) = connection.peek().await else { return };
     if first != TLS_RECORD {
         serve_grpc(server, service(peer), connection).await;
@@ -117,6 +118,13 @@ impl axum::serve::Listener for Single {
 struct Tracked<S> {
     routes: S,
     activity: Arc<Activity>,
+    observer: ObserverSlot,
+}
+
+impl<S> Tracked<S> {
+    fn new(routes: S, activity: Arc<Activity>) -> Self {
+        Self { routes, activity, observer: ObserverSlot::default() }
+    }
 }
 
 impl<S> Service<Request<Body>> for Tracked<S>
@@ -131,7 +139,8 @@ where
         Service::<Request<Body>>::poll_ready(&mut self.routes, context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        request.extensions_mut().insert(self.observer.clone());
         let open = self.activity.start_request();
         let response = self.routes.call(request);
         Box::pin(async move { response.await.map(|response| response.map(|body| TrackedBody { body, _open: open })) })

@@ -1,4 +1,4 @@
-//! Chains of cold keys that Redis clients repeat are prefetched across prefixes, shards and nodes.
+//! Chains of cold keys that clients repeat are prefetched across prefixes, shards and nodes.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -9,11 +9,13 @@ use tokio::net::TcpStream;
 
 use super::FIRST;
 use super::cluster::{PEERS, TestCluster, free_port, until};
-use crate::support::{batch, delete_mutation, move_range, noise, put_mutation};
+use crate::support::{batch, delete_mutation, get, move_range, noise, put_mutation};
 
 /// Consecutive keys of a chain have different leaders.
 const PREFIXES: [&str; 5] = ["order", "customer", "product", "address", "warehouse"];
 const CHAINS_PER_CONNECTION: u64 = 13;
+/// The connections before this one use the Redis port.
+const FIRST_GRPC: u64 = 7;
 /// Each value fills a block, so that each read needs the device.
 const VALUE_BYTES: usize = 64 << 10;
 
@@ -76,6 +78,24 @@ impl Fixture {
 
     /// Reads a connection's chains in a closed loop, and returns the latencies.
     async fn read(&self, connection: u64, stride: u64) -> Vec<Duration> {
+        if connection < FIRST_GRPC {
+            return self.read_redis(connection, stride).await;
+        }
+        let (mut kv, mut latencies) = (self.cluster.kv(connection as usize % 3).await, Vec::new());
+        for chain in chains_of(connection, stride) {
+            let expected = noise(chain, VALUE_BYTES);
+            for prefix in PREFIXES {
+                let (request, start) = (get(key(prefix, chain)), Instant::now());
+                let response = until("the key is read", async || kv.get(request.clone()).await.ok()).await;
+                latencies.push(start.elapsed());
+                let value = response.into_inner().record.unwrap().value;
+                assert!(value == expected, "{} has another value", key(prefix, chain));
+            }
+        }
+        latencies
+    }
+
+    async fn read_redis(&self, connection: u64, stride: u64) -> Vec<Duration> {
         let stream = TcpStream::connect(self.redis[connection as usize % 3].as_str()).await.unwrap();
         let (mut stream, mut latencies) = (BufReader::new(stream), Vec::new());
         for chain in chains_of(connection, stride) {
@@ -126,7 +146,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_chains_of_cold_keys_are_prefetched_through_every_node() {
     let fixture = Fixture::start().await;
-    for connections in [0..1, 1..7] {
+    for connections in [0..1, 1..FIRST_GRPC, FIRST_GRPC..FIRST_GRPC + 3] {
         let (mut coverage, mut accuracy) = fixture.pass(connections.clone(), 1).await;
         assert!(coverage < 0.05, "unknown chains were prefetched");
         // An election or a stalled machine drops prefetches, so a pass may have to be repeated.

@@ -24,6 +24,7 @@ pub use write_many::Outcomes;
 use super::{DataPlane, message_size};
 use crate::cluster::{Cluster, LocalNode};
 use crate::peers::PeerLinks;
+use crate::prefetch::Chains;
 use crate::service::{Rejection, limits};
 use crate::telemetry::chain;
 
@@ -33,6 +34,7 @@ pub struct ShardPlane {
     /// The engine and its admission; the node owns no range of its own.
     pub(super) local: Arc<DataPlane>,
     pub(crate) store: Arc<Store>,
+    pub(crate) chains: Chains,
     scan_connections: ScanConnections,
 }
 
@@ -59,11 +61,11 @@ fn check_key(context: &Context, field: &str, key: &[u8]) -> Result<(), Rejection
 
 impl ShardPlane {
     /// The data plane over a node's replicas.
-    pub fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>) -> Self {
+    pub(crate) fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>, chains: Chains) -> Self {
         let node = Arc::new(LocalNode::new(Arc::clone(&cluster), crate::system::enforced_limit()));
         let peers = Arc::new(PeerLinks::new(Arc::clone(&cluster)));
         let store = Arc::new(Store::new(node, Arc::<Cluster>::clone(&cluster), peers, local.reader()));
-        Self { cluster, local, store, scan_connections: ScanConnections::default() }
+        Self { cluster, local, store, chains, scan_connections: ScanConnections::default() }
     }
 
     fn router(&self) -> &Router {

@@ -1,10 +1,15 @@
 //! Get and BatchGet.
 
+use thermocline_kv::cold;
 use thermocline_proto::v1;
+use thermocline_redis::ReadObserver;
+use thermocline_shard::host::Consistency;
 use tonic::{Request, Status};
 
 use super::{ShardPlane, check_key, context_of};
 use crate::byte_bound::HeldBytes;
+use crate::prefetch::ObserverSlot;
+use crate::security::Caller;
 use crate::service::kv::read::ResponseSize;
 use crate::service::{consistency, deadline, limits};
 
@@ -14,11 +19,24 @@ impl ShardPlane {
         request: Request<v1::GetRequest>,
     ) -> Result<v1::GetResponse, Status> {
         let deadline = deadline::of(request.metadata());
-        let v1::GetRequest { header, key, read } = request.into_inner();
+        let (_, extensions, v1::GetRequest { header, key, read }) = request.into_parts();
         let context = context_of(header, deadline)?;
-        consistency::of(read)?;
+        // Only leaders prefetch, which does not help a read of another replica.
+        let is_observed = matches!(consistency::of(read)?, Consistency::Leader) && !context.own_keys;
         check_key(&context, "key", &key)?;
-        let mut page = self.store.inspect(&context, key, read).await?;
+        let slot = extensions.get::<ObserverSlot>().filter(|_| is_observed);
+        let mut observer = slot.and_then(|slot| slot.try_lock(&self.chains, &self.store, Caller::name(&extensions)));
+        let mut page = cold::scope(async {
+            if let Some(observer) = &mut observer {
+                observer.before_read(&key);
+            }
+            let page = self.store.inspect(&context, key.clone(), read).await;
+            if let Some(observer) = &mut observer {
+                observer.after_read(&key);
+            }
+            page
+        })
+        .await?;
         Ok(v1::GetResponse { record: visible(page.records.pop()), staleness_ms: page.staleness_ms })
     }
 
