@@ -8,10 +8,10 @@ use futures::future::{BoxFuture, join_all};
 use thermocline_engine::{Engine, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1;
-use thermocline_shard::ReplicaId;
 use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader, Stored};
-use thermocline_shard::host::{LogBounds, Resident, SubmitError};
+use thermocline_shard::host::{LogBounds, Resident, SubmitError, WriteError};
 use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, Update, blocked, plain, span_of};
+use thermocline_shard::{NodeId, ReplicaId};
 use thermocline_structures::{Program, Protocol};
 use tokio::sync::{Mutex, Notify};
 
@@ -45,9 +45,24 @@ struct Leader {
     device: Arc<Device>,
 }
 
+/// Moves leadership to a node, and waits until a quorum has acknowledged it. An elected leader refuses writes before that.
+async fn lead(fleet: &Fleet, node: NodeId) {
+    let target = fleet.host(node).all().remove(0);
+    let has_moved = async || {
+        let (leader, _) = fleet.leader(SHARD).await;
+        if leader != node {
+            fleet.host(leader).all()[0].replica().transfer_to(target.replica().id()).await.unwrap();
+            return None;
+        }
+        target.replica().read_barrier().await.ok()
+    };
+    fleet.until("leadership has moved", has_moved).await;
+}
+
 impl Leader {
-    async fn of(fleet: &Fleet) -> Self {
-        let host = fleet.host(fleet.leader(SHARD).await.0);
+    async fn on(fleet: &Fleet, node: NodeId) -> Self {
+        lead(fleet, node).await;
+        let host = fleet.host(node);
         let (engine, reads) = (Arc::clone(host.store()), AtomicUsize::new(0));
         let device = Arc::new(Device { engine, reads, gate: Mutex::new(()), has_read_cold: Notify::new() });
         host.evaluate_with(device.clone());
@@ -74,7 +89,7 @@ impl Leader {
 async fn alone() -> (Fleet, Leader) {
     let fleet = Fleet::start_with(&[ONE], LogBounds::default()).await;
     fleet.begin(ONE, ReplicaId(10), SHARD).await;
-    let leader = Leader::of(&fleet).await;
+    let leader = Leader::on(&fleet, ONE).await;
     (fleet, leader)
 }
 
@@ -164,29 +179,32 @@ async fn a_conditional_plain_write_does_not_start_the_shards_clock() {
     fleet.stop().await;
 }
 
+/// Increments a key that another leader increments by 10 after it was read.
+async fn increment_across_leaders(fleet: &Fleet) -> Result<Outcome, SubmitError> {
+    let leader = Leader::on(fleet, ONE).await;
+    let blocked_device = leader.device.gate.lock().await;
+    let mut stale = Box::pin(leader.submit(redis("INCR cold")));
+    tokio::select! {
+        early = &mut stale => return early,
+        () = leader.device.has_read_cold.notified() => {}
+    }
+    assert_eq!(Leader::on(fleet, TWO).await.submit(redis("INCRBY cold 10")).await?, integer(10));
+    lead(fleet, ONE).await;
+    drop(blocked_device);
+    stale.await
+}
+
 #[tokio::test]
 async fn a_command_is_evaluated_again_if_another_leader_came_between_its_read_and_its_entry() {
-    let fleet = grown().await;
-    let lead = async |node| {
-        let target = fleet.host(node).all().remove(0).replica().id();
-        let has_moved = async || {
-            let (leader, _) = fleet.leader(SHARD).await;
-            if leader != node {
-                fleet.host(leader).all()[0].replica().transfer_to(target).await.unwrap();
-            }
-            (leader == node).then_some(())
-        };
-        fleet.until("leadership has moved", has_moved).await;
-    };
-    lead(ONE).await;
-    let leader = Leader::of(&fleet).await;
-    let blocked_device = leader.device.gate.lock().await;
-    let stale = leader.start(vec![redis("INCR cold")]).await;
-    leader.device.has_read_cold.notified().await;
-    lead(TWO).await;
-    assert_eq!(Leader::of(&fleet).await.run(redis("INCRBY cold 10")).await, integer(10));
-    lead(ONE).await;
-    drop(blocked_device);
-    assert_eq!(stale.await, [integer(11)]);
-    fleet.stop().await;
+    // A stall of the machine ends a leader's lease. Resubmitting would not be stale, so the whole scenario is repeated.
+    for _ in 0..3 {
+        let fleet = grown().await;
+        let outcome = Box::pin(increment_across_leaders(&fleet)).await;
+        fleet.stop().await;
+        if !matches!(outcome, Err(SubmitError::Write(WriteError::NotLeader { .. }))) {
+            assert_eq!(outcome.unwrap(), integer(11));
+            return;
+        }
+    }
+    panic!("a leader refused a write in every attempt");
 }
