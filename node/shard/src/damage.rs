@@ -25,8 +25,9 @@ pub struct Damage {
     /// The latest failed read that has not been taken.
     failure: Mutex<Option<String>>,
     commit_holds: AtomicUsize,
-    /// The holds, from the current one on, during which the follower stores no entries either.
-    log_holds: AtomicUsize,
+    /// Whether the latest hold of the commit index also holds the log.
+    holds_log: AtomicBool,
+    holds_log_next: AtomicBool,
     screens_writes: AtomicBool,
     defers_reads: AtomicBool,
     recent: Mutex<RecentOutcomes>,
@@ -38,7 +39,8 @@ impl Default for Damage {
             is_halted: AtomicBool::new(false),
             failure: Mutex::default(),
             commit_holds: AtomicUsize::new(0),
-            log_holds: AtomicUsize::new(0),
+            holds_log: AtomicBool::new(false),
+            holds_log_next: AtomicBool::new(false),
             screens_writes: AtomicBool::new(true),
             defers_reads: AtomicBool::new(false),
             recent: Mutex::default(),
@@ -90,26 +92,30 @@ impl Damage {
     }
 
     /// Has a follower ignore its leader's commit index while the guard lives. Raft installs only a snapshot that is ahead of that
-    /// index. The follower still stores entries, so it catches up from its own log if no snapshot comes.
+    /// index. The follower still stores entries, so it catches up from its own log if no snapshot comes. It stores none if its
+    /// log has passed the snapshot of the previous hold.
     pub fn hold_commit(self: &Arc<Self>) -> CommitHold {
+        self.holds_log.store(self.holds_log_next.swap(false, Ordering::SeqCst), Ordering::SeqCst);
         self.commit_holds.fetch_add(1, Ordering::SeqCst);
         CommitHold(Arc::clone(self))
     }
 
-    /// Stops the log from growing during this hold of the commit index and, if `next_too`, the following one.
-    pub(crate) fn hold_log(&self, next_too: bool) {
-        if self.commit_holds.load(Ordering::SeqCst) > 0 {
-            self.log_holds.store(1 + usize::from(next_too), Ordering::SeqCst);
-        }
+    pub(crate) fn holds_commit(&self) -> bool {
+        self.commit_holds.load(Ordering::SeqCst) > 0
+    }
+
+    /// Stops the log from growing during the next hold of the commit index.
+    pub(crate) fn hold_log_next(&self) {
+        self.holds_log_next.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn holds_log(&self) -> bool {
-        self.commit_holds.load(Ordering::SeqCst) > 0 && self.log_holds.load(Ordering::SeqCst) > 0
+        self.holds_commit() && self.holds_log.load(Ordering::SeqCst)
     }
 
     /// Whether it applies no entries, because it is halted or waits for a snapshot.
     pub fn is_frozen(&self) -> bool {
-        self.is_halted() || self.commit_holds.load(Ordering::SeqCst) > 0
+        self.is_halted() || self.holds_commit()
     }
 
     /// Keeps the outcomes of an entry that another replica has proposed.
@@ -129,7 +135,6 @@ pub struct CommitHold(Arc<Damage>);
 
 impl Drop for CommitHold {
     fn drop(&mut self) {
-        _ = self.0.log_holds.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |holds| holds.checked_sub(1));
         self.0.commit_holds.fetch_sub(1, Ordering::SeqCst);
     }
 }

@@ -30,7 +30,7 @@ use openraft::errors::{ClientWriteError, Fatal, InitializeError, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use parking_lot::Mutex;
 use thermocline_engine::LogicalHash;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, RwLock, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -110,6 +110,8 @@ pub struct RaftReplica<S: ShardStore> {
     leisure: Arc<Leisure>,
     succession: Arc<Succession>,
     waiting_appends: Semaphore,
+    /// Shared by the appends in flight, and exclusive while a rebuild's snapshot is checked and installed.
+    append_gate: RwLock<()>,
     /// Whether such a snapshot may have arrived.
     arrived: Box<dyn Fn(ReplicaId) -> bool + Send + Sync>,
 }
@@ -345,7 +347,8 @@ impl<S: ShardStore> RaftReplica<S> {
         let _waiting = waiting.map_err(|_| refused())?;
         self.lease.grant(&request.vote);
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
-        let is_held = || self.has_full_frozen_log() || self.damage.holds_log();
+        let admitted = if request.entries.is_empty() { None } else { self.append_gate.try_read().ok() };
+        let is_held = || admitted.is_none() || self.has_full_frozen_log() || self.damage.holds_log();
         if !request.entries.is_empty() && (self.awaits_snapshot() || from_the_start || is_held()) {
             return Box::pin(self.without_entries(request)).await;
         }
@@ -391,7 +394,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// A snapshot has arrived.
     ///
     /// # Errors
-    /// When it is a witness's and this one stores data, or this one has stopped.
+    /// When it is a witness's and this one stores data, the log has passed it during a rebuild, or this one has stopped.
     pub async fn on_snapshot(
         &self,
         vote: Vote,
@@ -405,14 +408,11 @@ impl<S: ShardStore> RaftReplica<S> {
         }
         self.lease.grant(&vote);
         let snapshot = OpenraftSnapshot { meta, snapshot: SnapshotData::Taken(Box::new(snapshot)) };
-        self.damage.hold_log(false);
+        let rebuilding = if self.damage.holds_commit() { Some(self.append_gate.write().await) } else { None };
         let call = handover::prepare_install(&self.raft, &self.log, vote, snapshot.meta.last_log_id).await;
         let _call = call.map_err(|source| ProposeError::stopped(self.replica, source))?;
-        // openraft would move its log progress back to the snapshot, and not apply the entries after it until the next append.
-        if self.damage.holds_log() && self.log.last_index() > snapshot.meta.last_log_id.map(|last| last.index) {
-            self.damage.hold_log(true);
-            let reason = "the log has passed the snapshot, so a newer one is needed".to_owned();
-            return Err(ProposeError::Membership { replica: self.replica, reason });
+        if rebuilding.is_some() {
+            self.check_covers_log(snapshot.meta.last_log_id).await?;
         }
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = installed.map_err(|source| ProposeError::stopped(self.replica, source))?;

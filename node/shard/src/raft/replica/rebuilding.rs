@@ -21,6 +21,8 @@ use crate::raft::types::{LogId, Member, TypeConfig};
 const FROZEN_LOG_BYTES: u64 = 128 << 20;
 /// How long a follower waits for an entry whose outcomes are requested.
 const OUTCOME_WAIT: Duration = Duration::from_secs(5);
+/// How long a rebuild waits for its entry. If the quorum needs a follower that holds its log, nothing commits until the rebuild ends.
+const COMMIT_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a leader did not rebuild a replica.
 #[doc(hidden)]
@@ -42,6 +44,9 @@ pub enum RebuildError {
     /// The snapshot was not installed.
     #[error("cannot send the snapshot")]
     Transfer(#[from] TransportError),
+    /// The entry before the snapshot was not committed in time.
+    #[error("no quorum has stored the entry that precedes the snapshot within {COMMIT_WAIT:?}")]
+    NoQuorum,
 }
 
 /// Requests the outcomes of an entry from another replica.
@@ -64,6 +69,20 @@ impl<S: ShardStore> RaftReplica<S> {
 
     pub(super) fn has_full_frozen_log(&self) -> bool {
         self.damage.is_frozen() && self.log_bytes() > FROZEN_LOG_BYTES
+    }
+
+    /// Refuses a snapshot that ends before the log does. openraft would move its log progress back to the snapshot, and not apply the
+    /// entries after it until the next append.
+    pub(super) async fn check_covers_log(&self, snapshot: Option<LogId>) -> Result<(), ProposeError> {
+        // The log store may still lack an append whose caller has gone. This request is queued behind it.
+        let last = self.raft.with_raft_state(|state| state.log_ids.last().map(|last| last.index)).await;
+        let last = last.map_err(|source| ProposeError::stopped(self.replica, source))?;
+        if last <= snapshot.map(|last| last.index) {
+            return Ok(());
+        }
+        self.damage.hold_log_next();
+        let reason = "the log has passed the snapshot, so a newer one is needed".to_owned();
+        Err(ProposeError::Membership { replica: self.replica, reason })
     }
 
     /// Completes the response to a committed entry that the halted state machine has skipped, from a replica that has applied it.
@@ -105,7 +124,8 @@ impl<S: ShardStore> RaftReplica<S> {
             return Err(RebuildError::AlreadyReceiving(to));
         }
         // An entry without effect.
-        self.propose(&Command::Release(Release::default())).await?;
+        let barrier = Command::Release(Release::default());
+        tokio::time::timeout(COMMIT_WAIT, self.propose(&barrier)).await.map_err(|_| RebuildError::NoQuorum)??;
         let (vote, meta, snapshot) = self.take_snapshot().await?;
         let deposed = || ProposeError::NotLeader { replica, leader: None };
         let is_own = |last: &LogId| vote.leader_id.node_id == replica && last.leader_id.term == vote.leader_id.term;

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use openraft::Raft;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, RwLock, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -155,6 +155,7 @@ impl<S: ShardStore> RaftReplica<S> {
             leisure,
             succession,
             waiting_appends: Semaphore::new(WAITING_APPENDS),
+            append_gate: RwLock::new(()),
             arrived,
         })
     }

@@ -4,6 +4,7 @@ mod fast_path;
 mod lease;
 mod leisure;
 mod reading;
+mod rebuild;
 mod rest;
 mod slow_disk;
 mod succession;
