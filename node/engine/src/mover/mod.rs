@@ -34,7 +34,7 @@ mod purge;
 #[cfg(test)]
 mod purge_test;
 #[cfg(test)]
-mod race_test;
+pub(crate) mod race_test;
 mod reclaim;
 #[cfg(test)]
 mod round_test;

@@ -2,6 +2,7 @@
 
 pub(crate) mod cache_split;
 pub(crate) mod held;
+mod in_flight;
 pub(crate) mod merge;
 mod multi;
 pub(crate) mod part_readers;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use self::cache_split::CacheSplit;
 use self::held::HeldRanges;
+use self::in_flight::InFlight;
 use self::part_readers::PartReaders;
 use self::row_cache::RowCache;
 use crate::locks::Locks;
@@ -39,6 +41,7 @@ pub(crate) struct Reader {
     pub(crate) part_readers: PartReaders,
     cache_split: CacheSplit,
     held_ranges: HeldRanges,
+    in_flight: InFlight,
 }
 
 impl Reader {
@@ -58,6 +61,7 @@ impl Reader {
             part_readers: PartReaders::new(std::thread::available_parallelism().map_or(1, usize::from)),
             cache_split,
             held_ranges: HeldRanges::default(),
+            in_flight: InFlight::new(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::Reader;
+use super::in_flight::Turn;
 use super::point::{Found, Record};
 use super::row_cache::BeforeRead;
 use crate::error::Result;
@@ -159,6 +160,6 @@ impl Reader {
     }
 
     fn answer(&self, want: &Wanted, found: Found) -> Option<Record> {
-        (found.kind != RecordKind::Tombstone).then(|| self.served(want.key(), want.before, found))
+        (found.kind != RecordKind::Tombstone).then(|| self.served(want.key(), want.before, found, &Turn::Untracked))
     }
 }

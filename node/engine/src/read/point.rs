@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::Reader;
+use super::in_flight::Turn;
 use super::probe::{ALL_TIERS, Probe};
 use super::row::Row;
 use super::row_cache::BeforeRead;
@@ -67,6 +68,22 @@ impl Reader {
         if let Some(record) = self.serve_cached(key) {
             return Ok(Probe::Ready(Some(record)));
         }
+        let turn = self.in_flight.join(key, reach);
+        if let Turn::Duplicate(duplicate) = &turn {
+            // Only a read of a slower device is worth the wait.
+            if let ready @ Probe::Ready(_) = self.read_through(key, 1, &turn)? {
+                return Ok(ready);
+            }
+            duplicate.wait();
+            if let Some(record) = self.serve_cached(key) {
+                return Ok(Probe::Ready(Some(record)));
+            }
+        }
+        self.read_through(key, reach, &turn)
+    }
+
+    /// Reads a key that the row cache lacks, and offers the record to it.
+    pub(super) fn read_through(&self, key: &[u8], reach: usize, turn: &Turn<'_>) -> Result<Probe<Option<Record>>> {
         let before = self.row_cache.before_read(&self.locks.stripes, key);
         let timer = self.storage.stats.read_timer(&self.storage.environment);
         Ok(self.find_within(key, true, reach)?.map(|found| {
@@ -76,7 +93,7 @@ impl Reader {
             if found.tier > 0 {
                 self.prefetch.read_below(key, self.storage.environment.clock.monotonic());
             }
-            Some(self.served(key, before, found))
+            Some(self.served(key, before, found, turn))
         }))
     }
 
@@ -126,14 +143,14 @@ impl Reader {
     }
 
     /// Reports a value that a tier served to the heat tracker and the row cache.
-    pub(super) fn served(&self, key: &[u8], before: BeforeRead, found: Found) -> Record {
+    pub(super) fn served(&self, key: &[u8], before: BeforeRead, found: Found, turn: &Turn<'_>) -> Record {
         let Found { version, attributes, value, tier, kind: _ } = found;
         let read = TierRead { tier, version, attributes, value: &value, before: before.sequence() };
         self.placer.heat.record_tier_read(key, read);
         self.placer.forecaster.read(key, value.len(), tier);
         let mut record = Record::of_stored(value, version, attributes);
         record.value.is_cold = tier > 0;
-        if tier > 0 && self.placer.heat.placement.is_bursty(0) {
+        if tier > 0 && (self.placer.heat.placement.is_bursty(0) || turn.is_shared()) {
             // The next read of a burst often comes before a promotion could finish, so the row skips the doorkeeper.
             self.row_cache.insert_unchanged(&self.locks.stripes, before, key, &record, tier, false);
         } else {
