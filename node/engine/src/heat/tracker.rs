@@ -147,13 +147,12 @@ impl Heat {
 
     /// Takes in the samples since the last call.
     pub(crate) fn absorb(&self) {
-        let mut events: Vec<AccessEvent> = Vec::new();
+        // Drained under the lock, so that no query misses the samples that another thread has taken.
+        let (mut rates, mut events) = (self.rates.lock(), Vec::new());
         self.recorder.drain(&mut events);
         if !events.is_empty() {
             let now = self.environment.clock.monotonic();
-            self.rates
-                .lock()
-                .absorb(&events, now, |event, is_tracked| (!is_tracked && self.admits(event)).then_some(1));
+            rates.absorb(&events, now, |event, is_tracked| (!is_tracked && self.admits(event)).then_some(1));
         }
     }
 
