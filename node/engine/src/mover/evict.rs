@@ -24,8 +24,10 @@ use crate::rocks::{Compactions, FileFacts, Levels, last_level};
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// The pause after an eviction that failed.
 const BACK_OFF: Duration = Duration::from_millis(500);
-/// A tier from which nothing could leave is tried again after a write, or after this long.
+/// A tier from which nothing could leave is tried again after a write, or after this long ...
 const RETRY_STUCK: Duration = Duration::from_secs(60);
+/// ... for each so many bytes, which keeps the cost of the retries independent of its size.
+const RETRY_STUCK_BYTES: u64 = 1 << 30;
 /// When other moves have kept an eviction from stalled writers for this long, it revokes their leases.
 const REVOKE_AFTER: Duration = Duration::from_secs(5);
 /// The most bytes of files that one eviction passes.
@@ -238,7 +240,8 @@ impl Evictor {
     fn is_stuck(&self, mover: &Mover, occupancy: &Occupancy, now: Duration) -> bool {
         self.stuck.is_some_and(|(since, then)| {
             let waited = now.saturating_sub(since);
-            waited < BACK_OFF || (waited < RETRY_STUCK && then == self.state(mover, occupancy))
+            let retry_after = RETRY_STUCK * (1 + occupancy.used / RETRY_STUCK_BYTES) as u32;
+            waited < BACK_OFF || (waited < retry_after && then == self.state(mover, occupancy))
         })
     }
 

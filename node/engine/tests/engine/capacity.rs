@@ -124,7 +124,7 @@ fn status_does_not_search_deleted_records_again() {
     put(&engine, b"moved", b"value");
     engine.flush().unwrap();
     support::move_all(&engine, "cold");
-    support::eventually("a status call reads nothing", || reads("thread-self", || status(&engine)) == 0);
+    support::eventually("a status call reads nothing", || reads("thread-self", || drop(engine.stats())) == 0);
     assert_eq!(engine.stats().tiers[0].keys, 0);
     put(&engine, b"new", b"value");
     assert!(engine.stats().tiers[0].keys > 0);
