@@ -7,9 +7,9 @@ pub(super) const SLOWEST_LEVEL0_FILES: u64 = 32;
 /// The other tiers serve more reads, and their flushed files have ordinary filters.
 const FASTER_LEVEL0_FILES: u64 = 8;
 /// Level 0 and the base level of a slower tier may each supersede this part of it.
-const GARBAGE_SHARE: u64 = 7;
+const GARBAGE_SHARE: u64 = 9;
 /// Above [`GARBAGE_SHARE`], so that a base level of that size lies directly on the last level.
-const SLOWER_FANOUT: u64 = 8;
+const SLOWER_FANOUT: u64 = 10;
 /// Inserts supersede nothing, and are collected for up to this many times as long.
 const INSERT_STRETCH: f64 = 8.0;
 /// The upper levels of the fastest tier then hold half as much as its last one, which is more than arrives between two evictions.
@@ -55,7 +55,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const TIER: SlowerTier = SlowerTier {
         is_slowest: true,
-        stored_bytes: 700 * MIB,
+        stored_bytes: 900 * MIB,
         room_bytes: 9000 * MIB,
         file_bytes: 30 * MIB,
         overwrite_share: 1.0,
