@@ -52,6 +52,18 @@ fn a_move_that_fails_leaves_no_file_behind() {
 }
 
 #[test]
+fn a_failed_move_past_a_tier_leaves_no_older_version_above_a_newer_one() {
+    let (folder, pauses) = (tempfile::tempdir().unwrap(), Pauses::default());
+    let engine = open_with(folder.path(), 3, pauses.environment());
+    fill(&engine);
+    move_all(&engine, "warm");
+    fill(&engine);
+    pauses.fail(CrashPoint::Ingested);
+    assert!(try_move(&engine, &KeyRange::all(), "cold").is_err());
+    audit(&engine);
+}
+
+#[test]
 fn a_first_opening_that_ended_between_two_tiers_is_no_foreign_store() {
     let folder = tempfile::tempdir().unwrap();
     // Where the second tier's identity is written first: the opening ends after that of the first tier.
