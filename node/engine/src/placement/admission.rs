@@ -13,7 +13,7 @@ pub(super) const NEVER: u8 = MAX_COUNT + 1;
 /// One read proves nothing: a scan reads every key once.
 const LOWEST: u8 = 2;
 /// A count is proof by itself from this many reads on, if chance produces it at most this often.
-const LOWEST_BY_ITSELF: u8 = 4;
+pub(super) const LOWEST_BY_ITSELF: u8 = 4;
 const CHANCE: f64 = 0.002;
 /// A lower count is proof if the recent misses show it this many times as often as chance would, in this many misses.
 const EXCESS: f64 = 4.0;

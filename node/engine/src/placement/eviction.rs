@@ -1,10 +1,13 @@
 //! How much one eviction takes from a tier, and which records. A pure decision.
 
+use super::admission::LOWEST_BY_ITSELF;
 use super::filter::BONUS;
 use super::{Histogram, Occupancy};
 
 /// Records with a lower count are evicted beyond the low watermark in a flood of new records.
 const UNREAD_BELOW: u8 = 2;
+/// Counts that chance can explain keep a record in a flood only within this share of the capacity.
+const UNPROVEN_SHARE: f64 = 0.5;
 /// An eviction takes at least this part of the capacity: each one ends with a compaction.
 const LEAST_SHARE: u64 = 32;
 /// Under early promotion, an eviction finds its bytes within this share of a turn: it rewrites the records that it passes.
@@ -49,12 +52,15 @@ impl Pressure {
             let raised = residents.cutoff(bytes as f64 / occupancy.used as f64 / BURSTY_TURN).min(BONUS);
             return Some(Eviction { cutoff: cutoff.max(raised), bytes, takes_all: false });
         }
-        let read = sorted_bytes as f64 * (1.0 - residents.share_below(UNREAD_BELOW));
+        // Some new records have a count by chance. They would accumulate until each eviction frees little and rewrites much.
+        let crowding = (1.0 - UNPROVEN_SHARE * occupancy.capacity as f64 / occupancy.used as f64).max(0.0);
+        let unread_below = residents.cutoff(crowding).clamp(UNREAD_BELOW, LOWEST_BY_ITSELF);
+        let read = sorted_bytes as f64 * (1.0 - residents.share_below(unread_below));
         let unread = occupancy.used.saturating_sub(read as u64);
         // Beside a large hot set the tier is full before the flood mark. Taking only the excess would rewrite that set each time.
         let batch = if is_over { occupancy.capacity / LEAST_SHARE } else { occupancy.flood_mark() };
         if is_flooded && unread >= batch.max(excess) {
-            return Some(Eviction { cutoff: cutoff.max(UNREAD_BELOW), bytes: unread, takes_all: true });
+            return Some(Eviction { cutoff: cutoff.max(unread_below), bytes: unread, takes_all: true });
         }
         (excess > 0).then(|| Eviction { cutoff, bytes: excess.max(occupancy.capacity / LEAST_SHARE), takes_all: false })
     }
@@ -115,6 +121,12 @@ mod tests {
     fn a_flood_beside_a_large_hot_set_evicts_all_unread_records_at_the_high_mark() {
         let flooded = |new| Pressure { is_flooded: true, ..pressure(&[(9, 650)], new) }.eviction();
         assert_eq!(flooded(190), None);
-        assert_eq!(flooded(210), Some(Eviction { cutoff: 2, bytes: 210, takes_all: true }));
+        assert_eq!(flooded(210), Some(Eviction { cutoff: 4, bytes: 210, takes_all: true }));
+    }
+
+    #[test]
+    fn a_flood_evicts_barely_read_records_that_crowd_the_tier() {
+        let crowded = Pressure { is_flooded: true, ..pressure(&[(2, 200), (9, 600)], 60) };
+        assert_eq!(crowded.eviction(), Some(Eviction { cutoff: 4, bytes: 260, takes_all: true }));
     }
 }
