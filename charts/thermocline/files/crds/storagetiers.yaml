@@ -303,6 +303,58 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              forecast:
+                description: Estimated read share and cost of the tier at other sizes, and the days until the slowest tier is full.
+                properties:
+                  daysUntilFull:
+                    description: Days until the tier is full on the first node, at its recent growth. Only for the slowest tier, and up to ten years.
+                    format: double
+                    type: number
+                  message:
+                    description: Explanation of a missing estimate.
+                    type: string
+                  reason:
+                    description: '`Estimated`, or why an estimate is missing: `TooFewReads`, `TooLittleHistory` or `NotGrowing`.'
+                    type: string
+                  sizes:
+                    description: The tier at 0.25, 0.5, 1, 2 and 4 times its size, with the other tiers unchanged.
+                    items:
+                      description: Estimates for one size of a tier.
+                      properties:
+                        capacityBytes:
+                          description: Capacity on all nodes at this size, in bytes.
+                          format: int64
+                          minimum: 0.0
+                          type: integer
+                        costPerMonth:
+                          description: Monthly cost of that capacity, at `costPerGiBMonth`.
+                          format: double
+                          type: number
+                        daysUntilFull:
+                          description: Days until the slowest tier would be full at this size. 0 if its data would not fit.
+                          format: double
+                          type: number
+                        hitPercent:
+                          description: Percentage of all reads, including row cache hits, that would need no slower tier. Absent for the slowest tier.
+                          format: double
+                          type: number
+                        readSharePercent:
+                          description: Percentage of the tier reads that this tier would serve. Row cache hits are not counted. Absent for the slowest tier.
+                          format: double
+                          type: number
+                        scale:
+                          description: Multiple of the tier's current size.
+                          format: double
+                          type: number
+                      required:
+                      - capacityBytes
+                      - costPerMonth
+                      - scale
+                      type: object
+                    type: array
+                required:
+                - reason
+                type: object
               observedGeneration:
                 description: Value of `metadata.generation` that this status reflects.
                 format: int64
