@@ -33,7 +33,8 @@ pub struct LogOptions {
     pub write_buffer_bytes: usize,
     /// RocksDB's block cache, for followers that read behind the tail.
     pub block_cache_bytes: usize,
-    /// After so many appended or purged bytes the space of purged entries is reclaimed.
+    /// After so many appended or purged bytes the space of purged entries is reclaimed. While most entries are live and the
+    /// device has space to spare, that happens up to eight times later.
     pub reclaim_bytes: usize,
     /// Bytes that appends leave free on the device. Votes, truncations and purges may use them. Can be changed later:
     /// [`LogStore::set_reserve`](super::LogStore::set_reserve).
@@ -125,7 +126,7 @@ pub(super) fn database_options(options: &LogOptions) -> Options {
     database.set_memtable_max_range_deletions(512);
     // A stall here stops votes and heartbeats. Reads come from the tail, so many files in level 0 hurt little: accept them.
     // Reclaiming normally compacts them first, and an earlier compaction would rewrite entries that are about to be purged.
-    database.set_level_zero_file_num_compaction_trigger(12);
+    database.set_level_zero_file_num_compaction_trigger(32);
     database.set_level_zero_slowdown_writes_trigger(64);
     database.set_level_zero_stop_writes_trigger(128);
     database.set_soft_pending_compaction_bytes_limit(0);

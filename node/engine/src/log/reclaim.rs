@@ -12,6 +12,9 @@
 //! Under steady writes to many groups, the files flushed since the previous round hold mostly live entries. Step 3 then compacts
 //! only the older files. The purged entries that it skips count towards the next round's `reclaim_bytes`.
 //!
+//! Step 3 also rewrites live entries, which pile up while a replica is down or gets a snapshot. On a device with space to spare,
+//! a round therefore waits until it frees more than it rewrites.
+//!
 //! A range's end is exclusive everywhere in this module except where RocksDB says otherwise.
 //!
 //! What a crash leaves of removed groups is found at the next opening, see `recovery`.
@@ -36,6 +39,15 @@ use crate::manifest_mark::ManifestMark;
 const UNKNOWN_ENTRY_BYTES: u64 = 4096;
 /// The last of RocksDB's default seven levels.
 const LAST_LEVEL: i32 = 6;
+/// RocksDB's default base level. Below this size, level 0 lies directly on the last level and overlaps all of it.
+const SMALL_STORE_BYTES: u64 = 256 << 20;
+/// A round waits for this many purged bytes per live byte, which bounds its write amplification.
+const PURGED_PER_LIVE_BYTE: u64 = 3;
+/// It waits for at most this many times `reclaim_bytes`, and at most [`MAX_DEFERRED_BYTES`].
+const MAX_DEFERRED_ROUNDS: u64 = 8;
+const MAX_DEFERRED_BYTES: u64 = 128 << 20;
+/// No round waits on a device with less free space above its reserve.
+pub(super) const SPARE_BYTES: u64 = 8 * MAX_DEFERRED_BYTES;
 
 /// One round of work for the reclaimer.
 #[derive(Debug)]
@@ -55,6 +67,8 @@ pub(super) struct Garbage {
     // (group, incarnation) -> bytes that were live at the previous round and still are.
     old_bytes: HashMap<(u64, u64), u64>,
     appended: usize,
+    // The bytes appended since the previous round, up to the last time that a round was deferred.
+    deferred_bytes: u64,
     purged_bytes: u64,
     // The part of `purged_bytes` that was appended since the previous round.
     recent_purged_bytes: u64,
@@ -72,6 +86,7 @@ impl Garbage {
             sizes: HashMap::new(),
             old_bytes: HashMap::new(),
             appended: 0,
+            deferred_bytes: 0,
             purged_bytes: 0,
             recent_purged_bytes: 0,
             has_removal: false,
@@ -88,13 +103,19 @@ impl Garbage {
         *bytes += payloads.iter().map(|payload| payload.len() as u64).sum::<u64>();
     }
 
-    /// The entries of `span` and all below it are dead. A large purge is handed over even if nothing more is appended.
-    pub(super) fn purged(&mut self, group: u64, incarnation: u64, span: Span) {
-        self.dead.insert((group, incarnation), entry_key(group, incarnation, span.end).to_vec());
+    /// A group's log lost the entries of `span`. Returns their estimated size.
+    pub(super) fn shrank(&mut self, group: u64, incarnation: u64, span: Span) -> u64 {
         let count = span.end.saturating_sub(span.from);
         let (live_entries, live_bytes) = self.sizes.entry((group, incarnation)).or_default();
         let bytes = live_bytes.checked_div(*live_entries).unwrap_or(UNKNOWN_ENTRY_BYTES).saturating_mul(count);
         (*live_entries, *live_bytes) = (live_entries.saturating_sub(count), live_bytes.saturating_sub(bytes));
+        bytes
+    }
+
+    /// The entries of `span` and all below it are dead. A large purge is handed over even if nothing more is appended.
+    pub(super) fn purged(&mut self, group: u64, incarnation: u64, span: Span) {
+        self.dead.insert((group, incarnation), entry_key(group, incarnation, span.end).to_vec());
+        let bytes = self.shrank(group, incarnation, span);
         self.purged_bytes = self.purged_bytes.saturating_add(bytes);
         let old_bytes = self.old_bytes.entry((group, incarnation)).or_default();
         self.recent_purged_bytes = self.recent_purged_bytes.saturating_add(bytes.saturating_sub(*old_bytes));
@@ -115,9 +136,22 @@ impl Garbage {
         self.appended += bytes;
     }
 
+    /// Whether a round would free too little for the live entries that it rewrites.
+    fn is_premature(&self) -> bool {
+        let live_bytes: u64 = self.sizes.values().map(|(_, bytes)| bytes).sum();
+        let limit = (self.threshold as u64).saturating_mul(MAX_DEFERRED_ROUNDS).min(MAX_DEFERRED_BYTES);
+        // The size of a purge is an estimate, so appends end the wait too.
+        self.purged_bytes < live_bytes.saturating_mul(PURGED_PER_LIVE_BYTE).min(limit) && self.deferred_bytes < limit
+    }
+
     /// Hands over if it is time and the reclaimer has nothing waiting. Asked when a batch has been settled.
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn hand_over(&mut self, has_spare_space: impl FnOnce() -> bool) {
         if self.dead.is_empty() || !(self.due || self.appended >= self.threshold) {
+            return;
+        }
+        if !self.has_removal && self.is_premature() && has_spare_space() {
+            self.deferred_bytes += std::mem::take(&mut self.appended) as u64;
+            self.due = false;
             return;
         }
         let ranges: Vec<KeyRange> = self
@@ -133,6 +167,7 @@ impl Garbage {
             Ok(()) => {
                 self.dead.clear();
                 self.appended = 0;
+                self.deferred_bytes = 0;
                 self.old_bytes = self.sizes.iter().map(|(&log, &(_, bytes))| (log, bytes)).collect();
                 self.purged_bytes = if skips_recent { self.recent_purged_bytes } else { 0 };
                 self.recent_purged_bytes = 0;
@@ -192,7 +227,7 @@ fn reclaim(
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     // The groups share files, so a compaction for each would rewrite a small store many times.
     let stored = database.property_int_value("rocksdb.live-sst-files-size")?.unwrap_or(u64::MAX);
-    if stored <= FILE_BYTES * ranges.len() as u64 {
+    if stored <= SMALL_STORE_BYTES + FILE_BYTES * ranges.len() as u64 {
         if skips_recent {
             filter.set(ranges);
             match compact_old_files(database, previous) {
@@ -266,11 +301,25 @@ mod tests {
         let mut garbage = Garbage::new(10_000, reclaimer);
         garbage.grew(1, 1, &vec![Bytes::from(vec![0; 1000]); 20]);
         garbage.purged(1, 1, Span { from: 1, end: 3 });
-        garbage.hand_over();
+        garbage.hand_over(|| false);
         assert!(work.is_empty());
         garbage.purged(1, 1, Span { from: 3, end: 15 });
-        garbage.hand_over();
+        garbage.hand_over(|| false);
         assert_eq!(work.try_recv().unwrap().ranges[0].end, entry_key(1, 1, 15));
+    }
+
+    #[test]
+    fn with_spare_space_a_round_waits_until_it_frees_more_than_it_rewrites() {
+        for (entries, waits_at) in [(40, 29), (1000, 79)] {
+            let (reclaimer, work) = crossbeam_channel::bounded(1);
+            let mut garbage = Garbage::new(10_000, reclaimer);
+            garbage.grew(1, 1, &vec![Bytes::from(vec![0; 1000]); entries]);
+            for (from, end, is_due) in [(0, waits_at, false), (waits_at, waits_at + 1, true)] {
+                garbage.purged(1, 1, Span { from, end });
+                garbage.hand_over(|| true);
+                assert_eq!(work.try_recv().is_ok(), is_due, "{end} of {entries} entries purged");
+            }
+        }
     }
 
     #[test]
@@ -280,7 +329,7 @@ mod tests {
         for (from, bytes, is_due) in [(0, 5000, true), (20, 10, false)] {
             garbage.grew(1, 1, &vec![Bytes::from(vec![0; bytes]); 20]);
             garbage.purged(1, 1, Span { from, end: from + 20 });
-            garbage.hand_over();
+            garbage.hand_over(|| false);
             assert_eq!(work.try_recv().is_ok(), is_due);
         }
     }
@@ -292,11 +341,11 @@ mod tests {
         for (appended, from, end, skips_recent) in [(20, 0, 10, false), (20, 10, 23, true), (0, 23, 30, true)] {
             garbage.grew(1, 1, &vec![Bytes::from(vec![0; 1000]); appended]);
             garbage.purged(1, 1, Span { from, end });
-            garbage.hand_over();
+            garbage.hand_over(|| false);
             assert_eq!(work.try_recv().unwrap().skips_recent, skips_recent, "purge to {end}");
         }
         garbage.removed(1, 1);
-        garbage.hand_over();
+        garbage.hand_over(|| false);
         assert!(!work.try_recv().unwrap().skips_recent);
     }
 

@@ -50,9 +50,9 @@ impl Reserve {
         Ok(())
     }
 
-    /// Whether more than the reserve is free.
-    pub(super) fn has_room(&self) -> bool {
-        self.available().is_ok_and(|available| available > self.bytes.load(Ordering::SeqCst))
+    /// Whether more than the reserve and `bytes` is free.
+    pub(super) fn has_room(&self, bytes: u64) -> bool {
+        self.available().is_ok_and(|available| available.saturating_sub(bytes) > self.bytes.load(Ordering::SeqCst))
     }
 
     fn available(&self) -> io::Result<u64> {

@@ -49,7 +49,6 @@ pub struct LogStore {
     // Emptied by `close`, so that the folder is free once running reads have ended.
     database: ArcSwapOption<Database>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    reserve: Reserve,
     damage: OnceLock<LogError>,
     folder: PathBuf,
 }
@@ -60,6 +59,7 @@ pub(super) struct Shared {
     /// Lock order: `groups`, then a group's state, then the queue's.
     pub(super) groups: RwLock<BTreeMap<u64, Arc<Group>>>,
     pub(super) tails: TailBudget,
+    pub(super) reserve: Reserve,
     pub(super) counters: Mutex<Counters>,
     failure: OnceLock<Arc<StorageFailure>>,
     next_incarnation: AtomicU64,
@@ -128,6 +128,7 @@ impl LogStore {
             queue: Queue::new(limits),
             groups: RwLock::new(groups),
             tails: TailBudget::new(options.tail_bytes),
+            reserve: Reserve::new(folder.clone(), options.reserve_bytes, options.fault.clone()),
             counters: Mutex::new(Counters::default()),
             failure: OnceLock::new(),
             next_incarnation: AtomicU64::new(next_incarnation),
@@ -140,14 +141,12 @@ impl LogStore {
             drop(reclaimer.try_send(Round { ranges: dead, skips_recent: false }));
         }
         let garbage = Garbage::new(options.reclaim_bytes, reclaimer);
-        let reserve = Reserve::new(folder.clone(), options.reserve_bytes, options.fault.clone());
         let writer = Writer::new(Arc::clone(&handle), mark, garbage, next_incarnation, options.linger, options.fault);
         // From here on dropping the store ends what was started.
         let store = Self {
             shared: Arc::clone(&shared),
             database: ArcSwapOption::from_pointee(Database { handle: Arc::clone(&handle), options: database_options }),
             threads: Mutex::new(Vec::new()),
-            reserve,
             damage: OnceLock::new(),
             folder,
         };
@@ -193,7 +192,7 @@ impl LogStore {
         if bytes > MAX_REQUEST_BYTES {
             return done.complete(Err(LogError::TooLarge { group, bytes, limit: MAX_REQUEST_BYTES }));
         }
-        if let Err(refusal) = self.reserve.admit(bytes) {
+        if let Err(refusal) = self.shared.reserve.admit(bytes) {
             return done.complete(Err(refusal));
         }
         let tails = &self.shared.tails;
@@ -206,12 +205,12 @@ impl LogStore {
 
     /// Changes the bytes that appends leave free on the device, as whoever owns the device decides anew.
     pub fn set_reserve(&self, bytes: u64) {
-        self.reserve.set(bytes);
+        self.shared.reserve.set(bytes);
     }
 
     /// Whether the device is above its reserve.
     pub fn has_room(&self) -> bool {
-        self.reserve.has_room()
+        self.shared.reserve.has_room(0)
     }
 
     /// Removes the entry at `index` and everything after it; nothing where there is none. Refused at or below the purged index.

@@ -14,7 +14,7 @@ use super::fault::{BatchFacts, Fault};
 use super::format::{STORE_KEY, entry_key, group_key, seal, state_key};
 use super::group::Group;
 use super::options::synced_writes;
-use super::reclaim::Garbage;
+use super::reclaim::{Garbage, SPARE_BYTES};
 use super::request::{Operation, Request};
 use super::store::Shared;
 use super::tail::fair_level;
@@ -124,7 +124,7 @@ impl Writer {
             }
             done.complete(Ok(()));
         }
-        self.garbage.hand_over();
+        self.garbage.hand_over(|| shared.reserve.has_room(SPARE_BYTES));
         if let Some(target) = shared.tails.target() {
             evict(shared, target);
         }
@@ -138,10 +138,12 @@ impl Writer {
                 self.garbage.grew(group.id, group.incarnation, payloads);
             }
             Operation::Purge(Some(span)) => self.garbage.purged(group.id, group.incarnation, *span),
+            Operation::Truncate(span) => {
+                self.garbage.shrank(group.id, group.incarnation, *span);
+            }
             Operation::Remove => self.garbage.removed(group.id, group.incarnation),
             Operation::Nothing
             | Operation::Purge(None)
-            | Operation::Truncate(_)
             | Operation::SaveState { .. }
             | Operation::NoteState { .. }
             | Operation::Sweep(_) => {}
