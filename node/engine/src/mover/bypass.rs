@@ -15,7 +15,7 @@ use crate::format::keys;
 use crate::lease::{Holder, RangeLease};
 use crate::range::KeyRange;
 use crate::replica::RecordChange;
-use crate::rocks::{Levels, SAMPLE_BYTES};
+use crate::rocks::Levels;
 
 /// Beyond this, records take the fastest tier and its backpressure. Evictions get the rest of level 0.
 const BACKLOG_LIMIT: Backlog = Backlog { level0_files: SLOWEST_LEVEL0_FILES * 3 / 2, ..Backlog::BATCHED_LIMIT };
@@ -34,7 +34,7 @@ impl Mover {
         if self.placer.policy.load().paused
             || self.capacity.backpressure.is_stalled()
             || room < changes.iter().map(RecordChange::put_bytes).sum()
-            || self.storage.backlog(slowest).exceeds(BACKLOG_LIMIT)
+            || self.storage.batched_backlog(slowest).exceeds(BACKLOG_LIMIT)
         {
             return None;
         }
@@ -49,23 +49,18 @@ impl Mover {
     pub(crate) fn place_bulk(&self, changes: &[RecordChange], bulk: &[usize]) -> Vec<usize> {
         let slowest = self.storage.tiers.len() - 1;
         let mut in_fastest = HashSet::new();
-        let (mut data_key, mut unsampled) = (Vec::new(), SAMPLE_BYTES);
+        let mut data_key = Vec::new();
         for (position, change) in changes.iter().enumerate() {
             keys::encode_into(&change.key, &mut data_key);
             let bypasses = bulk.binary_search(&position).is_ok()
                 && change.put_bytes() > 0
                 && !self.row_cache.holds(&change.key)
                 && self.is_absent_above(slowest, &data_key);
-            if !bypasses {
-                in_fastest.insert(&change.key[..]);
-                continue;
-            }
-            if unsampled >= SAMPLE_BYTES {
-                self.storage.database.sample_incoming(slowest, &data_key);
+            if bypasses {
                 self.has_bypassed.store(true, Ordering::Relaxed);
-                unsampled = 0;
+            } else {
+                in_fastest.insert(&change.key[..]);
             }
-            unsampled += change.put_bytes();
         }
         changes.iter().map(|change| if in_fastest.contains(&change.key[..]) { 0 } else { slowest }).collect()
     }
@@ -83,7 +78,9 @@ impl Mover {
 /// Where the slowest tier is in an import.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
+    /// The store was just opened, perhaps in the middle of an import.
     #[default]
+    Opened,
     Idle,
     Writing {
         last_write: Duration,
@@ -98,6 +95,7 @@ impl Phase {
             _ if has_written => Self::Writing { last_write: now },
             Self::Writing { last_write } if now < last_write + IDLE => self,
             Self::Writing { .. } | Self::Merging if level0_files >= Levels::USUAL.level0_files => Self::Merging,
+            Self::Opened if level0_files > BACKLOG_LIMIT.level0_files => Self::Merging,
             _ => Self::Idle,
         }
     }
@@ -127,6 +125,10 @@ impl ImportedFiles {
         let total = storage.tiers[slowest].stats.reads.sum() / READS_PER_FALSE_POSITIVE;
         let recent = total.saturating_sub(std::mem::replace(&mut self.false_positives, total));
         Ok(if phase.is_writing() { recent } else { 0 })
+    }
+
+    pub(super) const fn are_unmerged(&self) -> bool {
+        matches!(self.phase, Phase::Writing { .. } | Phase::Merging)
     }
 
     pub(super) fn are_due(&self) -> bool {

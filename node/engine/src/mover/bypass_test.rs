@@ -93,6 +93,12 @@ fn an_import_flushes_files_larger_than_the_write_buffer() {
 }
 
 #[test]
+fn an_import_that_a_restart_ended_is_merged() {
+    let phases = [32, 100].map(|files| Phase::default().next(false, files, Duration::ZERO));
+    assert_eq!(phases, [Phase::Idle, Phase::Merging]);
+}
+
+#[test]
 fn level_0_is_merged_once_after_an_import() {
     let mut phase = Phase::Idle;
     let steps = [(false, 9, 0), (true, 9, 1), (false, 9, 5), (false, 9, 6), (false, 0, 7), (false, 9, 8)];

@@ -78,7 +78,8 @@ impl Mover {
         read.set_iterate_lower_bound(start);
         read.set_iterate_upper_bound(end);
         read.fill_cache(false);
-        read.set_readahead_size(if tier == 0 { FASTEST_READAHEAD_BYTES } else { SLOWER_READAHEAD_BYTES });
+        let wanted = if tier == 0 { FASTEST_READAHEAD_BYTES } else { SLOWER_READAHEAD_BYTES };
+        read.set_readahead_size(self.storage.database.readahead(tier, wanted));
         let mut iterator = self.storage.database.raw().raw_iterator_cf_opt(self.storage.database.tier(tier), read);
         iterator.seek_to_first();
         iterator

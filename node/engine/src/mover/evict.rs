@@ -5,6 +5,7 @@
 //! under the cutoff as large sorted files, and compacts the segment once. No table of keys is needed: the sketch is asked for
 //! each record that the hand passes.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::bypass::ImportedFiles;
@@ -269,7 +270,7 @@ impl Evictor {
         let seeks = database.take_seeks(next) + if is_slowest { self.imported.observe(mover)? } else { 0 };
         let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
         self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
-        if !self.has_filled && below.used < FILE_BYTES {
+        if !self.has_filled && below.used < FILE_BYTES && !self.imported.are_unmerged() && !database.is_batching(next) {
             return Ok(());
         }
         let tier = SlowerTier {
@@ -277,9 +278,13 @@ impl Evictor {
             stored_bytes: below.used,
             room_bytes: below.room(),
             file_bytes: occupancy.flood_mark().min(FILE_BYTES),
+            imported_file_bytes: self.imported.are_unmerged().then(|| database.max_wal_bytes()),
             overwrite_share: database.overwrite_share(next),
             extra_seeks: if self.imported.are_due() { u64::MAX } else { self.extra_seeks },
         };
+        if is_slowest {
+            mover.storage.extra_level0_files.store(tier.extra_files(), Ordering::Relaxed);
+        }
         database.set_compactions(next, Compactions::Batched(tier.levels()))
     }
 

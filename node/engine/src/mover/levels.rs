@@ -1,5 +1,6 @@
 //! The compaction triggers of each tier (docs/tiering.md#compaction). Pure decisions.
 
+use super::stream::FILE_BYTES;
 use crate::rocks::Levels;
 
 /// The files that the slowest tier collects in level 0.
@@ -14,6 +15,8 @@ const SLOWER_FANOUT: u64 = 10;
 const INSERT_STRETCH: f64 = 8.0;
 /// The upper levels of the fastest tier then hold half as much as its last one, which is more than arrives between two evictions.
 const FASTEST_FANOUT: u64 = 3;
+/// If an import flushes smaller files than [`FILE_BYTES`], level 0 collects up to this many times as many.
+const IMPORT_STRETCH: u64 = 8;
 /// A seek in one more file costs about as much as rewriting so many bytes.
 const SEEK_BYTES: u64 = 64 << 10;
 
@@ -25,18 +28,31 @@ pub(super) struct SlowerTier {
     pub(super) room_bytes: u64,
     /// The size of a file that an eviction brings.
     pub(super) file_bytes: u64,
+    /// The size of a file that an import flushes, until its files are merged.
+    pub(super) imported_file_bytes: Option<u64>,
     pub(super) overwrite_share: f64,
     /// The seeks that scans would have been spared since level 0 was last small.
     pub(super) extra_seeks: u64,
 }
 
 impl SlowerTier {
+    /// The files of an import that level 0 may hold beyond its usual limits.
+    pub(super) fn extra_files(&self) -> u64 {
+        let stretch = self.imported_file_bytes.map_or(1, |bytes| FILE_BYTES / bytes.max(1));
+        (stretch.clamp(1, IMPORT_STRETCH) - 1) * SLOWEST_LEVEL0_FILES
+    }
+
     pub(super) fn levels(&self) -> Levels {
-        let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES };
+        let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES } + self.extra_files();
         let garbage = (self.stored_bytes / GARBAGE_SHARE).max(self.file_bytes);
-        let collected = garbage as f64 / self.overwrite_share.max(1.0 / INSERT_STRETCH);
+        let overwrite_share = self.overwrite_share.max(1.0 / INSERT_STRETCH);
+        let collected = match self.imported_file_bytes {
+            // An import ends with a merge, which frees what it overwrote.
+            Some(bytes) => files * bytes.min(FILE_BYTES),
+            None => ((garbage as f64 / overwrite_share) as u64).min(files * self.file_bytes),
+        };
         // Level 0 itself, and the output of its merge with the base level, must fit.
-        let base_bytes = (collected as u64).min(files * self.file_bytes).min(self.room_bytes / 3);
+        let base_bytes = collected.min(self.room_bytes / 3);
         let scans_have_paid = self.extra_seeks.saturating_mul(SEEK_BYTES) > 2 * base_bytes;
         let level0_files = if scans_have_paid { Levels::USUAL.level0_files } else { files };
         Levels { level0_files, base_bytes, fanout: SLOWER_FANOUT }
@@ -58,6 +74,7 @@ mod tests {
         stored_bytes: 900 * MIB,
         room_bytes: 9000 * MIB,
         file_bytes: 30 * MIB,
+        imported_file_bytes: None,
         overwrite_share: 1.0,
         extra_seeks: 0,
     };
@@ -71,6 +88,15 @@ mod tests {
             SlowerTier { room_bytes: 30 * MIB, ..TIER },
         ];
         assert_eq!(tiers.map(|tier| tier.levels().base_bytes / MIB), [100, 800, 960, 10]);
+    }
+
+    #[test]
+    fn level_0_collects_more_files_of_an_import_the_smaller_they_are() {
+        let triggers = [512, 16, 4].map(|mib| {
+            let tier = SlowerTier { imported_file_bytes: Some(mib * MIB), ..TIER };
+            (tier.levels().level0_files, tier.levels().base_bytes / MIB)
+        });
+        assert_eq!(triggers, [(32, 2048), (128, 2048), (256, 1024)]);
     }
 
     #[test]

@@ -179,7 +179,7 @@ impl Mover {
         let started = clock.monotonic();
         let is_delayed = || {
             self.storage.takes_batches(to)
-                && clock.monotonic().saturating_sub(started) < self.storage.backlog(to).batched_delay()
+                && clock.monotonic().saturating_sub(started) < self.storage.batched_backlog(to).batched_delay()
         };
         let is_busy = || Guard::TargetBacklog.on() && (self.storage.target_is_busy(to) || is_delayed());
         // What only a compaction could relieve, and none does, would be waited for for ever.
@@ -206,7 +206,17 @@ impl Storage {
     }
 
     fn target_is_busy(&self, to: usize) -> bool {
-        self.backlog(to).exceeds(if self.takes_batches(to) { Backlog::BATCHED_LIMIT } else { Backlog::LIMIT })
+        if self.takes_batches(to) {
+            self.batched_backlog(to).exceeds(Backlog::BATCHED_LIMIT)
+        } else {
+            self.backlog(to).exceeds(Backlog::LIMIT)
+        }
+    }
+
+    /// The slowest tier's backlog without the extra files of an import, which must not delay evictions.
+    pub(super) fn batched_backlog(&self, slowest: usize) -> Backlog {
+        let (backlog, extra) = (self.backlog(slowest), self.extra_level0_files.load(Ordering::Relaxed));
+        Backlog { level0_files: backlog.level0_files.saturating_sub(extra), ..backlog }
     }
 
     pub(crate) fn backlog(&self, tier: usize) -> Backlog {

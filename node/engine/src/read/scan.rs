@@ -257,7 +257,8 @@ impl<'a> Snapshot<'a> {
             });
             if reach == Reach::Whole {
                 let is_slowest = tier + 1 == tiers && tiers > 1;
-                read.set_readahead_size(if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES });
+                let wanted = if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES };
+                read.set_readahead_size(self.reader.storage.database.readahead(tier, wanted));
             } else {
                 // What was learned of one file is used in the next.
                 read.set_adaptive_readahead(true);

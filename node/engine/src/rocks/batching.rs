@@ -11,6 +11,8 @@ use crate::error::{Result, RocksContext};
 pub(crate) const SAMPLE_BYTES: u64 = 32 << 10;
 /// The share of overwrites averages over one batch, and over at least so many samples.
 const LEAST_SAMPLES: u64 = 512;
+/// The bound on an iterator's readahead buffers in one tier.
+const TIER_READAHEAD_BYTES: usize = 32 << 20;
 
 /// The triggers of levelled compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +82,11 @@ impl Database {
 
     pub(crate) fn level0_files(&self, tier: usize) -> u64 {
         self.property(tier, "rocksdb.num-files-at-level0")
+    }
+
+    /// The readahead of an iterator, up to `wanted`. It has a buffer of that size for each file of level 0.
+    pub(crate) fn readahead(&self, tier: usize, wanted: usize) -> usize {
+        wanted.min(TIER_READAHEAD_BYTES / self.level0_files(tier).max(1) as usize)
     }
 
     /// Counts a short scan, which seeks in every file of level 0.

@@ -295,6 +295,10 @@ impl Database {
         wal_bytes + unsorted.saturating_sub(leaving).max(self.shape(0).compaction_bytes())
     }
 
+    pub(crate) const fn max_wal_bytes(&self) -> u64 {
+        self.max_wal_bytes
+    }
+
     pub(crate) const fn options(&self) -> &Options {
         &self.options
     }

@@ -34,6 +34,8 @@ pub(crate) struct Storage {
     pub(crate) format: StoreFormat,
     pub(crate) stats: Stats,
     pub(crate) environment: Environment,
+    /// The files that the slowest tier's level 0 may hold beyond its usual limits, during an import.
+    pub(crate) extra_level0_files: AtomicU64,
     file_number: AtomicU64,
     closing: AtomicBool,
     // Last, so that the database is closed before its folders are unlocked.
@@ -60,6 +62,7 @@ impl Storage {
             format,
             stats: Stats::default(),
             environment,
+            extra_level0_files: AtomicU64::new(0),
             file_number: AtomicU64::new(0),
             closing: AtomicBool::new(false),
             _folder_locks: folder_locks,
