@@ -36,6 +36,14 @@ pub(super) struct Excerpt {
 pub(crate) struct Changes(Vec<u8>);
 
 impl Changes {
+    /// The size of a change without its key and value.
+    const HEADER_BYTES: usize = 2 + 3 * 8 + 2 * 4;
+
+    /// Allocates once for changes whose keys and values have these sizes.
+    pub(crate) fn reserve(&mut self, sizes: impl Iterator<Item = usize>) {
+        self.0.reserve_exact(sizes.map(|bytes| Self::HEADER_BYTES + bytes).sum());
+    }
+
     /// A put, or a delete if there is no value.
     pub(crate) fn write(&mut self, position: u64, key: &[u8], value: Option<&[u8]>, attributes: Attributes) {
         let kind = if value.is_some() { FeedChangeKind::Put } else { FeedChangeKind::Delete };
@@ -47,7 +55,7 @@ impl Changes {
     }
 
     fn push(&mut self, kind: FeedChangeKind, position: u64, key: &[u8], value: &[u8], attributes: Attributes) {
-        self.0.reserve(2 + 3 * 8 + 2 * 4 + key.len() + value.len());
+        self.0.reserve(Self::HEADER_BYTES + key.len() + value.len());
         self.0.put_slice(&[kind as u8, attributes.record_type as u8]);
         self.0.put_u64(position);
         self.0.put_u64(if attributes.visible_version == 0 { position } else { attributes.visible_version });
