@@ -36,7 +36,8 @@ pub(super) fn measure<R: Read>(scanner: &mut Scanner<R>) -> Result<usize, LineEr
             in_string = escaped || byte != b'"';
             escaped = !escaped && byte == b'\\';
             if in_string && !escaped {
-                length += scanner.plain_run(length, MAX_RECORD_BYTES, |byte| matches!(byte, ..b' ' | b'"' | b'\\'));
+                length += scanner
+                    .plain_run(length, MAX_RECORD_BYTES, |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\'));
             }
             continue;
         }
