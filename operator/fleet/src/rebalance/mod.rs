@@ -19,6 +19,7 @@ mod surges;
 #[cfg(test)]
 mod test_fleet;
 mod troughs;
+mod write_bursts;
 
 pub use averages::LoadAverage;
 pub(crate) use bandwidth::NodeBandwidths;
@@ -38,3 +39,4 @@ pub use state::{
     one_a_shard, strangers, was_away,
 };
 pub(crate) use surges::Surges;
+pub(crate) use write_bursts::WriteBursts;

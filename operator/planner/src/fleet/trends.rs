@@ -18,6 +18,8 @@ pub struct Trends {
     pub new_shards: BTreeSet<ShardId>,
     /// The bytes per second that clients add to each growing node.
     pub growth: BTreeMap<NodeId, f64>,
+    /// Nodes in a short burst of writes.
+    pub write_bursts: BTreeSet<NodeId>,
     /// Shards whose leader keeps spilling reads to other replicas.
     pub surges: BTreeSet<ShardId>,
 }

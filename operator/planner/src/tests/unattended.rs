@@ -59,6 +59,19 @@ fn new_and_small_shards_are_placed_and_settled_ones_stay() {
 }
 
 #[test]
+fn a_write_burst_delays_only_placement_on_a_shards_witness() {
+    let burst = Trends { write_bursts: [1, 2].map(NodeId).into(), ..Trends::default() };
+    let moves = |mut parts: FleetParts, nodes, trends: &Trends| {
+        parts.nodes.truncate(nodes);
+        !by_default(parts, trends.clone()).is_empty()
+    };
+    assert!(moves(lopsided(4, 32 << 20), 3, &Trends::default()));
+    assert!(!moves(lopsided(4, 32 << 20), 3, &burst));
+    assert!(moves(lopsided(4, 32 << 20), 5, &burst));
+    assert!(moves(lopsided(99, GIB), 3, &burst), "relief does not wait");
+}
+
+#[test]
 fn placement_ends_with_level_nodes() {
     let mut parts = lopsided(10, 32 << 20);
     parts.nodes.iter_mut().for_each(|node| node.tiers[0].capacity = GIB);

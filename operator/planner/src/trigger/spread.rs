@@ -133,7 +133,9 @@ fn move_one(
         let moves = movable.iter().filter_map(|(shard, replica)| {
             let change = relief::move_to(shard, replica, to)?;
             let loses_zone = shard.replica_on(to).is_none() && placement::fewer_zones(view, shard, change.from(), to);
-            let is_allowed = !loses_zone && (is_relief || !relief::thrashes(view, shard, &change));
+            // A witness takes the shard's log already, and during the copy all replicas would have to retain it.
+            let waits = shard.replica_on(to).is_some() && view.fleet.trends().write_bursts.contains(&replica.node);
+            let is_allowed = !loses_zone && (is_relief || !(waits || relief::thrashes(view, shard, &change)));
             is_allowed.then_some((data.gap_after(shard, source, target)?, change))
         });
         let mut moves: Vec<(f64, Change)> = moves.collect();

@@ -29,7 +29,7 @@ use crate::home::{Home, Observed};
 use crate::migrations::{self, Item};
 use crate::rebalance::{
     self, Balance, BusyShards, ColdRule, ColdShards, Failures, FollowerReads, Growth, Heard, Known, LoadAverage, Moves,
-    NodeBandwidths, NodeHealths, Surges,
+    NodeBandwidths, NodeHealths, Surges, WriteBursts,
 };
 use crate::roster;
 use asking::Asking;
@@ -52,6 +52,7 @@ pub(super) struct Migrations {
     failures: Failures,
     follower_reads: FollowerReads,
     growth: Growth,
+    write_bursts: WriteBursts,
     surges: Surges,
     pub(super) health: NodeHealths,
     level: rebalance::LevelDisks,
@@ -114,12 +115,14 @@ impl Migrations {
         scene.follower_read_shares = self.follower_reads.shares();
         self.growth.observe(&parts.shards, now);
         self.health.observe(&parts, &scene.known, &self.failures, now);
+        let used = parts.nodes.iter().map(|node| (node.id, node.tiers.iter().map(|tier| tier.used).sum()));
         scene.trends = Trends {
             impaired: self.health.impaired(),
             recoveries: self.health.recoveries(),
             returning_leaders: self.health.returning_leaders(),
             new_shards: self.growth.new_shards(now),
             growth: self.growth.rates(),
+            write_bursts: self.write_bursts.observe(used, now),
             surges: self.surges.observe(&scene.known, now),
         };
     }
