@@ -1,4 +1,4 @@
-//! Which nodes are in a short burst of writes, such as an import.
+//! Which nodes are in a short burst of writes that bypass their faster tiers, as an import's do.
 //!
 //! The rate is taken from disk usage, because shards report no size while they split, and they split often in a burst.
 
@@ -23,7 +23,8 @@ pub(crate) struct WriteBursts(BTreeMap<NodeId, Usage>);
 
 #[derive(Debug, Clone, Copy)]
 struct Usage {
-    bytes: u64,
+    faster: u64,
+    slowest: u64,
     at: Moment,
     rate: f64,
     is_fast: bool,
@@ -32,12 +33,14 @@ struct Usage {
 }
 
 impl Usage {
-    fn next(self, bytes: u64, now: Moment) -> Self {
+    fn next(self, faster: u64, slowest: u64, now: Moment) -> Self {
         let decay = (-now.since(self.at).div_duration_f64(SMOOTHING)).exp();
-        let rate = self.rate.mul_add(decay, bytes.saturating_sub(self.bytes) as f64 / SMOOTHING.as_secs_f64());
+        // Evicted bytes pass through the faster tiers, and sampling misses about half of that turnover.
+        let bypassed = slowest as f64 - self.slowest as f64 - 2.0 * faster.abs_diff(self.faster) as f64;
+        let rate = self.rate.mul_add(decay, bypassed / SMOOTHING.as_secs_f64());
         let is_fast = rate > if self.is_fast { END_RATE } else { START_RATE };
         let started = self.started.filter(|started| now.since(*started) < LONGEST + COOLDOWN);
-        Self { bytes, at: now, rate, is_fast, started: started.or_else(|| is_fast.then_some(now)) }
+        Self { faster, slowest, at: now, rate, is_fast, started: started.or_else(|| is_fast.then_some(now)) }
     }
 
     fn is_burst(&self) -> bool {
@@ -46,11 +49,17 @@ impl Usage {
 }
 
 impl WriteBursts {
-    /// Takes each node's used bytes, and returns the nodes that are in a burst.
-    pub(crate) fn observe(&mut self, used: impl IntoIterator<Item = (NodeId, u64)>, now: Moment) -> BTreeSet<NodeId> {
-        let next = used.into_iter().map(|(node, bytes)| {
-            let first = Usage { bytes, at: now, rate: 0.0, is_fast: false, started: None };
-            (node, self.0.get(&node).map_or(first, |usage| usage.next(bytes, now)))
+    /// Takes each node's used bytes by tier, fastest first, and returns the nodes that are in a burst.
+    pub(crate) fn observe(
+        &mut self,
+        used: impl IntoIterator<Item = (NodeId, Vec<u64>)>,
+        now: Moment,
+    ) -> BTreeSet<NodeId> {
+        let next = used.into_iter().map(|(node, mut tiers)| {
+            let slowest = tiers.pop().unwrap_or_default();
+            let faster = tiers.iter().sum();
+            let first = Usage { faster, slowest, at: now, rate: 0.0, is_fast: false, started: None };
+            (node, self.0.get(&node).map_or(first, |usage| usage.next(faster, slowest, now)))
         });
         self.0 = next.collect();
         self.0.iter().filter(|(_, usage)| usage.is_burst()).map(|(node, _)| *node).collect()
@@ -67,7 +76,7 @@ mod tests {
         let (mut bursts, mut bytes, mut seconds) = (WriteBursts::default(), 1 << 40, Vec::new());
         for second in 0..600 {
             bytes += rate_at(second) << 20;
-            if !bursts.observe([(NodeId(1), bytes)], NOW + Duration::from_secs(second)).is_empty() {
+            if !bursts.observe([(NodeId(1), vec![0, bytes])], NOW + Duration::from_secs(second)).is_empty() {
                 seconds.push(second);
             }
         }
@@ -78,6 +87,17 @@ mod tests {
     fn a_burst_ends_soon_after_its_writes() {
         assert_eq!(burst(|second| if second <= 40 { 20 } else { 0 }), Some((2, 46)));
         assert_eq!(burst(|_| 5), None);
+    }
+
+    #[test]
+    fn evictions_are_no_burst() {
+        let mut bursts = WriteBursts::default();
+        for second in 0..60 {
+            let written = second * (16 << 20);
+            let faster = written % (30 << 20);
+            let used = [(NodeId(1), vec![faster, written - faster])];
+            assert!(bursts.observe(used, NOW + Duration::from_secs(second)).is_empty(), "after {second} s");
+        }
     }
 
     #[test]

@@ -115,7 +115,7 @@ impl Migrations {
         scene.follower_read_shares = self.follower_reads.shares();
         self.growth.observe(&parts.shards, now);
         self.health.observe(&parts, &scene.known, &self.failures, now);
-        let used = parts.nodes.iter().map(|node| (node.id, node.tiers.iter().map(|tier| tier.used).sum()));
+        let used = parts.nodes.iter().map(|node| (node.id, node.tiers.iter().map(|tier| tier.used).collect()));
         scene.trends = Trends {
             impaired: self.health.impaired(),
             recoveries: self.health.recoveries(),
