@@ -82,7 +82,7 @@ fn a_slow_move_does_not_hold_up_the_ones_beside_and_after_it() {
     let (cancel, (under_way, reached)) = (std::sync::Arc::new(Cancel::default()), mpsc::channel());
     let (mover, token) = (engine.clone(), std::sync::Arc::clone(&cancel));
     let slow = KeyRange::new(key(0), key(KEYS - 2)).unwrap();
-    std::thread::spawn(move || {
+    let slow_mover = std::thread::spawn(move || {
         mover.move_range(&MoveRequest {
             range: slow,
             to: "cold".to_owned(),
@@ -96,11 +96,13 @@ fn a_slow_move_does_not_hold_up_the_ones_beside_and_after_it() {
     for (number, when) in [(KEYS - 2, "beside"), (KEYS - 1, "after")] {
         let (ended, answer) = mpsc::channel();
         let (mover, range) = (engine.clone(), KeyRange::single(&key(number)));
-        std::thread::spawn(move || drop(ended.send(support::try_move(&mover, &range, "cold"))));
+        let thread = std::thread::spawn(move || drop(ended.send(support::try_move(&mover, &range, "cold"))));
         let moved = answer.recv_timeout(LIMIT).unwrap_or_else(|_| panic!("the move {when} the slow one does not end"));
         assert_eq!(moved.unwrap().records, 1);
+        thread.join().unwrap();
         cancel.cancel();
     }
+    drop(slow_mover.join().unwrap());
 }
 
 #[test]
@@ -113,7 +115,7 @@ fn a_move_with_a_rate_of_its_own_does_not_pay_for_what_moved_before_it() {
     let before = KeyRange::new(key(0), key(KEYS - 1)).unwrap();
     support::move_to(&engine, &before, "cold");
     let (ended, answer) = mpsc::channel();
-    std::thread::spawn(move || {
+    let mover = std::thread::spawn(move || {
         let moved = engine.move_range(&MoveRequest {
             range: KeyRange::single(&key(KEYS - 1)),
             to: "cold".to_owned(),
@@ -124,6 +126,8 @@ fn a_move_with_a_rate_of_its_own_does_not_pay_for_what_moved_before_it() {
         drop(ended.send(moved));
     });
     assert_eq!(answer.recv_timeout(LIMIT).expect("the move does not end").unwrap().records, 1);
+    // RocksDB aborts if the process exits while the thread closes the store.
+    mover.join().unwrap();
 }
 
 #[test]
@@ -139,8 +143,9 @@ fn a_store_whose_mover_waits_for_its_budget_closes() {
     support::eventually("the mover has moved a part", || engine.stats().moves_running > 0);
     support::nap(Duration::from_millis(500));
     let (closed, answer) = mpsc::channel();
-    std::thread::spawn(move || drop(closed.send(engine.close())));
+    let closer = std::thread::spawn(move || drop(closed.send(engine.close())));
     answer.recv_timeout(LIMIT).expect("the store does not close").unwrap();
+    closer.join().unwrap();
 }
 
 #[test]
