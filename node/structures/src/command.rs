@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::handlers::{GROUPS, sort_destination};
+use crate::handlers::{GROUPS, V2_GROUPS, sort_destination};
 use crate::transaction::Transaction;
 use crate::{Reply, parse_integer};
 
@@ -147,7 +147,7 @@ impl Command {
 
 static BY_NAME: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let mut all = Vec::new();
-    for (group, commands) in GROUPS {
+    for (group, commands) in GROUPS.iter().chain(V2_GROUPS) {
         all.extend(commands.iter().map(|command| Command { group, ..*command }));
     }
     all.sort_by_key(|command| command.name);

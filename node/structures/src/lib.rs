@@ -15,6 +15,8 @@ mod collection;
 mod command;
 mod deadlines;
 mod error;
+#[doc(hidden)]
+pub mod events;
 mod execute;
 mod glob;
 mod handlers;
@@ -25,8 +27,12 @@ mod number;
 #[doc(hidden)]
 pub mod portable;
 mod program;
+#[doc(hidden)]
+pub mod rdb;
 mod records;
 mod reply;
+#[doc(hidden)]
+pub mod stream;
 #[cfg(test)]
 mod tests;
 mod transaction;

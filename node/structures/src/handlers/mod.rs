@@ -1,8 +1,13 @@
 //! The commands. Each handler validates its arguments in the order that Redis does, so that the same error wins.
 
 mod algebra;
+mod bitmaps;
+mod blocking;
+mod dump;
 mod expiry;
+mod geo;
 mod hashes;
+mod hyperloglog;
 mod keys;
 mod lcs;
 mod lists;
@@ -11,6 +16,7 @@ mod sets;
 mod shared;
 mod sort;
 mod sorted_sets;
+mod streams;
 mod strings;
 
 pub(crate) use sort::destination as sort_destination;
@@ -28,4 +34,15 @@ pub(crate) const GROUPS: &[(&str, &[crate::Command])] = &[
     ("sorted-set", ranges::COMMANDS),
     ("sorted-set", algebra::SORTED_SET_COMMANDS),
     ("list", lists::COMMANDS),
+];
+
+/// Commands that program version 1 lacks.
+pub(crate) const V2_GROUPS: &[(&str, &[crate::Command])] = &[
+    ("generic", dump::COMMANDS),
+    ("list", blocking::LIST_COMMANDS),
+    ("sorted-set", blocking::SORTED_SET_COMMANDS),
+    ("stream", streams::COMMANDS),
+    ("bitmap", bitmaps::COMMANDS),
+    ("hyperloglog", hyperloglog::COMMANDS),
+    ("geo", geo::COMMANDS),
 ];

@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use crate::{Memory, Program, Protocol, run};
 
-const NOW_MS: u64 = 1_700_000_000_000;
+pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 
-fn words(line: &str) -> Vec<Bytes> {
+pub(crate) fn words(line: &str) -> Vec<Bytes> {
     line.split(' ').map(|word| word.to_owned().into()).collect()
 }
 
@@ -24,16 +24,16 @@ fn program(seed: u64, script: &str) -> Program {
 }
 
 #[derive(Clone, Default)]
-struct Database {
-    memory: Memory,
+pub(crate) struct Database {
+    pub(crate) memory: Memory,
     seed: u64,
     /// The number of records that the last program changed.
-    writes: usize,
+    pub(crate) writes: usize,
 }
 
 impl Database {
     /// The hash `h`, set `s`, sorted set `z` and list `l`, each with the members `m0`, `m1` and so on.
-    fn filled(len: usize) -> Self {
+    pub(crate) fn filled(len: usize) -> Self {
         let mut database = Self::default();
         for (command, item) in [("HSET h", " m# #"), ("SADD s", " m#"), ("ZADD z", " # m#"), ("RPUSH l", " m#")] {
             let items: String = (0..len).map(|n| item.replace('#', &n.to_string())).collect();
@@ -43,7 +43,7 @@ impl Database {
     }
 
     /// Runs a script, and returns the lines of the replies without the lengths of strings.
-    fn call(&mut self, script: &str) -> String {
+    pub(crate) fn call(&mut self, script: &str) -> String {
         self.seed += 1;
         self.memory.reads = 0;
         let Ok(effects) = run(&program(self.seed, script).encode(), NOW_MS, &mut self.memory);

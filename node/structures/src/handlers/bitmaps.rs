@@ -1,0 +1,3 @@
+//! Bitmap commands.
+
+pub(super) const COMMANDS: &[crate::Command] = &[];

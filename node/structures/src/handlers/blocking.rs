@@ -1,0 +1,4 @@
+//! Blocking pops.
+
+pub(super) const LIST_COMMANDS: &[crate::Command] = &[];
+pub(super) const SORTED_SET_COMMANDS: &[crate::Command] = &[];

@@ -1,0 +1,3 @@
+//! `DUMP` and `RESTORE`.
+
+pub(super) const COMMANDS: &[crate::Command] = &[];

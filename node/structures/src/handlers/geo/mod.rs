@@ -1,0 +1,3 @@
+//! Geospatial commands.
+
+pub(super) const COMMANDS: &[crate::Command] = &[];

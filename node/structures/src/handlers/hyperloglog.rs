@@ -1,0 +1,3 @@
+//! HyperLogLog commands.
+
+pub(super) const COMMANDS: &[crate::Command] = &[];

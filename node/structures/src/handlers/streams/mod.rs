@@ -1,0 +1,3 @@
+//! Stream commands.
+
+pub(super) const COMMANDS: &[crate::Command] = &[];

@@ -1,0 +1,1 @@
+//! The serialization format of Redis.
