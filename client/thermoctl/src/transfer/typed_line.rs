@@ -10,12 +10,13 @@ use crate::output::{TextField, TextOrBase64};
 pub const TYPE_FIELD: &str = "thermoclineType";
 
 /// The types, as `TYPE` of Redis names them.
-pub const TYPE_NAMES: [(ValueType, &str); 5] = [
+pub const TYPE_NAMES: [(ValueType, &str); 6] = [
     (ValueType::String, "string"),
     (ValueType::Hash, "hash"),
     (ValueType::Set, "set"),
     (ValueType::SortedSet, "zset"),
     (ValueType::List, "list"),
+    (ValueType::Stream, "stream"),
 ];
 
 /// The name of a type in files and messages.
@@ -59,7 +60,7 @@ impl Element {
     fn new(of: ValueType, element: &CollectionElement) -> Self {
         let name = TextField::of(&element.name);
         match of {
-            ValueType::Hash => Self::Field(name, TextField::of(&element.value)),
+            ValueType::Hash | ValueType::Stream => Self::Field(name, TextField::of(&element.value)),
             ValueType::SortedSet if element.score.is_finite() => Self::Scored(name, element.score),
             ValueType::SortedSet => Self::Infinite(name, if element.score > 0.0 { "inf" } else { "-inf" }),
             _ => Self::Member(name),

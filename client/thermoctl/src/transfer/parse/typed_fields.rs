@@ -34,7 +34,10 @@ fn read_fields(object: &Object<'_>) -> Result<Option<TypedRecord>, String> {
     let Some(text) = field(object, TYPE_FIELD)? else { return Ok(None) };
     let name: String = serde_json::from_str(text).unwrap_or_default();
     let (of, _) = TYPE_NAMES.into_iter().find(|(_, listed)| listed.eq_ignore_ascii_case(&name)).ok_or_else(|| {
-        format!("{TYPE_FIELD} is {}; it must be string, hash, set, zset or list", excerpt(text.trim_matches('"')))
+        format!(
+            "{TYPE_FIELD} is {}; it must be string, hash, set, zset, list or stream",
+            excerpt(text.trim_matches('"'))
+        )
     })?;
     let mut record = TypedRecord { r#type: of.into(), ..TypedRecord::default() };
     if let Some(at_ms) = number(object, EXPIRY)? {
@@ -93,7 +96,7 @@ fn element(of: ValueType, text: &str) -> Option<CollectionElement> {
     let (name, second): (&RawValue, &RawValue) = serde_json::from_str(text).ok()?;
     let named = CollectionElement { name: bytes(name.get())?, ..CollectionElement::default() };
     Some(match of {
-        ValueType::Hash => CollectionElement { value: bytes(second.get())?, ..named },
+        ValueType::Hash | ValueType::Stream => CollectionElement { value: bytes(second.get())?, ..named },
         _ => CollectionElement { score: score(second.get())?, ..named },
     })
 }
@@ -123,6 +126,7 @@ fn score(text: &str) -> Option<f64> {
 fn element_syntax(of: ValueType) -> String {
     let shape = match of {
         ValueType::Hash => "[FIELD, VALUE], each",
+        ValueType::Stream => "[NAME, VALUE], each",
         ValueType::SortedSet => r#"[MEMBER, SCORE], the score a number, "inf" or "-inf", and the member"#,
         _ => "one member,",
     };
