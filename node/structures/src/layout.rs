@@ -28,6 +28,8 @@ pub enum Type {
     SortedSet = 3,
     /// A sequence.
     List = 4,
+    /// A log with consumer groups.
+    Stream = 5,
 }
 
 /// The fixed fields of a head. Those after `generation` are stored only if it is set.
@@ -62,7 +64,7 @@ impl Header {
                     out.put_u64(self.scores.0);
                     out.put_u64(self.scores.1);
                 }
-                Type::Hash | Type::Set => {}
+                Type::Hash | Type::Set | Type::Stream => {}
             }
         }
         out
@@ -72,7 +74,9 @@ impl Header {
     pub(crate) fn decode(input: &mut impl Buf) -> Option<Self> {
         input.try_get_u8().ok().filter(|version| *version == HEAD_VERSION)?;
         let (tag, storage) = (input.try_get_u8().ok()?, input.try_get_u8().ok()?);
-        let of = [Type::Hash, Type::Set, Type::SortedSet, Type::List].into_iter().find(|of| *of as u8 == tag)?;
+        let of = [Type::Hash, Type::Set, Type::SortedSet, Type::List, Type::Stream]
+            .into_iter()
+            .find(|of| *of as u8 == tag)?;
         let mut header =
             Self { len: take_len(input).filter(|len| (1..=MAX_ELEMENTS).contains(len))?, ..Self::empty(of) };
         if storage != EXTERNAL {
@@ -83,7 +87,7 @@ impl Header {
         match of {
             Type::List => header.first = input.try_get_u64().ok().filter(|first| (1 << 62..3 << 62).contains(first))?,
             Type::SortedSet => header.scores = (input.try_get_u64().ok()?, input.try_get_u64().ok()?),
-            Type::Hash | Type::Set => {}
+            Type::Hash | Type::Set | Type::Stream => {}
         }
         Some(header)
     }
@@ -145,6 +149,7 @@ pub fn type_name(kind: Kind, mut value: &[u8]) -> &'static str {
             Some(Type::Set) => "set",
             Some(Type::SortedSet) => "zset",
             Some(Type::List) => "list",
+            Some(Type::Stream) => "stream",
             None => "unknown",
         },
     }

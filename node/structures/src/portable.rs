@@ -13,9 +13,9 @@ use crate::{Entry, Program, Protocol, Records, parse_integer, run};
 /// An element of a collection.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Element {
-    /// A hash's field, a member, or a list's element.
+    /// A hash's field, a member, a list's element, or the name of a stream's item.
     pub name: Bytes,
-    /// The value of a hash's field.
+    /// The value of a hash's field or of a stream's item.
     pub value: Bytes,
     /// The score of a sorted set's member.
     pub score: f64,
@@ -66,7 +66,7 @@ impl Head {
     fn elements(&self, items: Vec<Item>) -> Vec<Element> {
         let element = |(name, value): Item| match self.of() {
             Type::SortedSet => Some(Element { name, score: Score::decode(&value).ok()?.value(), value: Bytes::new() }),
-            Type::Hash | Type::Set | Type::List => Some(Element { name, value, score: 0.0 }),
+            Type::Hash | Type::Set | Type::List | Type::Stream => Some(Element { name, value, score: 0.0 }),
         };
         items.into_iter().filter_map(element).collect()
     }
@@ -79,11 +79,12 @@ pub fn add_command(key: &Bytes, of: Type, elements: impl IntoIterator<Item = Ele
         Type::Set => "SADD",
         Type::SortedSet => "ZADD",
         Type::List => "RPUSH",
+        Type::Stream => "XLOAD",
     };
     let mut words = vec![Bytes::from(command), key.clone()];
     for Element { name, value, score } in elements {
         match of {
-            Type::Hash => words.extend([name, value]),
+            Type::Hash | Type::Stream => words.extend([name, value]),
             Type::SortedSet => words.extend([Bytes::from(format_double(score)), name]),
             Type::Set | Type::List => words.push(name),
         }

@@ -60,15 +60,30 @@ impl Collection {
         expected: usize,
         mut visit: impl FnMut(&mut Transaction<'_>, u64, Bytes, Bytes) -> Result<bool>,
     ) -> Result<()> {
+        self.walk_elements(tx, subkeys, reverse, expected, |tx, subkey, value| {
+            let (number, rest) = subkey.get(1..).and_then(<[u8]>::split_first_chunk).ok_or(Error::CORRUPT)?;
+            visit(tx, u64::from_be_bytes(*number), subkey.slice_ref(rest), value)
+        })
+    }
+
+    /// As [`walk`](Self::walk), with whole subkeys.
+    pub(super) fn walk_elements(
+        &self,
+        tx: &mut Transaction<'_>,
+        subkeys: Range<&[u8]>,
+        reverse: bool,
+        expected: usize,
+        mut visit: impl FnMut(&mut Transaction<'_>, Bytes, Bytes) -> Result<bool>,
+    ) -> Result<()> {
         let (mut start, mut end) = (self.element_key(subkeys.start), self.element_key(subkeys.end));
         let max_limit = self.max_page_records();
         let mut limit = expected.clamp(1, max_limit);
-        let number_at = self.key.len() + ELEMENT_OVERHEAD_BYTES + 1;
+        let subkey_at = self.key.len() + ELEMENT_OVERHEAD_BYTES;
         while start < end {
             let page = tx.page(&start, &end, reverse, limit)?;
             for (key, value) in page.records {
-                let (number, rest) = key.get(number_at..).and_then(<[u8]>::split_first_chunk).ok_or(Error::CORRUPT)?;
-                if !visit(tx, u64::from_be_bytes(*number), key.slice_ref(rest), value)? {
+                let subkey = key.get(subkey_at..).ok_or(Error::CORRUPT)?;
+                if !visit(tx, key.slice_ref(subkey), value)? {
                     return Ok(());
                 }
             }

@@ -1,15 +1,17 @@
 //! Collections in their two representations: inline in the head, or in element records.
 //!
 //! This module hides the representation from the commands. [`members`] gives access by name, [`sorted`] by score and
-//! rank, and [`list`] by index.
+//! rank, [`list`] by index, and [`ordered`] by ranges of names.
 
 mod elements;
 mod list;
 mod members;
+mod ordered;
 mod sorted;
 
 use bytes::Bytes;
 
+pub(crate) use ordered::MAX_NAME_BYTES;
 pub(crate) use sorted::{Position, Score, Window};
 
 use crate::error::{Error, Result, ensure};
@@ -17,7 +19,7 @@ use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
 use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES, MAX_UNSPILLED_ELEMENTS};
 use crate::transaction::Transaction;
 use crate::wire::{put_bytes, take_bytes};
-use crate::{Entry, Kind};
+use crate::{Entry, Kind, parse_integer};
 
 /// A field with its value, or a member with its encoded score. In sets and lists the second part is empty.
 pub(crate) type Item = (Bytes, Bytes);
@@ -27,7 +29,7 @@ pub(crate) struct Collection {
     key: Bytes,
     header: Header,
     expires_at_ms: u64,
-    /// The items in insertion or list order, unless the header has a generation.
+    /// The items in insertion or list order, or sorted in a stream, unless the header has a generation.
     inline: Vec<Item>,
     changed: bool,
     /// A member with the lowest or highest score was removed.
@@ -71,7 +73,7 @@ impl Collection {
     }
 
     /// Replaces the value at `key` with a collection of `items`, and returns their number. Names must be distinct,
-    /// except in a list.
+    /// except in a list. Those of a stream must be sorted.
     pub(crate) fn store(
         tx: &mut Transaction<'_>,
         key: &Bytes,
@@ -84,6 +86,12 @@ impl Collection {
         let header = Header { len, ..Header::empty(of) };
         Self { header, inline: items, expires_at_ms, changed, ..Self::empty(key, of) }.save(tx)?;
         Ok(len)
+    }
+
+    /// Replaces the value at `name` with a copy of the collection, including its expiry.
+    pub(crate) fn copy_to(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
+        let items = self.items(tx)?;
+        Self::store(tx, name, self.of(), items, self.expires_at_ms).map(drop)
     }
 
     pub(crate) fn of(&self) -> Type {
@@ -102,7 +110,34 @@ impl Collection {
         self.header.generation.is_none()
     }
 
-    /// All items. Those of lists and sorted sets are in order.
+    /// The name of the Redis encoding that is closest to the representation.
+    pub(crate) fn encoding(&self) -> &'static str {
+        match (self.of(), self.is_inline()) {
+            (Type::Stream, _) => "stream",
+            (Type::Set, true) if self.inline.iter().all(|item| parse_integer(&item.0).is_some()) => "intset",
+            (_, true) => "listpack",
+            (Type::Hash | Type::Set, false) => "hashtable",
+            (Type::SortedSet, false) => "skiplist",
+            (Type::List, false) => "quicklist",
+        }
+    }
+
+    /// The size of the keys and values, estimated from the head alone: every element counts as the largest one.
+    pub(crate) fn estimated_bytes(&self) -> usize {
+        let head = self.key.len() + self.header.encode().len();
+        if self.is_inline() {
+            return head + payload_bytes(&self.inline) + 2 * self.len();
+        }
+        let element = self.key.len() + ELEMENT_OVERHEAD_BYTES + self.header.largest as usize;
+        self.element_count().saturating_mul(element).saturating_add(head)
+    }
+
+    /// The number of elements that the items take outside the head.
+    fn element_count(&self) -> usize {
+        self.len().saturating_mul(if self.of() == Type::SortedSet { 2 } else { 1 })
+    }
+
+    /// All items. Those of lists, sorted sets and streams are in order.
     pub(crate) fn items(&self, tx: &mut Transaction<'_>) -> Result<Vec<Item>> {
         tx.check_budget(self.len())?;
         match self.of() {
@@ -111,6 +146,7 @@ impl Collection {
                 Ok(self.by_rank(tx, 0..self.len(), false)?.into_iter().map(Position::into_item).collect())
             }
             Type::Hash | Type::Set => Ok(self.scan(tx, 0, usize::MAX)?.1),
+            Type::Stream => self.items_in(tx, ordered::ALL_NAMES),
         }
     }
 
@@ -159,7 +195,8 @@ impl Collection {
         let items = std::mem::take(&mut self.inline);
         match self.of() {
             Type::List => self.write_from(tx, 0, items.into_iter().map(|(element, _)| element)),
-            _ => self.write_members(tx, items),
+            Type::Stream => self.write_ordered(tx, items),
+            Type::Hash | Type::Set | Type::SortedSet => self.write_members(tx, items),
         }
     }
 }
@@ -170,6 +207,7 @@ pub(crate) const fn listing_tag(of: Type) -> u8 {
         Type::Hash | Type::Set => members::TAG,
         Type::SortedSet => sorted::TAG,
         Type::List => list::TAG,
+        Type::Stream => ordered::TAG,
     }
 }
 
@@ -178,6 +216,7 @@ pub(crate) fn listed_items(of: Type, mut rest: Bytes, value: Bytes) -> Result<Ve
     match of {
         Type::Hash | Type::Set => decode_items(value),
         Type::List => Ok(vec![bare(value)]),
+        Type::Stream => Ok(vec![(rest, value)]),
         Type::SortedSet => {
             let score = Score::decode(&rest)?.encode();
             let prefix = rest.split_off(score.len());

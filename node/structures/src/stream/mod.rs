@@ -1,1 +1,6 @@
-//! Streams.
+//! Streams. Internal to Thermocline's crates.
+
+mod contents;
+mod items;
+
+pub use contents::{Consumer, Contents, Group, Pending};
