@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::handlers::{GROUPS, V2_GROUPS, sort_destination};
+use crate::handlers::{GROUPS, V2_GROUPS};
 use crate::transaction::Transaction;
 use crate::{Reply, parse_integer};
 
@@ -17,9 +17,12 @@ type Handler = fn(&mut Transaction<'_>, Args<'_>) -> Result<Reply>;
 pub(crate) enum MovableKeys {
     /// The argument at this position counts the keys that follow it.
     CountedAt(usize),
-    /// The argument of `SORT`'s `STORE` option.
-    SortDestination,
+    /// This function finds them among all words, the command's name included.
+    Found(fn(&[Bytes]) -> &[Bytes]),
 }
+
+/// Finds a key in another database than the selected one, among all words.
+type ForeignKey = fn(&[Bytes]) -> Option<(u8, &Bytes)>;
 
 /// What a command does to the space in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +45,17 @@ pub struct Command {
     pub last_key: i32,
     /// The distance between keys.
     pub key_step: i32,
-    /// The group in `COMMAND DOCS`: `string`, `generic`, `hash`, `set`, `sorted-set` or `list`.
+    /// The group in `COMMAND DOCS`, such as `string` or `sorted-set`.
     pub group: &'static str,
     /// Differences from Redis, in Markdown; empty if there are none.
     pub differences: &'static str,
     effect: Effect,
     movable: Option<MovableKeys>,
+    foreign_key: ForeignKey,
+    is_dynamic: fn(&[Bytes]) -> bool,
+    needs_v2: bool,
+    may_block: bool,
+    pub(crate) is_internal: bool,
     pub(crate) handler: Handler,
 }
 
@@ -63,6 +71,11 @@ pub(crate) const fn read(name: &'static str, arity: i32, handler: Handler) -> Co
         differences: "",
         effect: Effect::Reads,
         movable: None,
+        foreign_key: |_| None,
+        is_dynamic: |_| false,
+        needs_v2: false,
+        may_block: false,
+        is_internal: false,
         handler,
     }
 }
@@ -92,6 +105,28 @@ impl Command {
         Self { movable: Some(keys), first_key: fixed, last_key: fixed, key_step: fixed, ..self }
     }
 
+    /// Sets the fixed positions, so it must follow [`movable`](Self::movable). `(0, 0)` means none.
+    pub(crate) const fn keys_at(self, first_key: i32, last_key: i32) -> Self {
+        Self { first_key, last_key, key_step: first_key.signum(), ..self }
+    }
+
+    pub(crate) const fn across_databases(self, foreign_key: ForeignKey) -> Self {
+        Self { foreign_key, ..self }
+    }
+
+    pub(crate) const fn dynamic_if(self, is_dynamic: fn(&[Bytes]) -> bool) -> Self {
+        Self { is_dynamic, ..self }
+    }
+
+    pub(crate) const fn blocking(self) -> Self {
+        Self { may_block: true, ..self }
+    }
+
+    /// Hides the command from clients and scripts: [`lookup`] finds it, but [`commands`] omits it.
+    pub(crate) const fn internal(self) -> Self {
+        Self { is_internal: true, ..self }
+    }
+
     pub(crate) const fn differs(self, differences: &'static str) -> Self {
         Self { differences, ..self }
     }
@@ -99,6 +134,9 @@ impl Command {
     /// The flags for `COMMAND INFO`.
     pub fn flags(&self) -> &'static [&'static str] {
         match (self.is_read_only(), self.movable) {
+            (true, Some(_)) if self.may_block => &["readonly", "blocking", "movablekeys"],
+            (false, Some(_)) if self.may_block => &["write", "blocking", "movablekeys"],
+            (false, None) if self.may_block => &["write", "blocking"],
             (true, None) => &["readonly"],
             (true, Some(_)) => &["readonly", "movablekeys"],
             (false, None) => &["write"],
@@ -116,6 +154,30 @@ impl Command {
         self.effect == Effect::Adds
     }
 
+    /// Whether builds that know only program version 1 lack the command.
+    #[doc(hidden)]
+    pub fn needs_v2(&self) -> bool {
+        self.needs_v2
+    }
+
+    /// Whether the command can wait for data.
+    #[doc(hidden)]
+    pub fn may_block(&self) -> bool {
+        self.may_block
+    }
+
+    /// Whether the command can touch more than its [`keys`](Self::keys). `args` starts with the name.
+    #[doc(hidden)]
+    pub fn is_dynamic(&self, args: &[Bytes]) -> bool {
+        (self.is_dynamic)(args)
+    }
+
+    /// The database and name of the destination of `MOVE` or `COPY … DB`. `args` starts with the command's name.
+    #[doc(hidden)]
+    pub fn foreign_key<'a>(&self, args: &'a [Bytes]) -> Option<(u8, &'a Bytes)> {
+        (self.foreign_key)(args)
+    }
+
     /// Whether `count` arguments, including the name, satisfy the arity.
     pub fn accepts(&self, count: usize) -> bool {
         let required = self.arity.unsigned_abs() as usize;
@@ -127,19 +189,21 @@ impl Command {
         Error::arity(self.name).into()
     }
 
-    /// Every key that the command can touch. `args` starts with the name.
+    /// Every key that the arguments name. `args` starts with the name.
     pub fn keys(&self, args: &[Bytes]) -> Vec<Bytes> {
         self.key_args(args).cloned().collect()
     }
 
     pub(crate) fn key_args<'a>(&self, args: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-        let span = usize::try_from(self.last_key).unwrap_or(usize::MAX);
-        let fixed = args.iter().skip(1).take(span).step_by(self.key_step.max(1) as usize);
+        let distance = self.last_key.unsigned_abs() as usize;
+        let last = if self.last_key < 0 { args.len().saturating_sub(distance) } else { distance };
+        let fixed =
+            args.iter().take(last + 1).skip(self.first_key.max(1) as usize).step_by(self.key_step.max(1) as usize);
         let movable = self.movable.and_then(|keys| match keys {
             MovableKeys::CountedAt(at) => {
                 args.get(at + 1..)?.get(..usize::try_from(parse_integer(args.get(at)?)?).ok()?)
             }
-            MovableKeys::SortDestination => sort_destination(args.get(2..)?).map(std::slice::from_ref),
+            MovableKeys::Found(find) => Some(find(args)),
         });
         fixed.chain(movable.unwrap_or_default())
     }
@@ -147,16 +211,18 @@ impl Command {
 
 static BY_NAME: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let mut all = Vec::new();
-    for (group, commands) in GROUPS.iter().chain(V2_GROUPS) {
-        all.extend(commands.iter().map(|command| Command { group, ..*command }));
+    for (groups, needs_v2) in [(GROUPS, false), (V2_GROUPS, true)] {
+        for (group, commands) in groups {
+            all.extend(commands.iter().map(|command| Command { group, needs_v2, ..*command }));
+        }
     }
     all.sort_by_key(|command| command.name);
     all
 });
 
-/// All commands, sorted by name.
+/// All commands that clients may send, sorted by name.
 pub fn commands() -> impl Iterator<Item = &'static Command> {
-    BY_NAME.iter()
+    BY_NAME.iter().filter(|command| !command.is_internal)
 }
 
 /// Finds a command by its name, in any case.

@@ -1,13 +1,16 @@
-//! Rewrites the expiry arguments of a program before it runs, for a caller whose clocks disagree.
+//! Rewrites the expiry arguments of a program, for a caller whose clocks disagree.
 //!
-//! The result has only commands that every version knows, so replicas of different builds still compute the same changes.
+//! Version 1 code is rewritten before it runs, to commands that every build knows. Version 2 code carries the rules, which then
+//! also cover the calls of scripts.
 
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 
-use crate::program::{Step, decode};
-use crate::{Program, Reply, lookup, parse_integer};
+use crate::error::Result;
+use crate::program::{Step, decode, is_dynamic, is_v2, with_rules};
+use crate::wire::{put_bytes, put_list, take_option, take_text};
+use crate::{Program, lookup, parse_integer};
 
 /// What to do with the deadlines of a program. Internal to Thermocline's crates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,31 +29,56 @@ impl DeadlineRules {
 
     /// The program under these rules. A refused command becomes its error reply, and the others still run.
     pub fn apply(&self, code: Bytes) -> Bytes {
+        if is_v2(&code) {
+            let applies = (self.ttl_origin_ms.is_some() || self.refused.is_some()) && sets_expiry(&code);
+            return if applies { with_rules(code, self) } else { code };
+        }
         let Some(decoded) = decode(&code).filter(|decoded| decoded.steps.iter().any(has_expiry)) else { return code };
-        let mut program = Program::new(decoded.protocol, decoded.seed);
+        let mut program = Program::new(decoded.context.protocol, decoded.context.seed);
         decoded.watched.into_iter().for_each(|(key, version)| program.watch(key, version));
         for step in decoded.steps {
             match step {
                 Step::Reply(encoded) => program.push_encoded_reply(&encoded),
+                Step::Select(database) => program.select(database),
                 Step::Command(args) => match self.rewrite(args) {
                     Ok(args) => program.push(&args),
-                    Err(reason) => program.push_reply(&Reply::error(format!("ERR {reason}"))),
+                    Err(error) => program.push_reply(&error.into()),
                 },
             }
         }
         program.encode()
     }
 
-    fn rewrite(&self, args: Vec<Bytes>) -> Result<Vec<Bytes>, &str> {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_list(out, self.ttl_origin_ms.as_slice(), |out, origin_ms| out.put_u64(*origin_ms));
+        put_list(out, self.refused.as_slice(), |out, (range, reason)| {
+            out.put_u64(*range.start());
+            out.put_u64(*range.end());
+            put_bytes(out, reason.as_bytes());
+        });
+    }
+
+    pub(crate) fn decode(input: &mut Bytes) -> Option<Self> {
+        let time = |input: &mut Bytes| input.try_get_u64().ok();
+        Some(Self {
+            ttl_origin_ms: take_option(input, time)?,
+            refused: take_option(input, |input| Some((time(input)?..=time(input)?, take_text(input)?)))?,
+        })
+    }
+
+    pub(crate) fn rewrite(&self, args: Vec<Bytes>) -> Result<Vec<Bytes>> {
         let Some(expiry) = Expiry::of(&args) else { return Ok(args) };
         if !expiry.is_relative {
-            return self.refusal(expiry.millis).map_or(Ok(args), Err);
+            return self.refusal(expiry.millis).map_or(Ok(args), |reason| Err(format!("ERR {reason}").into()));
         }
         let Some(origin_ms) = self.ttl_origin_ms else { return Ok(args) };
         let at = Bytes::from(origin_ms.saturating_add(expiry.millis).to_string());
         Ok(match (expiry.form, args.as_slice()) {
             (Form::Setex, [_, key, _, value]) => vec!["set".into(), key.clone(), value.clone(), "pxat".into(), at],
             (Form::Expire, [_, key, _, flags @ ..]) => [&["pexpireat".into(), key.clone(), at], flags].concat(),
+            (Form::Restore, [name, key, _, payload, options @ ..]) => {
+                [&[name.clone(), key.clone(), at, payload.clone(), "absttl".into()], options].concat()
+            }
             (Form::Options { first, unit }, _) => {
                 let (mut rewritten, mut rest) = (Vec::new(), args.iter().enumerate());
                 while let Some((index, arg)) = rest.next() {
@@ -68,9 +96,9 @@ impl DeadlineRules {
     }
 }
 
-/// Whether a program gives a key an expiry. Internal to Thermocline's crates.
+/// Whether a program may give a key an expiry. Internal to Thermocline's crates.
 pub fn sets_expiry(code: &Bytes) -> bool {
-    decode(code).is_some_and(|program| program.steps.iter().any(has_expiry))
+    is_dynamic(code) || decode(code).is_some_and(|program| program.steps.iter().any(has_expiry))
 }
 
 fn has_expiry(step: &Step) -> bool {
@@ -84,6 +112,8 @@ enum Form {
     Setex,
     /// `EXPIRE key amount flags`
     Expire,
+    /// `RESTORE key amount payload options`
+    Restore,
     /// After the option `unit`, among the options from the index `first` on.
     Options { first: usize, unit: &'static str },
 }
@@ -105,6 +135,10 @@ impl Expiry {
             "pexpire" => (Form::Expire, "px", args.get(2)?),
             "expireat" => (Form::Expire, "exat", args.get(2)?),
             "pexpireat" => (Form::Expire, "pxat", args.get(2)?),
+            "restore" => {
+                let is_absolute = args.iter().skip(4).any(|option| option.eq_ignore_ascii_case(b"absttl"));
+                (Form::Restore, if is_absolute { "pxat" } else { "px" }, args.get(2)?)
+            }
             "set" => last_option(args, 3)?,
             "getex" => last_option(args, 2)?,
             _ => return None,
@@ -132,7 +166,7 @@ fn last_option(args: &[Bytes], first: usize) -> Option<(Form, &'static str, &Byt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Memory, Protocol, run};
+    use crate::{Memory, Protocol, Reply, run};
 
     /// Runs commands at the time 100 s, and returns their replies.
     fn replies(rules: &DeadlineRules, lines: &[&str]) -> String {

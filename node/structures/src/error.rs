@@ -2,13 +2,39 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
+
 use crate::Reply;
+use crate::limits::{BYTES_PER_STEP, Budget};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
-/// The text of an error reply, starting with its code.
+const CHANGES_EXCEEDED: &str = "ERR changes exceed the limit";
+const WORK_EXCEEDED: &str = "ERR request exceeds the work limit";
+const REPLY_EXCEEDED: &str = "ERR reply exceeds the limit of 64 MiB; read in smaller parts";
+const MESSAGES_EXCEEDED: &str = "ERR the messages that the request publishes exceed the limit of 12 MiB";
+
+/// Why a command failed. Texts start with their error code.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Error(Cow<'static, str>);
+pub(crate) enum Error {
+    /// Fails one command. A script can catch it.
+    Command(Cow<'static, str>),
+    /// A limit that Redis lacks. Applications do not expect it, so it discards the whole script or `MULTI` block.
+    Limit(Limit),
+    /// A read failed. The program returns the store's own error.
+    Storage,
+    /// Ends the program with this [`Output::question`](crate::Output::question).
+    Question(u8, Vec<Bytes>),
+}
+
+/// A part of the [`Budget`], or another limit with its text.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Changes,
+    Memory,
+    Work,
+    Fixed(Cow<'static, str>),
+}
 
 impl Error {
     pub(crate) const SYNTAX: Self = Self::new("ERR syntax error");
@@ -21,19 +47,41 @@ impl Error {
     pub(crate) const NUMKEYS: Self = Self::new("ERR numkeys should be greater than 0");
     pub(crate) const NEGATIVE_LIMIT: Self = Self::new("ERR LIMIT can't be negative");
     pub(crate) const CORRUPT: Self = Self::new("ERR the records of this collection are corrupt or incomplete");
-    pub(crate) const VALUE_TOO_LARGE: Self = Self::new("ERR value exceeds the limit of 8 MiB");
-    pub(crate) const REPLY_TOO_LARGE: Self = Self::new("ERR reply exceeds the limit of 64 MiB; read in smaller parts");
-    pub(crate) const CHANGES_TOO_LARGE: Self =
-        Self::new("ERR changes exceed the limit of 32 MiB; write in smaller parts");
-    pub(crate) const TOO_MUCH_WORK: Self =
-        Self::new("ERR request exceeds the work limit of 2000000 elements or 256 MB; use a cursor or a smaller range");
-    pub(crate) const TOO_MUCH_MEMORY: Self =
-        Self::new("ERR command exceeds the memory limit of 48 MiB; use a cursor or a smaller range");
-    /// Never sent: the program returns the store's own error instead.
-    pub(crate) const STORAGE: Self = Self::new("ERR reading a record failed");
+    pub(crate) const VALUE_TOO_LARGE: Self = Self::limit("ERR value exceeds the limit of 8 MiB");
+    pub(crate) const NAME_TOO_LONG: Self = Self::limit("ERR key exceeds the limit of 65536 bytes");
+    pub(crate) const REPLY_TOO_LARGE: Self = Self::limit(REPLY_EXCEEDED);
+    pub(crate) const TOO_MANY_MESSAGES: Self = Self::limit(MESSAGES_EXCEEDED);
+    pub(crate) const TOO_MANY_UNSPILLED: Self =
+        Self::limit("ERR a collection under this key is limited to 65536 elements, because it must stay one record");
+    pub(crate) const CHANGES_TOO_LARGE: Self = Self::Limit(Limit::Changes);
+    pub(crate) const TOO_MUCH_WORK: Self = Self::Limit(Limit::Work);
+    pub(crate) const TOO_MUCH_MEMORY: Self = Self::Limit(Limit::Memory);
 
     pub(crate) const fn new(text: &'static str) -> Self {
-        Self(Cow::Borrowed(text))
+        Self::Command(Cow::Borrowed(text))
+    }
+
+    pub(crate) const fn limit(text: &'static str) -> Self {
+        Self::Limit(Limit::Fixed(Cow::Borrowed(text)))
+    }
+
+    /// The text of the error reply in a program with this budget.
+    pub(crate) fn into_text(self, budget: Budget) -> String {
+        const ADVICE: &str = "use a cursor or a smaller range";
+        let Budget { change_bytes, held_bytes, steps } = budget;
+        match self {
+            Self::Command(text) | Self::Limit(Limit::Fixed(text)) => text.into_owned(),
+            Self::Limit(Limit::Changes) => {
+                format!("{CHANGES_EXCEEDED} of {} MiB; write in smaller parts", change_bytes >> 20)
+            }
+            Self::Limit(Limit::Memory) => {
+                format!("ERR command exceeds the memory limit of {} MiB; {ADVICE}", held_bytes >> 20)
+            }
+            Self::Limit(Limit::Work) => {
+                format!("{WORK_EXCEEDED} of {steps} elements or {} MB; {ADVICE}", steps * BYTES_PER_STEP / 1_000_000)
+            }
+            Self::Storage | Self::Question(..) => "ERR the program was interrupted".to_owned(),
+        }
     }
 
     pub(crate) fn arity(command: &str) -> Self {
@@ -43,13 +91,13 @@ impl Error {
 
 impl From<String> for Error {
     fn from(text: String) -> Self {
-        Self(Cow::Owned(text))
+        Self::Command(Cow::Owned(text))
     }
 }
 
 impl From<Error> for Reply {
     fn from(error: Error) -> Self {
-        Self::Error(error.0.into_owned())
+        Self::Error(error.into_text(Budget::V1))
     }
 }
 
@@ -72,7 +120,7 @@ pub fn wrong_type() -> Reply {
 /// own. Internal to Thermocline's crates.
 pub fn exceeds_budget(reply: &[u8]) -> bool {
     let [b'-', text @ .., b'\r', b'\n'] = reply else { return false };
-    [Error::REPLY_TOO_LARGE, Error::CHANGES_TOO_LARGE, Error::TOO_MUCH_WORK]
+    [REPLY_EXCEEDED, CHANGES_EXCEEDED, WORK_EXCEEDED, MESSAGES_EXCEEDED]
         .iter()
-        .any(|error| error.0.as_bytes() == text)
+        .any(|start| text.starts_with(start.as_bytes()))
 }

@@ -4,16 +4,15 @@ use bytes::Bytes;
 
 use crate::args::Args;
 use crate::error::{self, Error, ensure, excerpt};
-use crate::layout::validate_key;
 use crate::limits::MAX_REPLY_BYTES;
 use crate::program::{Decoded, Step, decode};
 use crate::transaction::Transaction;
-use crate::{Effects, Entry, Protocol, Records, Reply, lookup};
+use crate::{Command, Effects, Entry, Output, Records, Reply, lookup};
 
 /// Runs the code of a [`Program`](crate::Program) at the wall time `now_ms`. The caller applies the changes.
 ///
-/// The result depends only on the arguments. Each command sees the changes of those before it. A command that fails
-/// gets an error reply and changes nothing, and later commands still run.
+/// The result depends only on the arguments, unless the program has a script. Each command sees the changes of those
+/// before it. A command that fails gets an error reply and changes nothing, and later commands still run.
 ///
 /// # Errors
 /// The first error of `records`.
@@ -23,65 +22,98 @@ pub fn run<R: Records>(code: &Bytes, now_ms: u64, records: &mut R) -> Result<Eff
         return Ok(Effects { reply, ..Effects::default() });
     };
     let mut erased = Erased { records, error: None };
-    let effects = run_steps(&program, Transaction::new(&mut erased, now_ms, program.seed));
+    let effects = run_program(&program, Transaction::new(&mut erased, &program.context, now_ms));
     erased.error.map_or(Ok(effects), Err)
 }
 
-fn run_steps(program: &Decoded, mut tx: Transaction<'_>) -> Effects {
+fn run_program(program: &Decoded, mut tx: Transaction<'_>) -> Effects {
+    let reply = match run_steps(program, &mut tx) {
+        Ok(replies) => return tx.into_effects(replies.into()),
+        Err(Error::Question(database, words)) => {
+            Output { question: Some((database, words)), ..Output::default() }.encode()
+        }
+        Err(error) => Output::refused(&error.into_text(tx.budget)),
+    };
+    Effects { reply, changes: Vec::new(), steps: tx.steps }
+}
+
+/// The encoded replies, or the error that discards the whole program.
+fn run_steps(program: &Decoded, tx: &mut Transaction<'_>) -> error::Result<Vec<u8>> {
     let mut out = Vec::new();
-    match watches_hold(program, &mut tx) {
+    match watches_hold(program, tx) {
         Ok(true) => {}
-        Ok(false) => return Effects { steps: tx.steps, ..Effects::default() },
+        Ok(false) => return Ok(out),
         // Not reported as a conflict, which clients would retry forever.
         Err(error) => {
-            Reply::from(error).encode(program.protocol, &mut out);
-            return Effects { reply: out.repeat(program.steps.len()).into(), steps: tx.steps, changes: Vec::new() };
+            append_error(tx, error, &mut out)?;
+            return Ok(out.repeat(program.steps.iter().filter(|step| !matches!(step, Step::Select(_))).count()));
         }
     }
     for step in &program.steps {
-        let result = match step {
-            Step::Command(args) => dispatch(&mut tx, args).and_then(|reply| append(&reply, program.protocol, &mut out)),
-            Step::Reply(encoded) => {
-                out.extend_from_slice(encoded);
-                continue;
-            }
-        };
-        match result {
-            Ok(()) => tx.savepoint(),
-            Err(error) if error == Error::STORAGE => return Effects::default(),
-            Err(error) => {
-                tx.roll_back();
-                Reply::from(error).encode(program.protocol, &mut out);
-            }
+        match step {
+            Step::Command(words) => tx
+                .command(|tx| dispatch(tx, resolve(words)?, words).and_then(|reply| append(tx, &reply, &mut out)))
+                .or_else(|error| append_error(tx, error, &mut out))?,
+            Step::Reply(encoded) => out.extend_from_slice(encoded),
+            Step::Select(database) => tx.database = *database,
         }
     }
-    Effects { reply: out.into(), steps: tx.steps, changes: tx.into_changes() }
+    Ok(out)
 }
 
 fn watches_hold(program: &Decoded, tx: &mut Transaction<'_>) -> error::Result<bool> {
     for (key, version) in &program.watched {
-        if tx.metadata(key)?.map(|entry| entry.version) != *version {
+        if tx.record_metadata(key)?.map(|entry| entry.version) != *version {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn dispatch(tx: &mut Transaction<'_>, args: &[Bytes]) -> error::Result<Reply> {
-    let (name, rest) = args.split_first().ok_or(Error::SYNTAX)?;
+fn resolve(words: &[Bytes]) -> error::Result<&'static Command> {
+    let name = words.first().ok_or(Error::SYNTAX)?;
     let command = lookup(name).ok_or_else(|| format!("ERR unknown command '{}'", excerpt(name)))?;
-    if !command.accepts(args.len()) {
-        return Err(Error::arity(command.name));
-    }
-    command.key_args(args).try_for_each(|key| validate_key(key))?;
-    (command.handler)(tx, Args::new(command.name, rest))
+    if command.accepts(words.len()) { Ok(command) } else { Err(Error::arity(command.name)) }
 }
 
-fn append(reply: &Reply, protocol: Protocol, out: &mut Vec<u8>) -> error::Result<()> {
-    let payload = reply.payload_bytes();
-    ensure(out.len() + payload <= MAX_REPLY_BYTES, Error::REPLY_TOO_LARGE)?;
+/// Runs a command of the program or of a script. The caller has checked its arity.
+pub(crate) fn dispatch(tx: &mut Transaction<'_>, command: &Command, words: &[Bytes]) -> error::Result<Reply> {
+    command.key_args(words).try_for_each(|name| tx.validate_name(name))?;
+    match &tx.context.rules {
+        Some(rules) => {
+            let words = rules.rewrite(words.to_vec())?;
+            call_handler(tx, resolve(&words)?, &words)
+        }
+        None => call_handler(tx, command, words),
+    }
+}
+
+fn call_handler(tx: &mut Transaction<'_>, command: &Command, words: &[Bytes]) -> error::Result<Reply> {
+    (command.handler)(tx, Args::new(command.name, words.get(1..).unwrap_or_default()))
+}
+
+/// Appends the reply of a failed command, unless its error ends the program.
+fn append_error(tx: &Transaction<'_>, error: Error, out: &mut Vec<u8>) -> error::Result<()> {
+    match error {
+        Error::Limit(_) if tx.context.options.atomic => Err(error),
+        Error::Storage | Error::Question(..) => Err(error),
+        Error::Command(_) | Error::Limit(_) => {
+            Reply::Error(error.into_text(tx.budget)).encode(tx.protocol(), out);
+            Ok(())
+        }
+    }
+}
+
+fn append(tx: &Transaction<'_>, reply: &Reply, out: &mut Vec<u8>) -> error::Result<()> {
+    let (start, payload, limit) = (out.len(), reply.payload_bytes(), MAX_REPLY_BYTES - tx.envelope_bytes);
+    ensure(start + payload <= limit, Error::REPLY_TOO_LARGE)?;
     out.reserve(payload + 16);
-    reply.encode(protocol, out);
+    reply.encode(tx.protocol(), out);
+    // The budget of version 2 admits so many elements that their framing matters.
+    if tx.is_v2() && out.len() > limit {
+        out.truncate(start);
+        return Err(Error::REPLY_TOO_LARGE);
+    }
     Ok(())
 }
 
@@ -94,7 +126,7 @@ struct Erased<'a, R: Records> {
 impl<R: Records> Erased<'_, R> {
     fn fail(&mut self, error: R::Error) -> Error {
         self.error = Some(error);
-        Error::STORAGE
+        Error::Storage
     }
 }
 
@@ -115,5 +147,9 @@ impl<R: Records> Records for Erased<'_, R> {
 
     fn owns(&self, key: &[u8]) -> bool {
         self.records.owns(key)
+    }
+
+    fn before_long_work(&mut self) -> error::Result<()> {
+        self.records.before_long_work().map_err(|error| self.fail(error))
     }
 }

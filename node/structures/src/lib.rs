@@ -2,7 +2,7 @@
 //!
 //! The Redis front end builds a [`Program`] from commands. A shard's leader [`run`]s it against its [`Records`] and replicates
 //! the resulting [`Effects`]. In a mixed cluster every replica runs it, so this crate has no I/O, clock or entropy, and must not
-//! panic on any input.
+//! panic on any input. Scripts are the exception: their time limit needs a clock, so only a leader runs them.
 //!
 //! A string is a plain record. A collection has a *head* under its key, which every write to it rewrites. A small
 //! collection is stored in its head; a large one has *element records* directly after it. Deleting a collection deletes
@@ -20,10 +20,14 @@ pub mod events;
 mod execute;
 mod glob;
 mod handlers;
+#[doc(hidden)]
+pub mod keys;
 mod layout;
 mod limits;
 mod mix;
 mod number;
+mod options;
+mod output;
 #[doc(hidden)]
 pub mod portable;
 mod program;
@@ -51,7 +55,11 @@ pub use layout::{
 };
 pub use number::parse_integer;
 #[doc(hidden)]
-pub use program::needs_values;
+pub use options::{Answer, Grant, Options};
+#[doc(hidden)]
+pub use output::{Block, Output, Publication};
 pub use program::{Program, only_deletes};
+#[doc(hidden)]
+pub use program::{is_dynamic, needs_values};
 pub use records::{Effects, Entry, Kind, Memory, Records};
 pub use reply::{Protocol, Reply, reply_len};

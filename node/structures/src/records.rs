@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub enum Kind {
     /// A string: the same record that the gRPC API reads and writes.
     Plain,
-    /// The head of a hash, set, sorted set or list.
+    /// The head of a hash, set, sorted set, list or stream.
     Collection,
     /// An element of a large collection.
     Element,
@@ -61,12 +61,19 @@ pub trait Records {
 
     /// Whether the program may write `key`. A collection stays one record if its element keys are not owned.
     fn owns(&self, key: &[u8]) -> bool;
+
+    /// Called once a script has run for a while. A store on an async worker fails, and runs the program again on a thread.
+    #[doc(hidden)]
+    fn before_long_work(&mut self) -> Result<(), Self::Error> {
+        Ok(())
+    }
 }
 
 /// The result of a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The encoded replies of the commands, in order. Empty if a watched key has changed.
+    /// The encoded replies of the commands, in order. Empty if a watched key has changed. A version 2 program may wrap them
+    /// in an envelope, which `Output::decode` opens.
     pub reply: Bytes,
     /// The records to write or delete atomically, in key order, each key once.
     pub changes: Vec<(Bytes, Option<Entry>)>,

@@ -44,6 +44,10 @@ pub enum Reply {
     Pairs(Vec<(Self, Self)>),
     /// Plain text for display; a bulk string in RESP2.
     Verbatim(Bytes),
+    /// A simple string that is not a constant. Line breaks are sent as spaces.
+    Text(String),
+    /// A boolean; 1 or 0 in RESP2.
+    Bool(bool),
 }
 
 impl Reply {
@@ -78,6 +82,9 @@ impl Reply {
         match self {
             Self::Status(text) => line(b"+", text.as_bytes(), out),
             Self::Error(text) => line(b"-", text.replace(['\r', '\n'], " ").as_bytes(), out),
+            Self::Text(text) => line(b"+", text.replace(['\r', '\n'], " ").as_bytes(), out),
+            Self::Bool(value) if resp3 => line(b"#", if *value { b"t" } else { b"f" }, out),
+            Self::Bool(value) => number(b":", u64::from(*value), out),
             Self::Integer(value) => number(if *value < 0 { b":-" } else { b":" }, value.unsigned_abs(), out),
             Self::Verbatim(text) if resp3 => {
                 number(b"=", text.len() as u64 + 4, out);
@@ -112,6 +119,7 @@ impl Reply {
     pub(crate) fn payload_bytes(&self) -> usize {
         match self {
             Self::Bulk(value) | Self::Verbatim(value) => value.len(),
+            Self::Text(text) | Self::Error(text) => text.len(),
             Self::Array(items) | Self::Set(items) | Self::Push(items) => items.iter().map(Self::payload_bytes).sum(),
             Self::Map(pairs) | Self::Pairs(pairs) => {
                 pairs.iter().map(|(first, second)| first.payload_bytes() + second.payload_bytes()).sum()

@@ -19,8 +19,6 @@ mod sorted_sets;
 mod streams;
 mod strings;
 
-pub(crate) use sort::destination as sort_destination;
-
 pub(crate) const GROUPS: &[(&str, &[crate::Command])] = &[
     ("string", strings::COMMANDS),
     ("string", lcs::COMMANDS),

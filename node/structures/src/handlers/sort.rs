@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Score, Window, bare};
-use crate::command::MovableKeys::SortDestination;
+use crate::command::MovableKeys::Found;
 use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
@@ -17,7 +17,7 @@ const DIFFERENCES: &str =
 const PATTERNS: Error = Error::new("ERR SORT does not support BY and GET patterns that name other keys");
 
 pub(super) const COMMANDS: &[Command] = &[
-    adds("sort", -2, |tx, args| sort(tx, args, true)).movable(SortDestination).differs(DIFFERENCES),
+    adds("sort", -2, |tx, args| sort(tx, args, true)).movable(Found(destination)).differs(DIFFERENCES),
     read("sort_ro", -2, |tx, args| sort(tx, args, false)).differs(DIFFERENCES),
 ];
 
@@ -55,9 +55,9 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The key that `SORT` writes, given its options.
-pub(crate) fn destination(options: &[Bytes]) -> Option<&Bytes> {
-    Options::parse(Args::new("sort", options), true).ok()?.destination
+fn destination(words: &[Bytes]) -> &[Bytes] {
+    let options = Options::parse(Args::new("sort", words.get(2..).unwrap_or_default()), true);
+    options.ok().and_then(|options| options.destination).map_or(&[], std::slice::from_ref)
 }
 
 fn sort(tx: &mut Transaction<'_>, mut args: Args<'_>, may_store: bool) -> Result<Reply> {

@@ -36,17 +36,17 @@ pub(super) const COMMANDS: &[Command] = &[
     read("substr", 4, getrange),
 ];
 
-fn plain(value: &Bytes) -> Entry {
+pub(super) fn plain(value: &Bytes) -> Entry {
     Entry::new(Kind::Plain, value.clone(), 0)
 }
 
-fn load(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Entry>> {
+pub(super) fn load(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Entry>> {
     let entry = tx.get(key)?;
     ensure(entry.as_ref().is_none_or(|entry| entry.kind == Kind::Plain), Error::WRONG_TYPE)?;
     Ok(entry)
 }
 
-fn load_or(tx: &mut Transaction<'_>, key: &Bytes, default: &'static str) -> Result<Entry> {
+pub(super) fn load_or(tx: &mut Transaction<'_>, key: &Bytes, default: &'static str) -> Result<Entry> {
     Ok(load(tx, key)?.unwrap_or_else(|| plain(&default.into())))
 }
 

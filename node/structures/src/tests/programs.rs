@@ -72,7 +72,7 @@ fn a_watch_sees_a_change_to_one_element() {
 
 #[test]
 fn each_limit_has_its_own_error() {
-    let mut database = Database::filled(1);
+    let mut database = Database::v1().fill(1);
     database.call(&format!("SET big {}", "x".repeat(8 << 20)));
     for (script, cause, writes) in [
         ("APPEND big x", "value exceeds", 0),
@@ -128,7 +128,7 @@ fn watched_keys_count_as_work() {
 
 #[test]
 fn a_search_may_pass_more_data_than_a_read_may_hold() {
-    let (mut database, push) = (Database::default(), format!("RPUSH l {}", "x".repeat(7 << 20)));
+    let (mut database, push) = (Database::v1(), format!("RPUSH l {}", "x".repeat(7 << 20)));
     for _ in 0..8 {
         database.call(&push);
     }

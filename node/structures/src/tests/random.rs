@@ -22,7 +22,7 @@ fn rounds() -> u64 {
 /// Runs every command a few times with random arguments, and checks the contract of [`run`].
 fn run_all(random: &mut Random, memory: &mut Memory, now_ms: u64, mut inspect: impl FnMut(&Effects)) {
     let pools = [KEYS, NUMBERS, NUMBERS, OTHERS].map(words);
-    for command in commands().flat_map(|command| [command; 8]) {
+    for command in commands().filter(|command| !command.needs_v2()).flat_map(|command| [command; 8]) {
         let len = command.arity.unsigned_abs() as usize + if command.arity < 0 { random.below(4) } else { 0 };
         let mut args = vec![Bytes::from(command.name)];
         for at in 1..len {
@@ -46,7 +46,7 @@ fn run_all(random: &mut Random, memory: &mut Memory, now_ms: u64, mut inspect: i
 
 fn databases() -> [Memory; 2] {
     [3, 130].map(|len| {
-        let mut database = Database::filled(len);
+        let mut database = Database::v1().fill(len);
         database.call("SET k 10 EX 100");
         database.memory
     })
