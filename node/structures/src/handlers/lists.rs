@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use self::End::{Left, Right};
-use super::shared;
+use super::shared::{self, MultiPop};
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Window};
@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[
     adds("linsert", 5, linsert).differs(SHIFTS),
     read("llen", 2, |tx, args| shared::len(tx, args, List)),
     adds("lmove", 5, lmove).keys_to(2),
-    frees("lmpop", -4, lmpop).movable(CountedAt(1)),
+    frees("lmpop", -4, |tx, args| pop_many(tx, MultiPop::parse(args, &ENDS)?)).movable(CountedAt(1)),
     frees("lpop", -2, |tx, args| pop_command(tx, args, Left)),
     read("lpos", -3, lpos),
     adds("lpush", -3, |tx, args| push_command(tx, args, Left, true)),
@@ -39,12 +39,12 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+pub(super) enum End {
     Left,
     Right,
 }
 
-const ENDS: [(&str, End); 2] = [("left", Left), ("right", Right)];
+pub(super) const ENDS: [(&str, End); 2] = [("left", Left), ("right", Right)];
 
 impl End {
     /// The indexes of up to `count` elements at this end.
@@ -101,15 +101,25 @@ fn pop_command(tx: &mut Transaction<'_>, mut args: Args<'_>, end: End) -> Result
     Ok(if count.is_some() { Reply::bulks(popped) } else { Reply::optional(popped.pop()) })
 }
 
-fn lmpop(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
-    shared::pop_first(tx, args, List, &ENDS, |tx, list, end, count| pop(tx, list, end, count).map(Reply::bulks))
+pub(super) fn pop_one(tx: &mut Transaction<'_>, keys: &[Bytes], end: End) -> Result<Reply> {
+    shared::pop_first(tx, keys, List, |tx, list| Ok(pop(tx, list, end, 1)?.pop().map(Reply::Bulk)))
+}
+
+pub(super) fn pop_many(tx: &mut Transaction<'_>, MultiPop { keys, end, count }: MultiPop<'_, End>) -> Result<Reply> {
+    shared::pop_first(tx, keys, List, |tx, list| Ok([Reply::bulks(pop(tx, list, end, count)?)]))
 }
 
 fn lmove(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     transfer(tx, args.bytes()?, args.bytes()?, args.choice(&ENDS)?, args.choice(&ENDS)?)
 }
 
-fn transfer(tx: &mut Transaction<'_>, source: &Bytes, destination: &Bytes, from: End, to: End) -> Result<Reply> {
+pub(super) fn transfer(
+    tx: &mut Transaction<'_>,
+    source: &Bytes,
+    destination: &Bytes,
+    from: End,
+    to: End,
+) -> Result<Reply> {
     let mut list = Collection::open(tx, source, List)?;
     let Some(element) = pop(tx, &mut list, from, 1)?.pop() else { return Ok(Reply::Null) };
     if source != destination {

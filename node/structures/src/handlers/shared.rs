@@ -133,25 +133,37 @@ pub(super) fn scan(tx: &mut Transaction<'_>, mut args: Args<'_>, of: Type) -> Re
     Ok(reply(next, found))
 }
 
-/// `LMPOP` and `ZMPOP`: pops from the first collection that exists.
-pub(super) fn pop_first<End: Copy>(
+/// The arguments that `LMPOP`, `ZMPOP` and their blocking forms share.
+pub(super) struct MultiPop<'a, End> {
+    pub keys: &'a [Bytes],
+    pub end: End,
+    pub count: usize,
+}
+
+impl<'a, End: Copy> MultiPop<'a, End> {
+    pub(super) fn parse(mut args: Args<'a>, ends: &[(&str, End)]) -> Result<Self> {
+        let key_count = args.at_least(1, Error::NUMKEYS)?;
+        let (keys, end) = (args.several(key_count)?, args.choice(ends)?);
+        let count =
+            if args.flag("count") { args.at_least(1, Error::new("ERR count should be greater than 0"))? } else { 1 };
+        args.end()?;
+        Ok(Self { keys, end, count })
+    }
+}
+
+/// Pops from the first collection that exists, and replies with its key followed by the results of `pop`.
+pub(super) fn pop_first<Popped: IntoIterator<Item = Reply>>(
     tx: &mut Transaction<'_>,
-    mut args: Args<'_>,
+    keys: &[Bytes],
     of: Type,
-    ends: &[(&str, End)],
-    pop: impl Fn(&mut Transaction<'_>, &mut Collection, End, usize) -> Result<Reply>,
+    pop: impl FnOnce(&mut Transaction<'_>, &mut Collection) -> Result<Popped>,
 ) -> Result<Reply> {
-    let key_count = args.at_least(1, Error::NUMKEYS)?;
-    let (keys, end) = (args.several(key_count)?, args.choice(ends)?);
-    let count =
-        if args.flag("count") { args.at_least(1, Error::new("ERR count should be greater than 0"))? } else { 1 };
-    args.end()?;
     for key in keys {
         let mut collection = Collection::open(tx, key, of)?;
         if !collection.is_empty() {
-            let popped = pop(tx, &mut collection, end, count)?;
+            let popped = pop(tx, &mut collection)?;
             collection.save(tx)?;
-            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), popped]));
+            return Ok(Reply::Array(std::iter::once(Reply::Bulk(key.clone())).chain(popped).collect()));
         }
     }
     Ok(Reply::NullArray)

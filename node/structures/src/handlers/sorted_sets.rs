@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::shared::{self, SAMPLING};
+use super::shared::{self, MultiPop, SAMPLING};
 use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Position, Score};
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
     read("zcard", 2, |tx, args| shared::len(tx, args, SortedSet)),
     adds("zincrby", 4, |tx, args| zadd(tx, args, true)),
-    frees("zmpop", -4, zmpop).movable(CountedAt(1)),
+    frees("zmpop", -4, |tx, args| pop_many(tx, MultiPop::parse(args, &ENDS)?)).movable(CountedAt(1)),
     read("zmscore", -3, |tx, args| shared::get_many(tx, args, SortedSet)),
     frees("zpopmax", -2, |tx, args| zpop(tx, args, true)),
     frees("zpopmin", -2, |tx, args| zpop(tx, args, false)),
@@ -32,6 +32,9 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zscan", -3, |tx, args| shared::scan(tx, args, SortedSet)),
     read("zscore", 3, |tx, args| shared::get(tx, args, SortedSet)),
 ];
+
+/// Whether a pop takes the highest scores.
+pub(super) const ENDS: [(&str, bool); 2] = [("min", false), ("max", true)];
 
 fn pair(position: Position) -> [Reply; 2] {
     [Reply::Bulk(position.member), Reply::Double(position.score.value())]
@@ -143,9 +146,13 @@ fn zpop(tx: &mut Transaction<'_>, mut args: Args<'_>, highest: bool) -> Result<R
     })
 }
 
-fn zmpop(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
-    shared::pop_first(tx, args, SortedSet, &[("min", false), ("max", true)], |tx, set, highest, count| {
-        let popped = pop(tx, set, highest, count)?;
-        Ok(Reply::Array(popped.into_iter().map(|position| Reply::Array(pair(position).into())).collect()))
+pub(super) fn pop_one(tx: &mut Transaction<'_>, keys: &[Bytes], highest: bool) -> Result<Reply> {
+    shared::pop_first(tx, keys, SortedSet, |tx, set| Ok(pop(tx, set, highest, 1)?.into_iter().flat_map(pair)))
+}
+
+pub(super) fn pop_many(tx: &mut Transaction<'_>, MultiPop { keys, end, count }: MultiPop<'_, bool>) -> Result<Reply> {
+    shared::pop_first(tx, keys, SortedSet, |tx, set| {
+        let popped = pop(tx, set, end, count)?;
+        Ok([Reply::Array(popped.into_iter().map(|position| Reply::Array(pair(position).into())).collect())])
     })
 }
