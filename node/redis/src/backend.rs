@@ -1,11 +1,12 @@
 //! The traits through which the front end reaches the cluster and a connection's credentials.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use thermocline_structures::Entry;
+use thermocline_structures::{Entry, Grant};
 use tokio_util::sync::CancellationToken;
 
 use crate::compat::CONCURRENT_READS;
@@ -102,6 +103,34 @@ pub trait Storage: Send + Sync {
 
     /// The exclusive end of the key's shard, as far as this node knows. Empty: no upper bound.
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes>;
+
+    /// Whether all nodes run version 2 programs. Once true, it stays true.
+    #[doc(hidden)]
+    fn runs_v2_programs(&self) -> bool {
+        false
+    }
+
+    /// Waits a while for [`runs_v2_programs`](Self::runs_v2_programs), and fails if it stays false.
+    #[doc(hidden)]
+    fn require_v2_programs(&self) -> Pending<'_, ()> {
+        unsupported("this command, database or key")
+    }
+
+    /// Deletes the records of `[start, end)`.
+    #[doc(hidden)]
+    fn delete_range(&self, _start: Bytes, _end: Bytes) -> Pending<'_, ()> {
+        unsupported("range deletes")
+    }
+
+    /// A token for each key, which differs after any write to the key, even if that leaves it missing. Empty if the storage has none.
+    #[doc(hidden)]
+    fn watch_tokens(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+}
+
+fn unsupported(feature: &str) -> Pending<'static, ()> {
+    Box::pin(std::future::ready(Err(Failure::Invalid(format!("the storage does not support {feature}")))))
 }
 
 /// Sees a connection's permitted reads of single keys, in their order, so that the storage can prefetch.
@@ -188,12 +217,25 @@ pub trait Gate: Send + Sync {
 
     /// A token that is cancelled when the current login loses a permission.
     fn revoked(&self) -> Option<&CancellationToken>;
+
+    /// The current login's permissions on keys, for a program that finds its keys by running.
+    #[doc(hidden)]
+    fn grants(&self) -> Vec<Grant> {
+        let all = Grant { prefix: Bytes::new(), writes: self.allows(Permission::Write(b"")) };
+        self.allows(Permission::Read(b"")).then_some(all).into_iter().collect()
+    }
 }
 
 /// The listener's view of one connection.
 pub trait Link: Send + Sync {
     /// `ip:port` of the client.
     fn address(&self) -> String;
+
+    /// The address that the client has connected to.
+    #[doc(hidden)]
+    fn local_address(&self) -> Option<SocketAddr> {
+        None
+    }
 
     /// Closes the connection between two commands when it is cancelled.
     fn shutdown(&self) -> CancellationToken;
