@@ -1,3 +1,0 @@
-//! Bitmap commands.
-
-pub(super) const COMMANDS: &[crate::Command] = &[];
