@@ -1,3 +1,0 @@
-//! HyperLogLog commands.
-
-pub(super) const COMMANDS: &[crate::Command] = &[];
