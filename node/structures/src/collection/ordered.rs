@@ -55,6 +55,21 @@ impl Collection {
         Ok(())
     }
 
+    /// Removes the items in a range of names. The caller knows their `count`.
+    pub(crate) fn remove_items(&mut self, tx: &mut Transaction<'_>, names: Range<&[u8]>, count: usize) -> Result<()> {
+        if count == 0 {
+            return Ok(());
+        }
+        let mut doomed = Vec::new();
+        self.walk_items(tx, names, false, count, |tx, (name, _)| {
+            tx.hold(1, 0)?;
+            doomed.push(name.to_vec());
+            Ok(doomed.len() < count)
+        })?;
+        ensure(doomed.len() == count, Error::CORRUPT)?;
+        doomed.iter().rev().try_for_each(|name| self.set_item(tx, name, None, true))
+    }
+
     /// Calls `visit` with the items in a range of names, until it returns `false`. It is `expected` to take so many.
     pub(crate) fn walk_items(
         &self,

@@ -35,6 +35,12 @@ pub(super) fn pending_name(group: u64, id: Id) -> Vec<u8> {
     [&[PENDING][..], &group.to_be_bytes(), &id.to_be_bytes()].concat()
 }
 
+/// The first name after `name`.
+pub(super) fn successor(mut name: Vec<u8>) -> Vec<u8> {
+    name.push(0);
+    name
+}
+
 /// The id in the name of an entry or of a pending entry.
 pub(super) fn id_in(name: &[u8]) -> Option<Id> {
     name.last_chunk().copied().map(Id::from_be_bytes)
@@ -108,6 +114,10 @@ impl Backlog {
     pub(super) fn add(&mut self, id: Id) {
         self.floor = if self.count == 0 { id } else { self.floor.min(id) };
         self.count = self.count.saturating_add(1);
+    }
+
+    pub(super) fn remove(&mut self) {
+        self.count = self.count.saturating_sub(1);
     }
 
     fn append_to(&self, mut out: Vec<u8>) -> Bytes {
