@@ -25,16 +25,16 @@ impl Collection {
     }
 
     pub(super) fn get_element(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Option<Bytes>> {
-        Ok(tx.get(&self.element_key(subkey))?.map(|entry| entry.value))
+        Ok(tx.get_record(&self.element_key(subkey))?.map(|entry| entry.value))
     }
 
     /// Writes an element record, or deletes it if `value` is `None`.
     pub(super) fn set_element(&mut self, tx: &mut Transaction<'_>, subkey: &[u8], value: Option<Bytes>) -> Result<()> {
         let key = self.element_key(subkey);
-        ensure(tx.owns(&key), Error::new("ERR a shard boundary divides this collection; merge the two shards"))?;
-        let Some(value) = value else { return tx.delete(&key) };
+        ensure(tx.owns(&key), Error::limit("ERR a shard boundary divides this collection; merge the two shards"))?;
+        let Some(value) = value else { return tx.delete_record(&key) };
         self.header.largest = self.header.largest.max(u32::try_from(value.len()).unwrap_or(u32::MAX));
-        tx.put(&key, Entry::new(Kind::Element, value, 0))
+        tx.put_record(&key, Entry::new(Kind::Element, value, 0))
     }
 
     /// Reads a bucket: a record of the items that share a subkey, nearly always one.

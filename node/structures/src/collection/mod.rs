@@ -26,23 +26,30 @@ pub(crate) type Item = (Bytes, Bytes);
 
 /// An open collection. A missing key opens as an empty one. After a change, [`save`](Self::save) writes the head.
 pub(crate) struct Collection {
+    /// The key as the client names it.
+    name: Bytes,
+    /// The stored key of the head.
     key: Bytes,
     header: Header,
     expires_at_ms: u64,
     /// The items in insertion or list order, or sorted in a stream, unless the header has a generation.
     inline: Vec<Item>,
+    /// It was not read from a head.
+    created: bool,
     changed: bool,
     /// A member with the lowest or highest score was removed.
     scores_stale: bool,
 }
 
 impl Collection {
-    fn empty(key: &Bytes, of: Type) -> Self {
+    fn empty(tx: &Transaction<'_>, name: &Bytes, of: Type) -> Self {
         Self {
-            key: key.clone(),
+            name: name.clone(),
+            key: tx.stored(name),
             header: Header::empty(of),
             expires_at_ms: 0,
             inline: Vec::new(),
+            created: true,
             changed: false,
             scores_stale: false,
         }
@@ -54,7 +61,7 @@ impl Collection {
 
     /// Opens a collection of type `of` or of one of the `others`.
     pub(crate) fn open_any(tx: &mut Transaction<'_>, key: &Bytes, of: Type, others: &[Type]) -> Result<Self> {
-        let Some(entry) = tx.get(key)? else { return Ok(Self::empty(key, of)) };
+        let Some(entry) = tx.get(key)? else { return Ok(Self::empty(tx, key, of)) };
         let found = Self::decode(tx, key, entry)?;
         ensure(found.of() == of || others.contains(&found.of()), Error::WRONG_TYPE)?;
         Ok(found)
@@ -69,7 +76,13 @@ impl Collection {
         let inline = decode_items(head.value)?;
         tx.charge(inline.len() / 4, 0)?;
         ensure(inline.len() == if header.generation.is_some() { 0 } else { header.len }, Error::CORRUPT)?;
-        Ok(Self { header, inline, expires_at_ms: head.expires_at_ms, ..Self::empty(key, header.of) })
+        Ok(Self {
+            header,
+            inline,
+            expires_at_ms: head.expires_at_ms,
+            created: false,
+            ..Self::empty(tx, key, header.of)
+        })
     }
 
     /// Replaces the value at `key` with a collection of `items`, and returns their number. Names must be distinct,
@@ -84,7 +97,7 @@ impl Collection {
         let len = items.len();
         let changed = len > 0 || tx.metadata(key)?.is_some();
         let header = Header { len, ..Header::empty(of) };
-        Self { header, inline: items, expires_at_ms, changed, ..Self::empty(key, of) }.save(tx)?;
+        Self { header, inline: items, expires_at_ms, changed, ..Self::empty(tx, key, of) }.save(tx)?;
         Ok(len)
     }
 
@@ -92,6 +105,10 @@ impl Collection {
     pub(crate) fn copy_to(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
         let items = self.items(tx)?;
         Self::store(tx, name, self.of(), items, self.expires_at_ms).map(drop)
+    }
+
+    pub(crate) fn name(&self) -> &Bytes {
+        &self.name
     }
 
     pub(crate) fn of(&self) -> Type {
@@ -168,19 +185,19 @@ impl Collection {
             return Ok(());
         }
         if self.is_empty() {
-            return tx.delete(&self.key);
+            return tx.delete(&self.name);
         }
-        ensure(self.len() <= MAX_ELEMENTS, Error::new("ERR collection exceeds the limit of 4294967295 elements"))?;
+        ensure(self.len() <= MAX_ELEMENTS, Error::limit("ERR collection exceeds the limit of 4294967295 elements"))?;
         self.spill_if_large(tx)?;
         if self.scores_stale && self.common_score().is_none() {
             self.narrow_scores(tx)?;
         }
-        ensure(
-            self.inline.len() <= MAX_UNSPILLED_ELEMENTS,
-            Error::new("ERR a collection under this key is limited to 65536 elements, because it must stay one record"),
-        )?;
+        ensure(self.inline.len() <= MAX_UNSPILLED_ELEMENTS, Error::TOO_MANY_UNSPILLED)?;
         let value = encode_items(self.header.encode(), &self.inline);
-        tx.put(&self.key, Entry::new(Kind::Collection, value, self.expires_at_ms))
+        if self.created && matches!(self.of(), Type::List | Type::SortedSet | Type::Stream) {
+            tx.wake(&self.name);
+        }
+        tx.put(&self.name, Entry::new(Kind::Collection, value, self.expires_at_ms))
     }
 
     /// Moves the inline items to element records of a new generation. A collection never moves back.
