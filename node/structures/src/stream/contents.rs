@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::items::{
-    Backlog, CONSUMER, ConsumerState, ENTRY, GROUP, GroupState, METADATA, Metadata, PENDING, decode_fields,
-    encode_fields, entry_name, id_in,
+    Backlog, CONSUMER, ConsumerState, ENTRY, GROUP, GroupState, METADATA, Metadata, PENDING, decode_fields, entry_item,
+    id_in,
 };
 use crate::collection::Item;
 use crate::wire::leading_u64;
@@ -67,23 +67,28 @@ pub struct Contents {
 
 impl Contents {
     /// The stored items, sorted by name. They are consistent even if the input has duplicates or is out of order.
-    pub fn into_items(self) -> Vec<(Bytes, Bytes)> {
-        let entries = BTreeMap::from_iter(self.entries);
+    pub fn into_items(mut self) -> Vec<(Bytes, Bytes)> {
+        let entries = BTreeMap::from_iter(std::mem::take(&mut self.entries));
+        self.last_id = entries.keys().next_back().copied().unwrap_or(0).max(self.last_id);
+        let mut items = self.state_items(entries.len() as u64, entries.keys().next().copied().unwrap_or(0));
+        items.extend(entries.into_iter().map(|(id, fields)| entry_item(id, &fields)));
+        items.sort_by(|a, b| a.0.cmp(&b.0));
+        items
+    }
+
+    /// All items but the entries, unsorted, for a caller that passes on `length` entries by itself.
+    pub(crate) fn state_items(self, length: u64, first_id: u128) -> Vec<Item> {
         let groups: BTreeMap<_, _> = self.groups.into_iter().map(|group| (group.name.clone(), group)).collect();
-        let length = entries.len() as u64;
         let metadata = Metadata {
             length,
-            first_id: entries.keys().next().copied().unwrap_or(0),
-            last_id: entries.keys().next_back().copied().unwrap_or(0).max(self.last_id),
+            first_id,
+            last_id: self.last_id,
             max_deleted_id: self.max_deleted_id,
             entries_added: self.entries_added.max(length),
             next_group: groups.len() as u64,
         };
-        let mut items = vec![(Bytes::from_static(&[METADATA]), metadata.encode())];
-        items.extend(entries.into_iter().map(|(id, fields)| (entry_name(id).into(), encode_fields(&fields))));
-        items.extend((0..).zip(groups.into_values()).flat_map(|(number, group)| group.into_items(number)));
-        items.sort_by(|a, b| a.0.cmp(&b.0));
-        items
+        let groups = (0..).zip(groups.into_values()).flat_map(|(number, group)| group.into_items(number));
+        groups.chain([(Bytes::from_static(&[METADATA]), metadata.encode())]).collect()
     }
 
     /// Decodes items that are sorted by name. `None` if they are malformed.

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::items::{Id, METADATA, Metadata, decode_fields, encode_fields, entry_name, id_in, successor};
-use crate::collection::Collection;
+use super::items::{Id, METADATA, Metadata, decode_fields, entry_item, entry_name, id_in, successor};
+use crate::collection::{Collection, Item};
 use crate::error::{Error, Result};
 use crate::layout::Type;
 use crate::transaction::Transaction;
@@ -56,6 +56,10 @@ impl Stream {
         self.items.save(tx)
     }
 
+    pub(super) fn put(&mut self, tx: &mut Transaction<'_>, (name, value): Item, existed: bool) -> Result<()> {
+        self.items.set_item(tx, &name, Some(value), existed)
+    }
+
     /// Adds an entry. `id` must exceed the last id.
     pub(crate) fn append(&mut self, tx: &mut Transaction<'_>, id: Id, fields: &[Bytes]) -> Result<()> {
         let metadata = &mut self.metadata;
@@ -65,7 +69,7 @@ impl Stream {
         metadata.last_id = id;
         metadata.length = metadata.length.saturating_add(1);
         metadata.entries_added = metadata.entries_added.saturating_add(1);
-        self.items.set_item(tx, &entry_name(id), Some(encode_fields(fields)), false)
+        self.put(tx, entry_item(id, fields), false)
     }
 
     /// Removes entries, and returns how many existed.

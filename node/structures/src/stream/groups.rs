@@ -16,7 +16,7 @@ use crate::transaction::Transaction;
 type Decode<T> = fn(Item) -> Option<T>;
 
 fn check_label(name: &[u8]) -> Result<()> {
-    ensure(name.len() <= MAX_LABEL_BYTES, Error::new("ERR group or consumer name exceeds the limit of 1015 bytes"))
+    ensure(name.len() <= MAX_LABEL_BYTES, Error::limit("ERR group or consumer name exceeds the limit of 1015 bytes"))
 }
 
 impl Stream {
@@ -26,10 +26,6 @@ impl Stream {
 
     fn load_all<T>(&self, tx: &mut Transaction<'_>, start: &[u8], end: &[u8], decode: Decode<T>) -> Result<Vec<T>> {
         self.items.items_in(tx, start..end)?.into_iter().map(|item| decode(item).ok_or(Error::CORRUPT)).collect()
-    }
-
-    fn put(&mut self, tx: &mut Transaction<'_>, (name, value): Item, existed: bool) -> Result<()> {
-        self.items.set_item(tx, &name, Some(value), existed)
     }
 
     pub(crate) fn group(&self, tx: &mut Transaction<'_>, name: &[u8]) -> Result<Option<GroupState>> {

@@ -46,10 +46,10 @@ pub(super) fn id_in(name: &[u8]) -> Option<Id> {
     name.last_chunk().copied().map(Id::from_be_bytes)
 }
 
-pub(super) fn encode_fields(fields: &[Bytes]) -> Bytes {
+pub(crate) fn entry_item(id: Id, fields: &[Bytes]) -> Item {
     let mut out = Vec::with_capacity(fields.iter().map(|field| field.len() + 4).sum());
     fields.iter().for_each(|field| put_bytes(&mut out, field));
-    out.into()
+    (entry_name(id).into(), out.into())
 }
 
 pub(super) fn decode_fields(mut value: Bytes) -> Option<Vec<Bytes>> {

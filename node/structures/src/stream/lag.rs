@@ -21,7 +21,9 @@ impl Metadata {
     fn valid_counter(&self, group: &GroupState) -> Option<u64> {
         let removed = self.entries_added.saturating_sub(self.length);
         let overtaken = |read: u64| read < removed && (self.length == 0 || group.last_id < self.first_id);
-        group.entries_read.filter(|read| self.entries_added > 0 && !self.has_gap_from(group.last_id) && !overtaken(*read))
+        group
+            .entries_read
+            .filter(|read| self.entries_added > 0 && !self.has_gap_from(group.last_id) && !overtaken(*read))
     }
 
     /// The number of entries that the group has yet to read, if it is known.

@@ -103,7 +103,8 @@ impl<'a> Claim<'a> {
         let deliveries = self.deliveries.unwrap_or_else(|| earlier.saturating_add(u64::from(!self.just_id)));
         let delivered_ms = u64::try_from(self.delivered_ms).unwrap_or(now_ms).min(now_ms);
         stream.assign(tx, group, &Pending { id, consumer: self.consumer.clone(), delivered_ms, deliveries })?;
-        let reply = if self.just_id { ids::reply(id) } else { entry_reply(stream.entry(tx, id)?.ok_or(Error::CORRUPT)?) };
+        let reply =
+            if self.just_id { ids::reply(id) } else { entry_reply(stream.entry(tx, id)?.ok_or(Error::CORRUPT)?) };
         Ok(Outcome::Claimed(reply))
     }
 }

@@ -120,7 +120,8 @@ pub(super) fn xrange(tx: &mut Transaction<'_>, mut args: Args<'_>, reverse: bool
 }
 
 pub(super) fn xsetid(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    let smaller = |argument, bound| Error::from(format!("ERR The {argument} specified in XSETID is smaller than {bound}"));
+    let smaller =
+        |argument, bound| Error::from(format!("ERR The {argument} specified in XSETID is smaller than {bound}"));
     let (key, id) = (args.bytes()?, ids::parse(args.bytes()?)?);
     let (mut added, mut max_deleted_id) = (None, 0);
     while args.more() {

@@ -19,7 +19,11 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { usage: "CREATECONSUMER <key> <group> <consumer>", arguments: 3..=3, handler: create_consumer },
     Subcommand { usage: "DELCONSUMER <key> <group> <consumer>", arguments: 3..=3, handler: delete_consumer },
     Subcommand { usage: "DESTROY <key> <group>", arguments: 2..=2, handler: destroy },
-    Subcommand { usage: "SETID <key> <group> <id|$> [ENTRIESREAD <count>]", arguments: 3..=usize::MAX, handler: set_id },
+    Subcommand {
+        usage: "SETID <key> <group> <id|$> [ENTRIESREAD <count>]",
+        arguments: 3..=usize::MAX,
+        handler: set_id,
+    },
 ];
 
 const NO_STREAM: Error = Error::new(

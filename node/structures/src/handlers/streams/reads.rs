@@ -96,7 +96,9 @@ impl<'a> Request<'a> {
             return Reply::NullArray;
         }
         match tx.protocol() {
-            Protocol::Resp2 => Reply::Array(found.into_iter().map(|(key, read)| Reply::Array(vec![key, read])).collect()),
+            Protocol::Resp2 => {
+                Reply::Array(found.into_iter().map(|(key, read)| Reply::Array(vec![key, read])).collect())
+            }
             Protocol::Resp3 => Reply::Map(found),
         }
     }
