@@ -1,3 +1,120 @@
 //! `DUMP` and `RESTORE`.
 
-pub(super) const COMMANDS: &[crate::Command] = &[];
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::args::Args;
+use crate::collection::{Collection, Item, Score};
+use crate::command::{Command, adds, read};
+use crate::error::{Error, Result, ensure};
+use crate::layout::Type;
+use crate::portable::Element;
+use crate::rdb::{self, Value};
+use crate::transaction::Transaction;
+use crate::{Entry, Kind, Reply, parse_integer};
+
+const BAD_FORMAT: Error = Error::new("ERR Bad data format");
+
+pub(super) const COMMANDS: &[Command] = &[
+    read("dump", 2, dump).differs("The payload is not compressed. That of a stream needs Redis 7.2 or Valkey."),
+    adds("restore", -4, restore)
+        .differs("Ignores `IDLETIME` and `FREQ`. Refuses module types and hash fields with a TTL."),
+];
+
+/// The value in a payload.
+enum Restored {
+    String(Bytes),
+    Collection(Type, Vec<Item>),
+}
+
+#[derive(Default)]
+struct RestoreOptions {
+    replace: bool,
+    absolute_ttl: bool,
+}
+
+impl RestoreOptions {
+    fn parse(mut args: Args<'_>) -> Result<Self> {
+        let (mut options, mut has_idle_time, mut has_frequency) = (Self::default(), false, false);
+        while args.more() {
+            if args.flag("replace") {
+                options.replace = true;
+            } else if args.flag("absttl") {
+                options.absolute_ttl = true;
+            } else if !has_frequency && args.option("idletime", 1) {
+                ensure(args.integer()? >= 0, Error::new("ERR Invalid IDLETIME value, must be >= 0"))?;
+                has_idle_time = true;
+            } else if !has_idle_time && args.option("freq", 1) {
+                let is_valid = u8::try_from(args.integer()?).is_ok();
+                ensure(is_valid, Error::new("ERR Invalid FREQ value, must be >= 0 and <= 255"))?;
+                has_frequency = true;
+            } else {
+                return Err(Error::SYNTAX);
+            }
+        }
+        Ok(options)
+    }
+}
+
+fn dump(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
+    let key = args.bytes()?;
+    let Some(entry) = tx.get(key)? else { return Ok(Reply::Null) };
+    let payload = if entry.kind == Kind::Plain {
+        rdb::dump_string(&entry.value)
+    } else {
+        let collection = Collection::decode(tx, key, entry)?;
+        rdb::dump_collection(collection.of(), collection.items(tx)?).ok_or(Error::CORRUPT)?
+    };
+    Ok(Reply::Bulk(payload))
+}
+
+fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
+    let (key, ttl, payload) = (args.bytes()?, args.bytes()?, args.bytes()?);
+    let (options, exists) = (RestoreOptions::parse(args)?, tx.metadata(key)?.is_some());
+    ensure(options.replace || !exists, Error::new("BUSYKEY Target key name already exists."))?;
+    let expires_at_ms = match parse_integer(ttl).ok_or(Error::NOT_INTEGER)? {
+        ..0 => return Err(Error::new("ERR Invalid TTL value, must be >= 0")),
+        at_ms if at_ms == 0 || options.absolute_ttl => at_ms,
+        ttl_ms => tx.now_ms.saturating_add(ttl_ms),
+    };
+    let (has_expired, expires_at_ms) = ((1..=tx.now_ms).contains(&expires_at_ms), expires_at_ms.unsigned_abs());
+    match parse(tx, payload)? {
+        _ if has_expired && exists => tx.delete(key)?,
+        _ if has_expired => {}
+        Restored::String(value) => tx.put(key, Entry::new(Kind::Plain, value, expires_at_ms))?,
+        Restored::Collection(of, items) => drop(Collection::store(tx, key, of, items, expires_at_ms)?),
+    }
+    Ok(Reply::OK)
+}
+
+fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
+    tx.charge(0, payload.len())?;
+    let (mut items, mut budget) = (Vec::new(), Ok(()));
+    let parsed = rdb::parse_value(payload, tx.now_ms.unsigned_abs(), &mut |of, Element { name, value, score }| {
+        let bytes = name.len() + value.len();
+        budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
+        items.push((name, if of == Type::SortedSet { Score::new(score).encode() } else { value }));
+        if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
+    });
+    budget?;
+    match parsed {
+        Ok(Value::String(value)) => Ok(Restored::String(value)),
+        Ok(Value::Collection { of, field_ttls: 0 }) => collection(of, items),
+        Ok(Value::Collection { .. }) => Err(Error::new("ERR hash fields with a TTL are not supported")),
+        Ok(Value::Unsupported(rdb::Unsupported::Oversized)) | Err(rdb::Error::TooLarge) => Err(Error::VALUE_TOO_LARGE),
+        Ok(Value::Unsupported(reason)) => Err(format!("ERR cannot restore the key: {reason}").into()),
+        Err(rdb::Error::Checksum) => Err(Error::new("ERR DUMP payload version or checksum are wrong")),
+        Err(_) => Err(BAD_FORMAT),
+    }
+}
+
+fn collection(of: Type, mut items: Vec<Item>) -> Result<Restored> {
+    let mut names = BTreeSet::new();
+    let is_valid = of == Type::List || items.iter().all(|(name, _)| names.insert(name.as_ref()));
+    ensure(is_valid && !items.is_empty(), BAD_FORMAT)?;
+    if of == Type::Stream {
+        items.sort();
+    }
+    Ok(Restored::Collection(of, items))
+}

@@ -1,0 +1,242 @@
+//! Reads and writes streams: listpack nodes of entries, then counters, then consumer groups.
+//!
+//! A node starts with field names that its entries can share. The ids of its entries are relative to the node's id.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use bytes::{BufMut, Bytes};
+
+use super::output::{Listpack, put_count, put_number, put_string};
+use super::packed::Packed;
+use super::value::ValueReader;
+use super::{Error, Result, Unsupported, check, tag};
+use crate::collection::Item;
+use crate::portable::{Element, Type};
+use crate::stream::{Consumer, Contents, Group, Pending, entry_item};
+
+/// Bounds the memory of one entry, whose fields can take two bytes each in a node.
+pub(super) const MAX_FIELDS: usize = 1 << 18;
+pub(super) const MAX_NAME_BYTES: usize = 1015;
+/// The memory of a group, a consumer or a pending entry, without its name.
+const STATE_BYTES: u64 = 256;
+const NODE_ENTRIES: usize = 100;
+const DELETED: u8 = 1;
+const SHARES_FIELDS: u8 = 2;
+
+/// The entries read so far.
+#[derive(Default)]
+struct Extent {
+    length: u64,
+    first_id: u128,
+    last_id: u128,
+}
+
+impl Extent {
+    fn add(&mut self, id: u128) -> Result<()> {
+        check(id > self.last_id, "order of stream entries")?;
+        *self =
+            Self { length: self.length + 1, first_id: if self.length == 0 { id } else { self.first_id }, last_id: id };
+        Ok(())
+    }
+
+    /// The number of entries up to `id`, if it follows from the bounds. The first encoding does not store it for groups.
+    fn entries_through(&self, id: u128, last_added_id: u128) -> Option<u64> {
+        if self.length == 0 || id == last_added_id {
+            Some(self.length)
+        } else {
+            (id <= self.first_id).then(|| u64::from(id == self.first_id))
+        }
+    }
+}
+
+impl<R: Read> ValueReader<'_, R> {
+    /// Passes on the items of a stream, the entries first.
+    pub(super) fn stream(&mut self, encoding: u8) -> Result<()> {
+        let mut extent = Extent::default();
+        for _ in 0..self.input.number()? {
+            let base = <[u8; 16]>::try_from(self.input.string()?.as_ref()).map_err(|_| Error::Corrupt("stream id"))?;
+            if let Some(node) = self.unpack(Packed::listpack)? {
+                self.node(u128::from_be_bytes(base), node, &mut extent)?;
+            }
+        }
+        let length = self.input.number()?;
+        let mut contents = Contents { last_id: self.id()?, entries_added: length, ..Contents::default() };
+        if encoding != tag::STREAM_1 {
+            let _first_id = self.id()?;
+            (contents.max_deleted_id, contents.entries_added) = (self.id()?, self.input.number()?);
+        }
+        for _ in 0..self.input.number()? {
+            let (name, last_id) = (self.name()?, self.id()?);
+            let entries_read = match encoding {
+                tag::STREAM_1 => extent.entries_through(last_id, contents.last_id),
+                _ => Some(self.input.number()?).filter(|count| count.cast_signed() >= 0),
+            };
+            let (consumers, pending) = self.deliveries(encoding)?;
+            contents.groups.push(Group { name, last_id, entries_read, consumers, pending });
+        }
+        if self.input.unsupported.is_some() {
+            return Ok(());
+        }
+        check(length == extent.length && contents.entries_added.cast_signed() >= 0, "stream length")?;
+        check(extent.last_id <= contents.last_id, "last stream id")?;
+        contents.state_items(length, extent.first_id).into_iter().try_for_each(|item| self.item(item))
+    }
+
+    fn node(&mut self, base: u128, mut node: Packed, extent: &mut Extent) -> Result<()> {
+        let (_live, _deleted) = (node.string()?, node.string()?);
+        let Some(shared) = self.fields(&mut node, 1)? else { return Ok(()) };
+        check(node.integer::<u8>()? == 0, "stream node")?;
+        let (ms, sequence) = split(base);
+        while node.more() {
+            let flags: u8 = node.integer()?;
+            let id = join(ms.wrapping_add_signed(node.integer()?), sequence.wrapping_add_signed(node.integer()?));
+            let fields = if flags & SHARES_FIELDS == 0 {
+                let Some(fields) = self.fields(&mut node, 2)? else { return Ok(()) };
+                fields
+            } else {
+                shared.iter().flat_map(|name| [Ok(name.clone()), node.string()]).collect::<Result<_>>()?
+            };
+            let _back_count = node.string()?;
+            if flags & DELETED == 0 && self.input.unsupported.is_none() {
+                check(!fields.is_empty(), "stream entry")?;
+                extent.add(id)?;
+                self.item(entry_item(id, &fields))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a number of fields, and `width` strings for each. `None` if there are too many.
+    fn fields(&mut self, node: &mut Packed, width: usize) -> Result<Option<Vec<Bytes>>> {
+        let count: usize = node.integer()?;
+        if count > MAX_FIELDS {
+            self.input.unsupported = Some(Unsupported::WideEntry);
+            return Ok(None);
+        }
+        (0..count * width).map(|_| node.string()).collect::<Result<_>>().map(Some)
+    }
+
+    /// Reads a group's pending entries, and then its consumers, each with the ids that it owns.
+    fn deliveries(&mut self, encoding: u8) -> Result<(Vec<Consumer>, Vec<Pending>)> {
+        let (mut unowned, mut consumers, mut pending) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for _ in 0..self.input.number()? {
+            self.input.reserve(STATE_BYTES)?;
+            let id = u128::from_be_bytes(self.input.array()?);
+            let delivery = (self.input.time_ms()?.unwrap_or(0), self.input.number()?);
+            check(unowned.insert(id, delivery).is_none(), "pending entry")?;
+        }
+        for _ in 0..self.input.number()? {
+            let (name, seen_ms) = (self.name()?, self.input.time_ms()?.unwrap_or(0));
+            let active_ms = if encoding == tag::STREAM_3 { self.input.time_ms()? } else { Some(seen_ms) };
+            for _ in 0..self.input.number()? {
+                self.input.reserve(name.len() as u64)?;
+                let id = u128::from_be_bytes(self.input.array()?);
+                let (delivered_ms, deliveries) = unowned.remove(&id).ok_or(Error::Corrupt("pending entry"))?;
+                pending.push(Pending { id, consumer: name.clone(), delivered_ms, deliveries });
+            }
+            consumers.push(Consumer { name, seen_ms, active_ms });
+        }
+        check(unowned.is_empty(), "pending entry")?;
+        pending.sort_by_key(|entry| entry.id);
+        Ok((consumers, pending))
+    }
+
+    /// The name of a group or a consumer.
+    fn name(&mut self) -> Result<Bytes> {
+        self.input.reserve(STATE_BYTES)?;
+        let name = self.input.string()?;
+        if name.len() > MAX_NAME_BYTES {
+            self.input.unsupported = Some(Unsupported::LongName);
+        }
+        Ok(name)
+    }
+
+    fn id(&mut self) -> Result<u128> {
+        Ok(join(self.input.number()?, self.input.number()?))
+    }
+
+    fn item(&mut self, (name, value): Item) -> Result<()> {
+        self.emit(Type::Stream, Element { name, value, score: 0.0 })
+    }
+}
+
+/// Writes a stream in the encoding [`tag::STREAM_3`].
+pub(super) fn put_stream(out: &mut Vec<u8>, contents: &Contents) {
+    let nodes = contents.entries.chunks(NODE_ENTRIES);
+    put_count(out, nodes.len());
+    nodes.for_each(|entries| put_node(out, entries));
+    put_count(out, contents.entries.len());
+    put_id(out, contents.last_id);
+    put_id(out, contents.entries.first().map_or(0, |(id, _)| *id));
+    put_id(out, contents.max_deleted_id);
+    put_number(out, contents.entries_added);
+    put_count(out, contents.groups.len());
+    contents.groups.iter().for_each(|group| put_group(out, group));
+}
+
+fn put_node(out: &mut Vec<u8>, entries: &[(u128, Vec<Bytes>)]) {
+    let Some((base, first)) = entries.first() else { return };
+    let (shared, (base_ms, base_sequence)) = (first.iter().step_by(2), split(*base));
+    let mut node = Listpack::default();
+    node.integer(entries.len() as i64);
+    node.integer(0);
+    node.integer(shared.len() as i64);
+    shared.clone().for_each(|name| node.string(name));
+    node.integer(0);
+    for (id, fields) in entries {
+        let (shares_fields, count) = (fields.iter().step_by(2).eq(shared.clone()), fields.len() as i64 / 2);
+        let (ms, sequence) = split(*id);
+        node.integer(if shares_fields { SHARES_FIELDS.into() } else { 0 });
+        node.integer(ms.wrapping_sub(base_ms).cast_signed());
+        node.integer(sequence.wrapping_sub(base_sequence).cast_signed());
+        // An entry ends with the number of its listpack elements, for reading backwards.
+        if shares_fields {
+            fields.iter().skip(1).step_by(2).for_each(|value| node.string(value));
+            node.integer(3 + count);
+        } else {
+            node.integer(count);
+            fields.iter().for_each(|string| node.string(string));
+            node.integer(4 + 2 * count);
+        }
+    }
+    put_string(out, &base.to_be_bytes());
+    node.finish(out);
+}
+
+fn put_group(out: &mut Vec<u8>, group: &Group) {
+    put_string(out, &group.name);
+    put_id(out, group.last_id);
+    put_number(out, group.entries_read.unwrap_or(u64::MAX));
+    put_count(out, group.pending.len());
+    let mut owned = BTreeMap::<_, Vec<_>>::new();
+    for entry in &group.pending {
+        out.put_u128(entry.id);
+        out.put_u64_le(entry.delivered_ms);
+        put_number(out, entry.deliveries);
+        owned.entry(&entry.consumer).or_default().push(entry.id);
+    }
+    put_count(out, group.consumers.len());
+    for consumer in &group.consumers {
+        put_string(out, &consumer.name);
+        out.put_u64_le(consumer.seen_ms);
+        out.put_u64_le(consumer.active_ms.unwrap_or(u64::MAX));
+        let ids = owned.remove(&consumer.name).unwrap_or_default();
+        put_count(out, ids.len());
+        ids.into_iter().for_each(|id| out.put_u128(id));
+    }
+}
+
+fn put_id(out: &mut Vec<u8>, id: u128) {
+    let (ms, sequence) = split(id);
+    put_number(out, ms);
+    put_number(out, sequence);
+}
+
+const fn split(id: u128) -> (u64, u64) {
+    ((id >> 64) as u64, id as u64)
+}
+
+const fn join(ms: u64, sequence: u64) -> u128 {
+    (ms as u128) << 64 | sequence as u128
+}
