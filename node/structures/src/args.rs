@@ -47,6 +47,12 @@ impl<'a> Args<'a> {
         parse_integer(self.bytes()?).ok_or(Error::NOT_INTEGER)
     }
 
+    /// The index of one of the first `count` databases.
+    pub(crate) fn database(&mut self, count: u8) -> Result<u8> {
+        const OUT_OF_RANGE: Error = Error::new("ERR DB index is out of range");
+        u8::try_from(self.integer()?).ok().filter(|index| *index < count).ok_or(OUT_OF_RANGE)
+    }
+
     /// An integer that can be negated.
     pub(crate) fn symmetric_integer(&mut self) -> Result<i64> {
         match self.integer()? {

@@ -79,13 +79,13 @@ fn resolve(words: &[Bytes]) -> error::Result<&'static Command> {
 /// Runs a command of the program or of a script. The caller has checked its arity.
 pub(crate) fn dispatch(tx: &mut Transaction<'_>, command: &Command, words: &[Bytes]) -> error::Result<Reply> {
     command.key_args(words).try_for_each(|name| tx.validate_name(name))?;
-    match &tx.context.rules {
+    tx.notifying(command, words, |tx| match &tx.context.rules {
         Some(rules) => {
             let words = rules.rewrite(words.to_vec())?;
             call_handler(tx, resolve(&words)?, &words)
         }
         None => call_handler(tx, command, words),
-    }
+    })
 }
 
 fn call_handler(tx: &mut Transaction<'_>, command: &Command, words: &[Bytes]) -> error::Result<Reply> {

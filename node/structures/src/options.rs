@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use crate::error::{Result, excerpt};
 use crate::keys::DATABASES;
 use crate::wire::{put_bytes, put_list, put_words, take_bytes, take_flag, take_list, take_option, take_words};
 
@@ -50,9 +51,14 @@ pub struct Answer {
 }
 
 impl Options {
-    pub(crate) fn allows(&self, name: &[u8], write: bool) -> bool {
+    /// Checks an access to a key or channel that the front end could not foresee.
+    pub(crate) fn authorize(&self, name: &[u8], write: bool) -> Result<()> {
         let covers = |grant: &Grant| name.starts_with(&grant.prefix) && (grant.writes || !write);
-        self.grants.as_ref().is_none_or(|grants| grants.iter().any(covers))
+        if self.grants.as_ref().is_none_or(|grants| grants.iter().any(covers)) {
+            return Ok(());
+        }
+        let action = if write { "write" } else { "read" };
+        Err(format!("NOPERM this user has no permission to {action} '{}'", excerpt(name)).into())
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

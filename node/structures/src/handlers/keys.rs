@@ -6,13 +6,15 @@ use crate::args::Args;
 use crate::collection::Collection;
 use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
+use crate::keys::DATABASES;
 use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply, type_name};
 
-const REWRITES: &str = "Rewrites every element of a collection, so it fails beyond 32 MiB of changes.";
+const REWRITES: &str = "Rewrites every element of a collection, within the limit on changes.";
+const SAME_KEY: Error = Error::new("ERR source and destination objects are the same");
 
 pub(super) const COMMANDS: &[Command] = &[
-    adds("copy", -3, copy).keys_to(2).differs("`DB` must be 0. Fails beyond 32 MiB of changes."),
+    adds("copy", -3, copy).keys_to(2).across_databases(copy_destination).differs(REWRITES),
     frees("del", -2, del).keys_to(-1),
     read("exists", -2, exists).keys_to(-1),
     adds("rename", 3, |tx, args| rename(tx, args, true).map(|_| Reply::OK)).keys_to(2).differs(REWRITES),
@@ -22,15 +24,26 @@ pub(super) const COMMANDS: &[Command] = &[
     frees("unlink", -2, del).keys_to(-1),
 ];
 
+pub(super) const V2_COMMANDS: &[Command] =
+    &[adds("move", 3, move_key).across_databases(move_destination).differs(REWRITES)];
+
 fn del(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
     let mut deleted = 0;
     for key in args.rest {
-        if tx.metadata(key)?.is_some() {
-            tx.delete(key)?;
+        if let Some(entry) = tx.metadata(key)? {
+            remove(tx, key, &entry)?;
             deleted += 1;
         }
     }
     Ok(Reply::Integer(deleted))
+}
+
+fn remove(tx: &mut Transaction<'_>, key: &Bytes, entry: &Entry) -> Result<()> {
+    // A blocked XREADGROUP fails once its stream is gone.
+    if type_name(entry.kind, &entry.value) == "stream" {
+        tx.wake(key);
+    }
+    tx.delete(key)
 }
 
 fn exists(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
@@ -44,39 +57,72 @@ fn type_of(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn rename(tx: &mut Transaction<'_>, mut args: Args<'_>, replace: bool) -> Result<bool> {
     let (from, to) = (args.bytes()?, args.bytes()?);
     let entry = tx.get(from)?.ok_or(Error::NO_SUCH_KEY)?;
-    let moved = from != to && duplicate(tx, from, entry, to, replace)?;
-    if moved {
-        tx.delete(from)?;
-    }
-    Ok(moved)
+    Ok(from != to && relocate(tx, from, entry, Destination { database: tx.database, name: to, replace })?)
+}
+
+fn move_key(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
+    let (name, database) = (args.bytes()?, args.database(tx.databases())?);
+    ensure(database != tx.database, SAME_KEY)?;
+    let Some(entry) = tx.get(name)? else { return Ok(Reply::Integer(0)) };
+    relocate(tx, name, entry, Destination { database, name, replace: false }).map(Reply::count)
+}
+
+fn move_destination(words: &[Bytes]) -> Option<(u8, &Bytes)> {
+    Some((Args::new("move", words.get(2..)?).database(DATABASES).ok()?, words.get(1)?))
 }
 
 fn copy(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    let (from, to, mut replace) = (args.bytes()?, args.bytes()?, false);
+    let (from, name) = (args.bytes()?, args.bytes()?);
+    let (database, replace) = copy_options(args, tx.databases())?;
+    let database = database.unwrap_or(tx.database);
+    ensure((tx.database, from) != (database, name), SAME_KEY)?;
+    let Some(entry) = tx.get(from)? else { return Ok(Reply::Integer(0)) };
+    duplicate(tx, from, entry, Destination { database, name, replace }).map(Reply::count)
+}
+
+/// `DB` and `REPLACE`.
+fn copy_options(mut args: Args<'_>, databases: u8) -> Result<(Option<u8>, bool)> {
+    let (mut database, mut replace) = (None, false);
     while args.more() {
         if args.flag("db") {
-            ensure(args.integer()? == 0, Error::new("ERR DB index is out of range"))?;
+            database = Some(args.database(databases)?);
         } else {
             replace = args.choice(&[("replace", true)])?;
         }
     }
-    ensure(from != to, Error::new("ERR source and destination objects are the same"))?;
-    let Some(entry) = tx.get(from)? else { return Ok(Reply::Integer(0)) };
-    duplicate(tx, from, entry, to, replace).map(Reply::count)
+    Ok((database, replace))
 }
 
-/// Copies a value with its expiry. Returns `false` if `to` exists and may not be replaced.
-fn duplicate(tx: &mut Transaction<'_>, from: &Bytes, entry: Entry, to: &Bytes, replace: bool) -> Result<bool> {
-    if !replace && tx.metadata(to)?.is_some() {
+fn copy_destination(words: &[Bytes]) -> Option<(u8, &Bytes)> {
+    let (database, _) = copy_options(Args::new("copy", words.get(3..)?), DATABASES).ok()?;
+    database.zip(words.get(2))
+}
+
+struct Destination<'a> {
+    database: u8,
+    name: &'a Bytes,
+    replace: bool,
+}
+
+/// As [`duplicate`], and then deletes the source.
+fn relocate(tx: &mut Transaction<'_>, from: &Bytes, entry: Entry, to: Destination<'_>) -> Result<bool> {
+    let copied = duplicate(tx, from, entry.clone(), to)?;
+    if copied {
+        remove(tx, from, &entry)?;
+    }
+    Ok(copied)
+}
+
+/// Copies a value with its expiry. Returns `false` if the destination exists and may not be replaced.
+fn duplicate(tx: &mut Transaction<'_>, from: &Bytes, entry: Entry, to: Destination<'_>) -> Result<bool> {
+    if !to.replace && tx.in_database(to.database, |tx| tx.metadata(to.name))?.is_some() {
         return Ok(false);
     }
     if entry.kind == Kind::Plain {
-        tx.put(to, entry)?;
+        tx.in_database(to.database, |tx| tx.put(to.name, entry))?;
     } else {
-        let expires_at_ms = entry.expires_at_ms;
         let source = Collection::decode(tx, from, entry)?;
-        let items = source.items(tx)?;
-        Collection::store(tx, to, source.of(), items, expires_at_ms)?;
+        tx.in_database(to.database, |tx| source.copy_to(tx, to.name))?;
     }
     Ok(true)
 }

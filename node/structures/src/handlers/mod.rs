@@ -11,6 +11,7 @@ mod hyperloglog;
 mod keys;
 mod lcs;
 mod lists;
+mod object;
 mod ranges;
 mod sets;
 mod shared;
@@ -36,6 +37,9 @@ pub(crate) const GROUPS: &[(&str, &[crate::Command])] = &[
 
 /// Commands that program version 1 lacks.
 pub(crate) const V2_GROUPS: &[(&str, &[crate::Command])] = &[
+    ("generic", keys::V2_COMMANDS),
+    ("generic", object::OBJECT_COMMANDS),
+    ("server", object::MEMORY_COMMANDS),
     ("generic", dump::COMMANDS),
     ("list", blocking::LIST_COMMANDS),
     ("sorted-set", blocking::SORTED_SET_COMMANDS),

@@ -1,5 +1,6 @@
 //! A program's view of the records: uncommitted changes over the store, with rollback and a budget.
 
+mod envelope;
 mod names;
 mod overlay;
 
@@ -7,11 +8,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use self::envelope::Causes;
 use self::overlay::{Change, Overlay, size};
 use crate::error::{Error, Result, ensure};
 use crate::limits::{
-    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_ENVELOPE_BYTES, MAX_KEY_BYTES,
-    MAX_VALUE_BYTES,
+    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES,
 };
 use crate::mix::{Random, mix};
 use crate::program::Context;
@@ -35,6 +36,7 @@ pub(crate) struct Transaction<'a> {
     /// The size of `ready` and `messages`.
     pub envelope_bytes: usize,
     block: Option<Block>,
+    causes: Causes,
     pub now_ms: i64,
     pub random: Random,
 }
@@ -61,6 +63,7 @@ impl<'a> Transaction<'a> {
             messages: Vec::new(),
             envelope_bytes: 0,
             block: None,
+            causes: Causes::default(),
             now_ms: i64::try_from(now_ms).unwrap_or(i64::MAX),
             random: Random(mix(mix(context.seed) ^ now_ms)),
         }
@@ -173,36 +176,6 @@ impl<'a> Transaction<'a> {
         self.charge(1, size(key, &change))?;
         self.overlay.write(key, change);
         ensure(self.overlay.bytes <= self.budget.change_bytes, Error::CHANGES_TOO_LARGE)
-    }
-
-    /// Wakes the clients that are blocked on a name, if the program commits a change to it.
-    pub(crate) fn wake(&mut self, name: &Bytes) {
-        let key = self.stored(name);
-        // A wake-up that does not fit is dropped: waiters also poll.
-        if self.is_v2() && !self.ready.contains(&key) && self.reserve_envelope(key.len()).is_ok() {
-            self.ready.insert(key);
-        }
-    }
-
-    /// Asks the front end to wait and try again. `MULTI` blocks and scripts ignore this.
-    pub(crate) fn block(&mut self, block: Block) {
-        if self.is_v2() && !self.context.options.atomic && !self.in_script() {
-            self.block = Some(block);
-        }
-    }
-
-    /// Queues a message until the commit.
-    pub(crate) fn publish(&mut self, message: Publication) -> Result<()> {
-        self.reserve_envelope(message.channel.len() + message.payload.len())?;
-        self.messages.push(message);
-        Ok(())
-    }
-
-    fn reserve_envelope(&mut self, bytes: usize) -> Result<()> {
-        let total = self.envelope_bytes + CHANGE_OVERHEAD_BYTES + bytes;
-        ensure(total <= MAX_ENVELOPE_BYTES, Error::TOO_MANY_MESSAGES)?;
-        self.envelope_bytes = total;
-        Ok(())
     }
 
     /// Runs one command, and discards its changes and messages if it fails.

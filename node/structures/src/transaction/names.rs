@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Transaction;
 use crate::error::{Error, Result, ensure};
-use crate::keys::{self, MAX_NAME_BYTES};
+use crate::keys::{self, DATABASES, MAX_NAME_BYTES};
 use crate::layout::validate_key;
 use crate::{Entry, Kind};
 
@@ -20,6 +20,11 @@ impl Transaction<'_> {
 
     fn mapped(&self, name: &[u8]) -> Option<Bytes> {
         if self.is_v2() { keys::mapped(self.database, name) } else { None }
+    }
+
+    /// The number of databases.
+    pub(crate) fn databases(&self) -> u8 {
+        if self.is_v2() { DATABASES } else { 1 }
     }
 
     /// Runs `access` with another database selected.
@@ -50,6 +55,7 @@ impl Transaction<'_> {
     }
 
     fn write_name(&mut self, name: &Bytes, change: Option<Entry>) -> Result<()> {
+        self.note_write(name, change.is_some())?;
         let mapped = self.resolve(name)?;
         if let Some(key) = mapped.as_deref().and_then(keys::name_record) {
             self.write(&key, change.as_ref().map(|entry| Entry::new(Kind::Plain, name.clone(), entry.expires_at_ms)))?;
