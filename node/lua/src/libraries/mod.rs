@@ -1,0 +1,18 @@
+//! The libraries that Redis adds to Lua, and replacements for standard functions that a sandbox cannot use.
+
+mod random;
+mod redis;
+
+use mlua::{Lua, Result};
+
+/// Adds the libraries to the real globals, from which `sandbox.lua` takes them.
+pub(crate) fn install(lua: &Lua) -> Result<()> {
+    let globals = lua.globals();
+    globals.set("redis", redis::library(lua)?)?;
+    random::install(lua, &globals.get("math")?)
+}
+
+/// Discards the state that the previous run left in the libraries.
+pub(crate) fn reset(lua: &Lua, seed: u64) {
+    lua.set_app_data(random::Generator::for_run(seed));
+}
