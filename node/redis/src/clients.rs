@@ -24,6 +24,7 @@ pub(crate) struct Details {
     pub(crate) library: String,
     pub(crate) library_version: String,
     pub(crate) last_command: Option<(&'static str, Instant)>,
+    pub(crate) database: u8,
     pub(crate) uses_resp3: bool,
     /// By [`Topic`](crate::Topic).
     pub(crate) subscriptions: [usize; 3],
@@ -38,12 +39,13 @@ impl Client {
     pub(crate) fn describe(&self) -> String {
         let (Self { id, address, opened, .. }, flags) = (self, if self.is_subscriber() { 'P' } else { 'N' });
         let details = self.details.lock();
-        let Details { name, user, library, library_version, subscriptions: [sub, psub, ssub], .. } = &*details;
+        let Details { name, user, library, library_version, database, subscriptions: [sub, psub, ssub], .. } =
+            &*details;
         let (command, used) = details.last_command.unwrap_or(("NULL", *opened));
         let (age, idle, resp) =
             (opened.elapsed().as_secs(), used.elapsed().as_secs(), 2 + u8::from(details.uses_resp3));
         format!(
-            "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db=0 sub={sub} psub={psub} ssub={ssub} \
+            "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db={database} sub={sub} psub={psub} ssub={ssub} \
              cmd={command} user={user} resp={resp} lib-name={library} lib-ver={library_version}\n"
         )
     }

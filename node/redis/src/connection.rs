@@ -11,14 +11,18 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
+use crate::error::Result;
 use crate::memory::{ALLOWANCE, Reservation};
 use crate::parser::{Malformed, Parser};
 use crate::session::Session;
 
 /// The size of a read after one that filled its buffer, and the most input that is parsed ahead.
 const LARGE_READ_BYTES: usize = 128 << 10;
+/// The most input that is read behind a blocked command. A disconnect behind more than this goes unnoticed.
+const PARKED_INPUT_BYTES: usize = 1 << 20;
 /// A client is disconnected after this long without progress in the middle of a reply or a command.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a client to read its last replies when the node closes the connection.
@@ -35,6 +39,8 @@ pub(crate) struct Connection {
     parser: Parser,
     /// Covers the parser's incomplete command and the session's queue.
     command_memory: Reservation,
+    /// Held from the start of a large command until it has run.
+    admission: Option<OwnedSemaphorePermit>,
     input: BytesMut,
     input_memory: Reservation,
     expects_more: bool,
@@ -48,6 +54,7 @@ impl Connection {
             stream,
             parser: Parser::default(),
             command_memory: session.frontend.pool.reservation(ALLOWANCE),
+            admission: None,
             input: BytesMut::new(),
             input_memory: session.frontend.pool.reservation(ALLOWANCE),
             expects_more: false,
@@ -68,6 +75,9 @@ impl Connection {
         let mut closed = pin!(self.session.client.closed.clone().cancelled_owned());
         loop {
             self.work().await;
+            if self.has_input_ended {
+                self.session.abandon_parked();
+            }
             // The socket usually takes all replies at once, which saves a round of this loop.
             let _ = poll_fn(|context| Poll::Ready(self.poll_write(context))).await?;
             let is_sending = self.needs_flush || !self.session.output.unsent().is_empty();
@@ -76,7 +86,7 @@ impl Connection {
             if self.session.is_over() || (is_done && !is_sending) {
                 return Ok(());
             }
-            let can_stall = is_sending || self.parser.held_bytes() > 0;
+            let can_stall = is_sending || (self.parser.held_bytes() > 0 && !self.session.is_parked());
             let revoked = self.session.revoked().cloned();
             tokio::select! {
                 biased;
@@ -94,17 +104,43 @@ impl Connection {
 
     /// Parses one round of commands, and runs them while the output has room.
     async fn work(&mut self) {
-        if !self.session.has_queue() {
+        if !self.session.has_queue() && !self.session.is_parked() {
             self.parse();
         }
+        let had_commands = self.session.has_queue();
         self.session.run_queue().await;
-        let held = self.parser.held_bytes() + self.session.queued_bytes();
-        if self.session.has_queue() {
+        if self.session.is_parked() {
+            self.admission = None;
+        }
+        if self.session.has_queue() || self.session.is_parked() {
             // The parser does not advance until the queue is empty, so a failure here leaves one round of input uncounted.
-            self.command_memory.try_resize(held);
-        } else if let Err(error) = self.command_memory.resize(held).await {
+            self.command_memory.try_resize(self.parser.held_bytes() + self.session.queued_bytes());
+            return;
+        }
+        if had_commands {
+            self.release_command();
+        }
+        if let Err(error) = self.reserve_command().await {
             self.parser.skip(error);
-            self.command_memory.try_resize(0);
+            self.release_command();
+        }
+    }
+
+    /// Reserves the memory of the incomplete command.
+    async fn reserve_command(&mut self) -> Result<()> {
+        let held = self.parser.held_bytes();
+        if held > ALLOWANCE && self.command_memory.bytes() <= ALLOWANCE && self.admission.is_none() {
+            self.release_input();
+            self.admission = Box::pin(self.session.frontend.pool.admit(held)).await;
+        }
+        self.command_memory.resize(held).await
+    }
+
+    fn release_command(&mut self) {
+        self.command_memory.try_resize(0);
+        // A transaction keeps its commands in memory, and must not wait behind those that need that memory.
+        if !self.session.is_in_transaction() {
+            self.admission = None;
         }
     }
 
@@ -130,10 +166,13 @@ impl Connection {
     fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let has_written = self.poll_write(context)?.is_ready();
         let can_work = !self.session.output.is_full() && !self.session.has_quit;
-        let has_commands = can_work && (!self.input.is_empty() || self.session.has_queue());
+        let has_commands =
+            can_work && !self.session.is_parked() && (!self.input.is_empty() || self.session.has_queue());
         let has_input = has_commands || self.poll_read(context)?.is_ready();
         let has_messages = can_work && self.session.poll_messages(context).is_ready();
-        if has_written || has_input || has_messages { Poll::Ready(Ok(())) } else { Poll::Pending }
+        // All input is read first: if it ends, the client is gone and must not pop an element.
+        let can_resume = !has_input && self.session.poll_parked(context).is_ready();
+        if has_written || has_input || has_messages || can_resume { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -177,8 +216,15 @@ impl Connection {
         if self.has_input_ended {
             return None;
         }
-        let limit = if self.session.is_logged_in() { self.session.frontend.pool.limit / 2 } else { 0 }.max(ALLOWANCE);
-        let preferred = if self.expects_more { LARGE_READ_BYTES } else { ALLOWANCE };
+        let pool = &self.session.frontend.pool;
+        let limit = match &self.session {
+            session if session.is_parked() => PARKED_INPUT_BYTES,
+            session if session.is_logged_in() => ALLOWANCE.max(pool.limit / 2),
+            _ => ALLOWANCE,
+        };
+        // The input of connections that wait for admission must not fill the pool.
+        let reads_ahead = self.expects_more && (self.admission.is_some() || pool.used() < pool.limit / 2);
+        let preferred = if reads_ahead { LARGE_READ_BYTES } else { ALLOWANCE };
         let size = [preferred, ALLOWANCE].into_iter().find(|size| {
             let peak = self.input_memory.bytes().max(self.input.len() + size);
             self.input.len() + size <= limit && self.input_memory.try_resize(peak)

@@ -16,7 +16,17 @@ const STORAGE_FULL: &str = "OOM command not allowed";
 pub(crate) struct Error {
     /// Starts with the code.
     text: Cow<'static, str>,
-    is_storage_fault: bool,
+    pub(crate) cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The request itself, or a limit of the front end.
+    Request,
+    /// A write may still take effect.
+    UnknownOutcome,
+    /// Any other failure of the storage.
+    Storage,
 }
 
 impl Error {
@@ -26,18 +36,24 @@ impl Error {
         Self::fixed("OOM the command or its reply does not fit into the node's client buffers; nothing was written");
     pub(crate) const REPLY_DROPPED: Self =
         Self::fixed("ERR the command ran, but its reply does not fit into the node's client buffers");
-    pub(crate) const NO_DATABASE: Self = Self::fixed("ERR DB index is out of range; only database 0 exists");
+    pub(crate) const SCRIPTS_TOO_LARGE: Self =
+        Self::fixed("ERR the commands, their scripts and the keys that those list exceed the limit of 32 MiB");
 
     pub(crate) const fn fixed(text: &'static str) -> Self {
-        Self { text: Cow::Borrowed(text), is_storage_fault: false }
+        Self { text: Cow::Borrowed(text), cause: Cause::Request }
     }
 
     /// Whether the server failed a valid command. The code `ERR` stands for both such failures and clients' mistakes.
     pub(crate) fn is_server_error(&self) -> bool {
-        self.is_storage_fault
+        self.cause != Cause::Request
             || *self == Self::REPLY_DROPPED
-            || self.text.starts_with("TRYAGAIN")
+            || self.is_retryable()
             || self.text.starts_with("OOM")
+    }
+
+    /// Whether nothing was written, and another attempt may succeed.
+    pub(crate) fn is_retryable(&self) -> bool {
+        self.text.starts_with("TRYAGAIN")
     }
 
     pub(crate) fn arity(command: &str) -> Self {
@@ -47,24 +63,34 @@ impl Error {
     pub(crate) fn subcommand(command: &str, name: &[u8]) -> Self {
         format!("ERR unknown subcommand or wrong number of arguments for '{command} {}'", excerpt(name)).into()
     }
+
+    /// As [`subcommand`](Self::subcommand), in the words of Redis.
+    pub(crate) fn usage(command: &str, name: &[u8]) -> Self {
+        format!("ERR unknown subcommand or wrong number of arguments for '{}'. Try {command} HELP.", excerpt(name))
+            .into()
+    }
 }
 
 impl From<String> for Error {
     fn from(text: String) -> Self {
-        Self { text: text.into(), is_storage_fault: false }
+        Self { text: text.into(), cause: Cause::Request }
     }
 }
 
 impl From<Failure> for Error {
     /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
     fn from(failure: Failure) -> Self {
-        let is_storage_fault = !matches!(failure, Failure::Invalid(_));
+        let cause = match failure {
+            Failure::Invalid(_) => Cause::Request,
+            Failure::Final(_) => Cause::UnknownOutcome,
+            Failure::Unavailable(_) | Failure::Archive(_) | Failure::Full(_) | Failure::Refused(_) => Cause::Storage,
+        };
         let text = match failure {
             Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}"),
             Failure::Final(reason) | Failure::Refused(reason) | Failure::Invalid(reason) => format!("ERR {reason}"),
             Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}"),
         };
-        Self { text: text.into(), is_storage_fault }
+        Self { text: text.into(), cause }
     }
 }
 

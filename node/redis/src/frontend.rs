@@ -1,5 +1,6 @@
 //! The state that the connections of a node share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,12 +14,23 @@ use crate::clients::Clients;
 use crate::connection::{Connection, Stream};
 use crate::cursors::Cursors;
 use crate::hub::Hub;
+use crate::key_counts::KeyCounts;
+use crate::libraries::LibraryCache;
 use crate::memory::Pool;
+use crate::notifications::Notifications;
+use crate::registry::Registry;
 use crate::session::Session;
+use crate::signals::Signals;
+use crate::waiters::Waiters;
 use crate::{Gate, Host, Link, Message, Peers, Statistics, Storage, Topic};
 
 /// Programs of [`compat`](crate::compat) that run on blocking threads at a time.
 const BLOCKING_PROGRAMS: usize = 16;
+/// Scripts and libraries that are compiled at a time.
+const COMPILERS: usize = 2;
+/// The limits of a program grow with each multiple of this in the node's memory limit, up to [`MAX_SCALE`].
+const BYTES_PER_SCALE: u64 = 256 << 20;
+const MAX_SCALE: u64 = 4;
 
 /// The Redis server of one node.
 pub struct Frontend {
@@ -31,6 +43,17 @@ pub struct Frontend {
     pub(crate) clients: Clients,
     pub(crate) cursors: Mutex<Cursors>,
     pub(crate) blocking: Semaphore,
+    pub(crate) compilers: Semaphore,
+    pub(crate) waiters: Waiters,
+    pub(crate) signals: Signals,
+    pub(crate) notifications: Notifications,
+    pub(crate) registry: Registry,
+    pub(crate) libraries: LibraryCache,
+    pub(crate) key_counts: KeyCounts,
+    /// The values from `CONFIG SET`, which only `CONFIG GET` reads.
+    pub(crate) encoding_parameters: Mutex<BTreeMap<String, i64>>,
+    /// The factor on the limits of a program.
+    pub(crate) scale: u8,
     pub(crate) started: Instant,
     pub(crate) run_id: u128,
     random: Mutex<ChaCha8Rng>,
@@ -47,6 +70,7 @@ impl Frontend {
     ) -> Arc<Self> {
         let (pool, statistics) = (Pool::new(memory), Arc::new(Statistics::new()));
         let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let scale = (host.status().memory_limit_bytes / BYTES_PER_SCALE).clamp(1, MAX_SCALE) as u8;
         Arc::new(Self {
             storage,
             peers,
@@ -57,6 +81,15 @@ impl Frontend {
             clients: Clients::default(),
             cursors: Mutex::new(Cursors::new(random.random())),
             blocking: Semaphore::new(BLOCKING_PROGRAMS),
+            compilers: Semaphore::new(COMPILERS),
+            waiters: Waiters::default(),
+            signals: Signals::default(),
+            notifications: Notifications::default(),
+            registry: Registry::default(),
+            libraries: LibraryCache::default(),
+            key_counts: KeyCounts::default(),
+            encoding_parameters: Mutex::default(),
+            scale,
             started: Instant::now(),
             run_id: random.random(),
             random: Mutex::new(random),
@@ -70,6 +103,8 @@ impl Frontend {
         link: Box<dyn Link>,
         gate: Option<Box<dyn Gate>>,
     ) -> futures::future::BoxFuture<'static, ()> {
+        // Refreshes the flags before the client's first write.
+        self.events();
         let mut session = Session::new(self, link, gate);
         session.log_out();
         Box::pin(Connection::new(stream, session).serve())
@@ -77,7 +112,7 @@ impl Frontend {
 
     /// Delivers a message to this node's subscribers, and returns their number.
     pub fn deliver(&self, message: &Message) -> u64 {
-        self.hub.deliver(message)
+        if self.intercept(message) { 0 } else { self.hub.deliver(message) }
     }
 
     /// The number of this node's subscribers for each name that has any. Empty `names` select all.

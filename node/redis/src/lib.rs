@@ -4,7 +4,7 @@
 //! programs of `thermocline_structures`.
 //!
 //! Reading order: `connection` (I/O and backpressure), `parser`, `table` (the commands), `session` (dispatch and batching), then
-//! `hub` (subscriptions) and `memory` (the bound on all buffers).
+//! `waiters` (blocked clients), `registry` and `libraries` (scripts), `hub` (subscriptions) and `memory` (the bound on all buffers).
 
 mod backend;
 mod clients;
@@ -14,16 +14,22 @@ mod cursors;
 mod error;
 mod frontend;
 mod hub;
+mod key_counts;
 mod keyspace;
+mod libraries;
 mod memory;
+mod notifications;
 mod output;
 mod parser;
 mod programs;
+mod registry;
 mod session;
+mod signals;
 mod statistics;
 mod table;
 #[cfg(test)]
 mod tests;
+mod waiters;
 
 pub use backend::{
     Denied, Failure, Gate, Host, HostStatus, Link, Peers, Pending, Permission, ReadObserver, Scan, Storage, Versions,

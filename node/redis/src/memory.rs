@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 use crate::error::{Error, Result};
 
@@ -13,11 +14,18 @@ use crate::error::{Error, Result};
 pub(crate) const ITEM_OVERHEAD: usize = 64;
 /// The uncounted bytes of each of a connection's buffers. Small commands therefore work while the pool is exhausted.
 pub(crate) const ALLOWANCE: usize = 16 << 10;
-/// How long a connection waits for others to release memory.
-const MAX_WAIT: Duration = Duration::from_secs(5);
+/// A wait for memory ends when no connection has released any for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A wait for memory ends after this long in any case.
+const MAX_WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn footprint(items: &[Bytes]) -> usize {
     items.iter().map(|item| item.len() + ITEM_OVERHEAD).sum()
+}
+
+/// Commands start only within half of the pool. They need the rest to finish: for further arguments, transactions and replies.
+fn command_share(limit: usize) -> u32 {
+    u32::try_from(limit / 2).unwrap_or(u32::MAX)
 }
 
 #[derive(Debug)]
@@ -25,11 +33,36 @@ pub(crate) struct Pool {
     pub(crate) limit: usize,
     used: AtomicUsize,
     released: Notify,
+    /// Orders the reservations that wait for room.
+    turn: Mutex<()>,
+    /// One permit for each byte of the commands' share.
+    admission: Arc<Semaphore>,
 }
 
 impl Pool {
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicUsize::new(0), released: Notify::new() })
+        Arc::new(Self {
+            limit,
+            used: AtomicUsize::new(0),
+            released: Notify::new(),
+            turn: Mutex::new(()),
+            admission: Arc::new(Semaphore::new(command_share(limit) as usize)),
+        })
+    }
+
+    /// Admits large commands in FIFO order. `None` if the admitted ones have stalled: the command may then use whatever room is left.
+    pub(crate) async fn admit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX).min(command_share(self.limit));
+        self.unless_stalled(Arc::clone(&self.admission).acquire_many_owned(permits)).await?.ok()
+    }
+
+    async fn unless_stalled<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let stalled = async { while timeout(STALL_TIMEOUT, self.released.notified()).await.is_ok() {} };
+        tokio::select! {
+            biased;
+            result = wait => Some(result),
+            _ = timeout(MAX_WAIT, stalled) => None,
+        }
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -67,20 +100,27 @@ impl Reservation {
         true
     }
 
-    /// As [`try_resize`](Self::try_resize), but waits a while for room.
+    /// As [`try_resize`](Self::try_resize), but waits for room while other connections make progress.
     pub(crate) async fn resize(&mut self, bytes: usize) -> Result<()> {
         if self.try_resize(bytes) {
             return Ok(());
         }
-        let (pool, deadline) = (Arc::clone(&self.pool), tokio::time::Instant::now() + MAX_WAIT);
+        let pool = Arc::clone(&self.pool);
+        if bytes <= pool.limit {
+            Box::pin(pool.unless_stalled(self.resize_in_turn(&pool, bytes))).await;
+        }
+        self.try_resize(bytes).then_some(()).ok_or(Error::NO_MEMORY)
+    }
+
+    async fn resize_in_turn(&mut self, pool: &Pool, bytes: usize) {
+        // A very large reservation may need the memory of those that would wait behind it.
+        let _turn = if bytes <= pool.limit / 4 { Some(pool.turn.lock().await) } else { None };
         loop {
             let released = pool.released.notified();
             if self.try_resize(bytes) {
-                return Ok(());
+                return;
             }
-            if bytes > pool.limit || tokio::time::timeout_at(deadline, released).await.is_err() {
-                return Err(Error::NO_MEMORY);
-            }
+            released.await;
         }
     }
 

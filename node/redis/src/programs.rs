@@ -1,53 +1,87 @@
 //! Hands programs to the storage, and splits their replies.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use thermocline_structures::{Memory, Program, reply_len};
+use thermocline_structures::{Block, Memory, Output, Program, reply_len};
 
 use crate::error::Result;
 use crate::{Failure, Frontend};
 
 /// The encoded replies of a program's commands.
-pub(crate) struct Replies(Bytes);
+pub(crate) struct Replies {
+    encoded: Bytes,
+    block: Option<Block>,
+}
 
 impl Replies {
     /// Whether a watched key has changed.
     pub(crate) const fn is_aborted(&self) -> bool {
-        self.0.is_empty()
+        self.encoded.is_empty()
+    }
+
+    /// Set if a blocking command has found nothing.
+    pub(crate) const fn take_block(&mut self) -> Option<Block> {
+        self.block.take()
     }
 
     /// The next command's reply. Every command must get one, or the client would match replies to the wrong commands.
     pub(crate) fn take(&mut self) -> Bytes {
-        match reply_len(&self.0).filter(|length| *length <= self.0.len()) {
-            Some(length) => self.0.split_to(length),
+        match reply_len(&self.encoded).filter(|length| *length <= self.encoded.len()) {
+            Some(length) => self.encoded.split_to(length),
             None => Bytes::from_static(b"-ERR the shard sent no reply for the command\r\n"),
         }
     }
 }
 
 impl Frontend {
-    /// Runs a program atomically.
-    pub(crate) async fn execute(&self, program: Program) -> Result<Replies> {
-        let (read_only, (keys, code)) = (program.is_read_only(), program.into_parts());
-        if keys.is_empty() {
-            return Ok(self.execute_without_keys(&code));
-        }
-        match self.storage.run(keys.clone(), code.clone(), read_only).await? {
-            Some(reply) => Ok(Replies(reply)),
-            None => Box::pin(self.execute_optimistically(&keys, &code)).await.map(Replies),
-        }
+    /// Runs a program without scripts atomically.
+    pub(crate) async fn execute(self: &Arc<Self>, program: Program) -> Result<Replies> {
+        self.accept(self.run(program).await?).await
     }
 
-    /// Runs pipelined commands together. `None`, without effect, if they are to run shard by shard.
-    pub(crate) async fn execute_pipelined(&self, program: Program) -> Result<Option<Replies>, Failure> {
-        let (read_only, (keys, code)) = (program.is_read_only(), program.into_parts());
-        if keys.is_empty() {
-            return Ok(Some(self.execute_without_keys(&code)));
+    /// Runs a program atomically. The caller must [`accept`](Self::accept) an output that has no question.
+    pub(crate) async fn run(&self, program: Program) -> Result<Output> {
+        if let Some(output) = self.run_without_records(&program) {
+            return Ok(output);
         }
-        Ok(self.storage.run_pipelined(keys, code, read_only).await?.map(Replies))
+        let (read_only, (keys, code)) = (program.is_read_only(), program.into_parts());
+        Ok(Output::decode(match self.storage.run(keys.clone(), code.clone(), read_only).await? {
+            Some(reply) => reply,
+            None => Box::pin(self.execute_optimistically(&keys, &code)).await?,
+        }))
     }
 
-    fn execute_without_keys(&self, code: &Bytes) -> Replies {
-        let Ok(effects) = thermocline_structures::run(code, self.host.now_ms(), &mut Memory::default());
-        Replies(effects.reply)
+    /// Sends a program's messages and wake-ups, and returns its replies or its refusal.
+    pub(crate) async fn accept(self: &Arc<Self>, output: Output) -> Result<Replies> {
+        if let Some(refusal) = output.refusal {
+            return Err(refusal.into());
+        }
+        self.announce(output.ready, output.messages).await;
+        Ok(Replies { encoded: output.replies, block: output.block })
+    }
+
+    /// Runs pipelined commands together. `None`, without effect, if they are to run shard by shard. After [`Failure::Invalid`], they
+    /// may still succeed one by one.
+    pub(crate) async fn execute_pipelined(self: &Arc<Self>, program: Program) -> Result<Option<Replies>, Failure> {
+        let output = match self.run_without_records(&program) {
+            Some(output) => output,
+            None => {
+                let (read_only, (keys, code)) = (program.is_read_only(), program.into_parts());
+                let Some(reply) = self.storage.run_pipelined(keys, code, read_only).await? else { return Ok(None) };
+                Output::decode(reply)
+            }
+        };
+        let replies = if output.question.is_some() { None } else { self.accept(output).await.ok() };
+        replies.map(Some).ok_or_else(|| Failure::Invalid("the commands cannot run together".to_owned()))
+    }
+
+    /// `None` if the program may touch a record.
+    fn run_without_records(&self, program: &Program) -> Option<Output> {
+        (program.keys().is_empty() && !program.is_dynamic()).then(|| {
+            let Ok(effects) =
+                thermocline_structures::run(&program.encode(), self.host.now_ms(), &mut Memory::default());
+            Output::decode(effects.reply)
+        })
     }
 }

@@ -9,17 +9,25 @@ const ERROR_CODES: [&str; 8] = ["ERR", "EXECABORT", "NOAUTH", "NOPERM", "OOM", "
 
 /// A monotonic counter.
 #[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
+pub struct Counter {
+    total: AtomicU64,
+    /// The total at the last `CONFIG RESETSTAT`, which affects `INFO` but not the metrics.
+    baseline: AtomicU64,
+}
 
 impl Counter {
     /// The current value.
     pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.total.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn since_reset(&self) -> u64 {
+        self.get().saturating_sub(self.baseline.load(Ordering::Relaxed))
     }
 
     pub(crate) fn add(&self, amount: usize) {
         if amount > 0 {
-            self.0.fetch_add(amount as u64, Ordering::Relaxed);
+            self.total.fetch_add(amount as u64, Ordering::Relaxed);
         }
     }
 }
@@ -60,6 +68,19 @@ impl Statistics {
     /// The number of error replies by their code.
     pub fn errors(&self) -> impl Iterator<Item = (&'static str, u64)> {
         ERROR_CODES.into_iter().zip(self.errors.iter().map(Counter::get))
+    }
+
+    pub(crate) fn errors_since_reset(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        ERROR_CODES.into_iter().zip(self.errors.iter().map(Counter::since_reset))
+    }
+
+    pub(crate) fn reset(&self) {
+        let Self { slow_clients, received_bytes, sent_bytes, connections, hits, misses, commands, errors, .. } = self;
+        let totals = [slow_clients, received_bytes, sent_bytes, connections, hits, misses];
+        for counter in commands.iter().flat_map(|command| [&command.calls, &command.micros]).chain(errors).chain(totals)
+        {
+            counter.baseline.store(counter.get(), Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn count_error(&self, text: &[u8]) {

@@ -14,7 +14,7 @@ use crate::error::{Error, Result, excerpt};
 pub(crate) enum Action {
     /// Runs in a program.
     Data(&'static Command),
-    /// Touches no record. In a transaction, it runs after the commit.
+    /// Touches no key. In a transaction, it runs after the commit.
     Local(Local),
     /// Is not allowed in a transaction.
     Standalone(Standalone),
@@ -25,26 +25,32 @@ pub(crate) enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Local {
     Client,
+    Cluster,
     Command,
     Config,
     Echo,
+    Function,
     Info,
-    Move,
     Ping,
     Publish,
     PubSub,
     Role,
+    /// Tunes the redirections of Redis Cluster, of which there are none.
+    Routing,
+    Script,
     Select,
     SwapDb,
     Time,
     Unwatch,
+    Wait,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standalone {
     Auth,
     DbSize,
-    Flush,
+    FlushAll,
+    FlushDb,
     Hello,
     Keys,
     RandomKey,
@@ -80,22 +86,28 @@ pub(crate) struct Spec {
 type Row = (&'static str, i32, Action, &'static str);
 
 #[rustfmt::skip]
-const GROUPS: [(&str, &[Row]); 5] = [
+const GROUPS: [(&str, &[Row]); 7] = [
+    ("cluster", &[
+        ("asking", 1, Action::Local(Local::Routing), "Has no effect."),
+        ("cluster", -2, Action::Local(Local::Cluster), "Only `INFO`, `KEYSLOT`, `MYID`, `NODES`, `REPLICAS`, `SHARDS` and `SLOTS`. They describe [one primary with all slots](redis.md#clients-in-cluster-mode)."),
+        ("readonly", 1, Action::Local(Local::Routing), "Has no effect."),
+        ("readwrite", 1, Action::Local(Local::Routing), "Has no effect."),
+    ]),
     ("connection", &[
         ("auth", -2, Action::Standalone(Standalone::Auth), "Logs in as a StorageUser. Without a name, the user is `default`. A cluster without security accepts any login."),
-        ("client", -2, Action::Local(Local::Client), "Only `ID`, `GETNAME`, `SETNAME`, `SETINFO`, `INFO`, `LIST` and `KILL`. The last two need an admin, see one node, and filter by `ID`, `ADDR`, `USER`, `TYPE` and `SKIPME`."),
+        ("client", -2, Action::Local(Local::Client), "Only `ID`, `GETNAME`, `SETNAME`, `SETINFO`, `INFO`, `NO-EVICT`, `UNBLOCK`, `LIST` and `KILL`. The last three need an admin and see one node. The last two filter by `ID`, `ADDR`, `USER`, `TYPE` and `SKIPME`."),
         ("echo", 2, Action::Local(Local::Echo), ""),
         ("hello", -1, Action::Standalone(Standalone::Hello), ""),
         ("ping", -1, Action::Local(Local::Ping), ""),
         ("quit", -1, Action::Control(Control::Quit), ""),
         ("reset", 1, Action::Control(Control::Reset), ""),
-        ("select", 2, Action::Local(Local::Select), "Only database 0 exists."),
+        ("select", 2, Action::Local(Local::Select), ""),
     ]),
     ("generic", &[
         ("keys", 2, Action::Standalone(Standalone::Keys), "Not a snapshot. Reads only the keys with the pattern's literal prefix."),
-        ("move", 3, Action::Local(Local::Move), "Always fails, because only database 0 exists."),
         ("randomkey", 1, Action::Standalone(Standalone::RandomKey), "Not uniform with more than 128 records."),
-        ("scan", -2, Action::Standalone(Standalone::Scan), "Returns keys in order, each once. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
+        ("scan", -2, Action::Standalone(Standalone::Scan), "Returns each key once, and ordinary keys in order. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
+        ("wait", 3, Action::Local(Local::Wait), "Returns 0 at once. A write is already synced on a quorum before its reply."),
     ]),
     ("pubsub", &[
         ("psubscribe", -2, Action::Standalone(Standalone::Subscribe(Topic::Pattern)), "The distinct patterns of a node may total 16 KiB, each counted from its first `*`."),
@@ -108,15 +120,19 @@ const GROUPS: [(&str, &[Row]); 5] = [
         ("sunsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::ShardChannel)), ""),
         ("unsubscribe", -1, Action::Standalone(Standalone::Unsubscribe(Topic::Channel)), ""),
     ]),
+    ("scripting", &[
+        ("function", -2, Action::Local(Local::Function), "Applies to all nodes. The libraries may total 8 MiB. `KILL` always answers `NOTBUSY`, and `STATS` shows no running function."),
+        ("script", -2, Action::Local(Local::Script), "Applies to all nodes, and loaded scripts survive restarts. No `DEBUG`. `KILL` always answers `NOTBUSY`."),
+    ]),
     ("server", &[
         ("command", -1, Action::Local(Local::Command), "Only `COUNT`, `INFO`, `LIST` and `GETKEYS`, without ACL categories and key specifications."),
-        ("config", -2, Action::Local(Local::Config), "Only `GET`, for the parameters that clients and exporters read."),
+        ("config", -2, Action::Local(Local::Config), "Only `GET`, `SET` and `RESETSTAT`, for [a few parameters](redis.md#configuration)."),
         ("dbsize", 1, Action::Standalone(Standalone::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
-        ("flushall", -1, Action::Standalone(Standalone::Flush), "As `FLUSHDB`."),
-        ("flushdb", -1, Action::Standalone(Standalone::Flush), "Also deletes the keys of gRPC clients. Atomic for each shard, not for the cluster."),
-        ("info", -1, Action::Local(Local::Info), "Describes one node. The keyspace section is empty. Hits and misses count only `GET` outside transactions."),
+        ("flushall", -1, Action::Standalone(Standalone::FlushAll), "As `FLUSHDB`."),
+        ("flushdb", -1, Action::Standalone(Standalone::FlushDb), "In database 0, it also deletes the keys of gRPC clients. Not atomic: it deletes range by range."),
+        ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag. Hits and misses count only `GET` outside transactions."),
         ("role", 1, Action::Local(Local::Role), "Every node is a master without replicas."),
-        ("swapdb", 3, Action::Local(Local::SwapDb), "Only database 0 exists."),
+        ("swapdb", 3, Action::Local(Local::SwapDb), "Fails for two different databases."),
         ("time", 1, Action::Local(Local::Time), "Has millisecond resolution."),
     ]),
     ("transactions", &[
@@ -124,7 +140,7 @@ const GROUPS: [(&str, &[Row]); 5] = [
         ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH`, run after the others have committed. The commands share the size limits of one command."),
         ("multi", 1, Action::Control(Control::Multi), ""),
         ("unwatch", 1, Action::Local(Local::Unwatch), ""),
-        ("watch", -2, Action::Control(Control::Watch), "A key that is missing at `WATCH` and at `EXEC` counts as unchanged, even if it existed in between."),
+        ("watch", -2, Action::Control(Control::Watch), "A failover or a split counts as a change of a missing key. See [consistency](redis.md#consistency)."),
     ]),
 ];
 
@@ -178,6 +194,10 @@ impl Call {
 
     pub(crate) fn args(&self) -> &[Bytes] {
         &self.words[1..]
+    }
+
+    pub(crate) fn is_script(&self) -> bool {
+        matches!(self.spec.action, Action::Data(command) if command.group == "scripting")
     }
 
     pub(crate) fn keys(&self) -> Vec<Bytes> {

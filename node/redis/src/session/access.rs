@@ -1,11 +1,11 @@
 //! Logins and permissions. A channel needs the same permission as the key of that name.
 
 use bytes::Bytes;
-use thermocline_structures::{Protocol, Reply, parse_integer};
+use thermocline_structures::{Protocol, Reply, keys, parse_integer};
 use tokio_util::sync::CancellationToken;
 
 use super::client::label;
-use super::{REDIS_VERSION, Session, check_name, count, keyword};
+use super::{REDIS_VERSION, Session, check_name, count, keyword, map};
 use crate::error::{Error, Result, excerpt};
 use crate::table::{Action, Call, Control, Local, Standalone};
 use crate::{Denied, Permission};
@@ -46,12 +46,16 @@ impl Session {
                     "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
                 Err(format!("ERR Can't execute '{}': {allowed}", call.spec.name).into())
             }
+            Action::Local(Local::Publish) if call.args()[0].starts_with(keys::PREFIX) => {
+                Err(Error::fixed("ERR this channel name is reserved"))
+            }
             Action::Local(Local::Publish) => {
                 check_name(&call.args()[0])?;
                 self.require(Permission::Write(&call.args()[0]))
             }
             _ if self.gate.is_none() => Ok(()),
-            Action::Data(command) if !command.is_read_only() => {
+            // A script's writes are checked call by call.
+            Action::Data(command) if !command.is_read_only() && !call.is_script() => {
                 call.keys().iter().try_for_each(|key| self.require(Permission::Write(key)))
             }
             _ => call.keys().iter().try_for_each(|key| self.require(Permission::Read(key))),
@@ -141,6 +145,6 @@ impl Session {
             ("role", Reply::bulk("master")),
             ("modules", Reply::Array(Vec::new())),
         ];
-        Reply::Map(fields.map(|(name, value)| (Reply::bulk(name), value)).into())
+        map(fields)
     }
 }

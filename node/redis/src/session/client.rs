@@ -26,6 +26,7 @@ impl Session {
         self.take_transaction();
         self.drop_subscriptions();
         self.set_protocol(Protocol::Resp2);
+        self.set_database(0);
         self.client.details.lock().name.clear();
         self.log_out();
         Reply::Status("RESET")
@@ -40,6 +41,8 @@ impl Session {
                 "lib-ver" => details.lock().library_version = label(value)?,
                 _ => return Err(format!("ERR Unrecognized option '{}'", excerpt(field)).into()),
             },
+            // No client is ever evicted to make room for another.
+            ("no-evict", [mode]) if matches!(keyword(mode).as_str(), "on" | "off") => {}
             ("id", []) => return Ok(count(self.client.id)),
             ("getname", []) => {
                 let name = details.lock().name.clone();
@@ -57,9 +60,19 @@ impl Session {
                 }
             }
             ("kill", [_, ..]) => return self.kill(args, true).map(count),
+            ("unblock", [id]) => return self.unblock(id, "timeout").map(count),
+            ("unblock", [id, reason]) => return self.unblock(id, &keyword(reason)).map(count),
             _ => return Err(Error::subcommand("CLIENT", subcommand)),
         }
         Ok(Reply::OK)
+    }
+
+    fn unblock(&self, id: &[u8], reason: &str) -> Result<bool> {
+        self.require(Permission::Admin)?;
+        if !matches!(reason, "timeout" | "error") {
+            return Err(Error::fixed("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+        }
+        Ok(self.frontend.waiters.unblock(integer(id)?.cast_unsigned(), reason == "error"))
     }
 
     fn kill(&self, filters: &[Bytes], skips_self: bool) -> Result<usize> {

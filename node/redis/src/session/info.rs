@@ -1,38 +1,60 @@
 //! `INFO`. A field without an equivalent in Thermocline is left out.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use bytes::Bytes;
-use thermocline_structures::Reply;
 
-use super::{REDIS_VERSION, keyword};
-use crate::{Frontend, Topic, table};
+use super::{REDIS_VERSION, Session, keyword};
+use crate::key_counts::Counts;
+use crate::{Frontend, Permission, Topic, table};
+
+/// The time to wait for current key counts, unless the client names their section.
+const SHORT_WAIT: Duration = Duration::from_millis(50);
+const LONG_WAIT: Duration = Duration::from_secs(1);
 
 type Section = (&'static str, fn(&Frontend) -> String);
 
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 9] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
-    ("Persistence", |_| fields(&[("loading", &0), ("async_loading", &0), ("aof_enabled", &1)])),
+    ("Persistence", persistence),
     ("Stats", stats),
     ("Replication", |_| fields(&[("role", &"master"), ("connected_slaves", &0)])),
     ("Commandstats", commands),
     ("Errorstats", errors),
     ("Cluster", |_| fields(&[("cluster_enabled", &0)])),
-    ("Keyspace", |_| String::new()),
 ];
 
-pub(super) fn render(frontend: &Frontend, args: &[Bytes]) -> Reply {
-    let wanted: Vec<String> = args.iter().map(|section| keyword(section)).collect();
-    let has = |name: &str| wanted.iter().any(|section| section.eq_ignore_ascii_case(name));
-    let (all, default) = (has("all") || has("everything"), wanted.is_empty() || has("default"));
-    let selected = SECTIONS.iter().filter(|(name, _)| all || has(name) || (default && *name != "Commandstats"));
-    let sections: Vec<String> = selected.map(|(name, section)| format!("# {name}\r\n{}", section(frontend))).collect();
-    Reply::Verbatim(sections.join("\r\n").into())
+impl Session {
+    pub(super) async fn info(&self, args: &[Bytes]) -> Bytes {
+        let wanted: Vec<String> = args.iter().map(|section| keyword(section)).collect();
+        let has = |name: &str| wanted.iter().any(|section| section.eq_ignore_ascii_case(name));
+        let (all, default) = (has("all") || has("everything"), wanted.is_empty() || has("default"));
+        let selects = |name: &str| all || has(name) || (default && name != "Commandstats");
+        let render = |(name, section): &Section| format!("# {name}\r\n{}", section(&self.frontend));
+        let mut sections: Vec<String> = SECTIONS.iter().filter(|(name, _)| selects(name)).map(render).collect();
+        if selects("Keyspace") {
+            let wait = if has("Keyspace") { LONG_WAIT } else { SHORT_WAIT };
+            sections.push(format!("# Keyspace\r\n{}", self.keyspace(wait).await));
+        }
+        sections.join("\r\n").into()
+    }
+
+    async fn keyspace(&self, wait: Duration) -> String {
+        if !self.allows(Permission::Read(b"")) {
+            return String::new();
+        }
+        let line = |(database, counts): (u8, Counts)| {
+            let (keys, expiring, ttl) = (counts.keys, counts.expiring, counts.average_ttl_ms());
+            format!("db{database}:keys={keys},expires={expiring},avg_ttl={ttl}\r\n")
+        };
+        self.frontend.key_counts(wait).await.into_iter().map(line).collect()
+    }
 }
 
-fn fields(fields: &[(&str, &dyn Display)]) -> String {
+pub(super) fn fields(fields: &[(&str, &dyn Display)]) -> String {
     fields.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect()
 }
 
@@ -60,7 +82,7 @@ fn clients(frontend: &Frontend) -> String {
     fields(&[
         ("connected_clients", &clients.len()),
         ("maxclients", &frontend.host.status().max_clients),
-        ("blocked_clients", &0),
+        ("blocked_clients", &frontend.waiters.clients()),
         ("pubsub_clients", &clients.iter().filter(|client| client.is_subscriber()).count()),
     ])
 }
@@ -77,35 +99,49 @@ fn memory(frontend: &Frontend) -> String {
     ])
 }
 
+fn persistence(_: &Frontend) -> String {
+    fields(&[
+        ("loading", &0),
+        ("async_loading", &0),
+        ("rdb_bgsave_in_progress", &0),
+        ("aof_enabled", &1),
+        ("aof_rewrite_in_progress", &0),
+    ])
+}
+
 fn stats(frontend: &Frontend) -> String {
     let statistics = &frontend.statistics;
     let [channels, patterns, shard_channels] = Topic::ALL.map(|topic| frontend.subscriptions(topic, &[]).len());
     fields(&[
-        ("total_connections_received", &statistics.connections.get()),
-        ("total_commands_processed", &statistics.commands.iter().map(|command| command.calls.get()).sum::<u64>()),
-        ("total_net_input_bytes", &statistics.received_bytes.get()),
-        ("total_net_output_bytes", &statistics.sent_bytes.get()),
+        ("total_connections_received", &statistics.connections.since_reset()),
+        (
+            "total_commands_processed",
+            &statistics.commands.iter().map(|command| command.calls.since_reset()).sum::<u64>(),
+        ),
+        ("total_net_input_bytes", &statistics.received_bytes.since_reset()),
+        ("total_net_output_bytes", &statistics.sent_bytes.since_reset()),
         ("evicted_keys", &0),
-        ("evicted_clients", &statistics.slow_clients.get()),
-        ("keyspace_hits", &statistics.hits.get()),
-        ("keyspace_misses", &statistics.misses.get()),
+        ("evicted_clients", &statistics.slow_clients.since_reset()),
+        ("keyspace_hits", &statistics.hits.since_reset()),
+        ("keyspace_misses", &statistics.misses.since_reset()),
         ("pubsub_channels", &channels),
         ("pubsub_patterns", &patterns),
         ("pubsubshard_channels", &shard_channels),
-        ("total_error_replies", &statistics.errors().map(|(_, count)| count).sum::<u64>()),
+        ("total_error_replies", &statistics.errors_since_reset().map(|(_, count)| count).sum::<u64>()),
     ])
 }
 
 fn commands(frontend: &Frontend) -> String {
-    let used = table::all().iter().zip(&frontend.statistics.commands).filter(|(_, counters)| counters.calls.get() > 0);
+    let used =
+        table::all().iter().zip(&frontend.statistics.commands).filter(|(_, counters)| counters.calls.since_reset() > 0);
     used.map(|(spec, counters)| {
-        let (name, calls, micros) = (spec.name, counters.calls.get(), counters.micros.get());
+        let (name, calls, micros) = (spec.name, counters.calls.since_reset(), counters.micros.since_reset());
         format!("cmdstat_{name}:calls={calls},usec={micros},usec_per_call={:.2}\r\n", micros as f64 / calls as f64)
     })
     .collect()
 }
 
 fn errors(frontend: &Frontend) -> String {
-    let seen = frontend.statistics.errors().filter(|(_, count)| *count > 0);
+    let seen = frontend.statistics.errors_since_reset().filter(|(_, count)| *count > 0);
     seen.map(|(code, count)| format!("errorstat_{code}:count={count}\r\n")).collect()
 }

@@ -1,12 +1,10 @@
-//! `COMMAND` and `CONFIG GET`. Pure.
+//! `COMMAND`. Pure.
 
 use bytes::Bytes;
-use thermocline_structures::{Reply, glob_matches};
+use thermocline_structures::Reply;
 
-use super::{bulks, check_name, count, keyword};
-use crate::HostStatus;
+use super::{bulks, count, keyword};
 use crate::error::{Error, Result};
-use crate::parser::MAX_ARGUMENT_BYTES;
 use crate::table::{self, Action, Call, Control, Spec, Standalone};
 
 /// Bounds the reply of `COMMAND INFO`, which is many times the size of the request.
@@ -36,7 +34,7 @@ fn describe(spec: &Spec) -> Reply {
         Action::Data(command) => (command.flags(), [command.first_key, command.last_key, command.key_step]),
         Action::Control(Control::Watch) => (&[], [1, -1, 1]),
         _ if spec.group == "pubsub" => (&["pubsub"], [0; 3]),
-        Action::Standalone(Standalone::Flush) => (&["write", "no_multi"], [0; 3]),
+        Action::Standalone(Standalone::FlushAll | Standalone::FlushDb) => (&["write", "no_multi"], [0; 3]),
         Action::Standalone(Standalone::Auth | Standalone::Hello) => (&["no_auth", "no_multi"], [0; 3]),
         Action::Standalone(_) => (&["readonly", "no_multi"], [0; 3]),
         Action::Local(_) | Action::Control(_) => (&[], [0; 3]),
@@ -47,35 +45,4 @@ fn describe(spec: &Spec) -> Reply {
     // ACL categories, tips, key specifications and subcommands.
     fields.extend(std::iter::repeat_n(Reply::Set(Vec::new()), 4));
     Reply::Array(fields)
-}
-
-pub(super) fn config(status: &HostStatus, subcommand: &[u8], patterns: &[Bytes]) -> Result<Reply> {
-    if keyword(subcommand) != "get" {
-        return Err(Error::fixed(
-            "ERR unknown subcommand; only CONFIG GET is supported, because manifests configure the cluster",
-        ));
-    }
-    if patterns.is_empty() {
-        return Err(Error::arity("config|get"));
-    }
-    patterns.iter().try_for_each(|pattern| check_name(pattern))?;
-    let patterns: Vec<_> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
-    let parameters = [
-        ("appendfsync", "always"),
-        ("appendonly", "yes"),
-        ("cluster-enabled", "no"),
-        ("databases", "1"),
-        ("maxclients", &status.max_clients.to_string()),
-        ("maxmemory", &status.memory_limit_bytes.to_string()),
-        ("maxmemory-policy", "noeviction"),
-        ("notify-keyspace-events", ""),
-        ("port", &status.port.to_string()),
-        ("proto-max-bulk-len", &MAX_ARGUMENT_BYTES.to_string()),
-        ("save", ""),
-        ("timeout", "0"),
-    ];
-    let selected = parameters
-        .into_iter()
-        .filter(|(name, _)| patterns.iter().any(|pattern| glob_matches(pattern, name.as_bytes())));
-    Ok(Reply::Map(selected.map(|(name, value)| (Reply::bulk(name), Reply::bulk(value.to_owned()))).collect()))
 }

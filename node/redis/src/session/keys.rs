@@ -1,12 +1,12 @@
-//! The commands on the whole keyspace.
+//! The commands on the keys of a whole database.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use thermocline_structures::{Kind, Reply, glob_prefix, type_name};
 
-use super::{Session, bulks, check_name, count, keyword, matching};
+use super::{Session, bulks, check_name, is_flush_mode, keyword, matching};
 use crate::error::{Error, Result, integer};
-use crate::keyspace::{PAGE_RECORDS, Walk};
+use crate::keyspace::{Key, PAGE_RECORDS, Walk, with_names};
 use crate::memory::{ALLOWANCE, ITEM_OVERHEAD};
 use crate::{Failure, Permission};
 
@@ -42,14 +42,14 @@ impl Session {
     pub(super) async fn scan(&self, cursor: &[u8], options: &[Bytes]) -> Result<Reply> {
         let cursor = str::from_utf8(cursor).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_CURSOR)?;
         let options = ScanOptions::parse(options)?;
-        let mut walk = Walk::new(&self.readable_prefix(options.pattern)?, &self.position(cursor).await?);
-        let keys = walk.page(&*self.frontend.storage, options.count).await?.unwrap_or_default();
-        let keys = matching(options.pattern, keys).await;
+        let mut walk = Walk::new(self.database, &self.readable_prefix(options.pattern)?, &self.position(cursor).await?);
+        let page = walk.page(&*self.frontend.storage, options.count).await?.unwrap_or_default();
+        let keys = matching(options.pattern, with_names(&*self.frontend.storage, page).await?).await;
         let keys = match &options.type_name {
             Some(wanted) => self.keys_of_type(keys, wanted).await?,
-            None => keys.into_iter().map(|(key, _)| key).collect(),
+            None => keys.into_iter().map(|(name, _)| name).collect(),
         };
-        let next = walk.position.map_or(0, |position| self.frontend.cursors.lock().issue(position));
+        let next = walk.position().map_or(0, |position| self.frontend.cursors.lock().issue(position));
         Ok(Reply::Array(vec![Reply::bulk(next.to_string()), bulks(keys)]))
     }
 
@@ -61,61 +61,60 @@ impl Session {
         }
     }
 
-    async fn keys_of_type(&self, keys: Vec<(Bytes, Kind)>, wanted: &str) -> Result<Vec<Bytes>, Failure> {
-        let check = |(key, kind): (Bytes, Kind)| async move {
+    async fn keys_of_type(&self, keys: Vec<(Bytes, Key)>, wanted: &str) -> Result<Vec<Bytes>, Failure> {
+        let check = |(name, Key { stored, kind, .. }): (Bytes, Key)| async move {
             let actual = match kind {
                 Kind::Plain => Some(type_name(kind, b"")),
-                _ => self.frontend.storage.get(key.clone()).await?.map(|head| type_name(head.kind, &head.value)),
+                _ => self.frontend.storage.get(stored).await?.map(|head| type_name(head.kind, &head.value)),
             };
-            Ok::<_, Failure>((actual == Some(wanted)).then_some(key))
+            Ok::<_, Failure>((actual == Some(wanted)).then_some(name))
         };
         let checked: Vec<_> = stream::iter(keys).map(check).buffered(CONCURRENT_TYPE_READS).try_collect().await?;
         Ok(checked.into_iter().flatten().collect())
     }
 
-    pub(super) async fn keys(&self, pattern: &[u8]) -> Result<Reply> {
-        let (mut keys, mut memory) = (Vec::new(), self.frontend.pool.reservation(ALLOWANCE));
-        let collect = |key: Bytes| {
-            let too_many =
-                |_| Error::fixed("OOM the matching keys do not fit into the node's client buffers; use SCAN");
-            memory.grow(key.len() + ITEM_OVERHEAD).map(|()| keys.push(Reply::Bulk(key))).map_err(too_many)
-        };
-        self.for_each_key(pattern, collect).await?;
-        Ok(Reply::Array(keys))
-    }
-
-    pub(super) async fn count_keys(&self) -> Result<Reply> {
-        let mut keys = 0_u64;
-        let add = |_| {
-            keys += 1;
-            Ok(())
-        };
-        self.for_each_key(b"*", add).await?;
-        Ok(count(keys))
-    }
-
-    async fn for_each_key(&self, pattern: &[u8], mut visit: impl FnMut(Bytes) -> Result<()>) -> Result<()> {
-        let mut walk = Walk::new(&self.readable_prefix(pattern)?, b"");
-        while let Some(page) = walk.page(&*self.frontend.storage, PAGE_RECORDS).await? {
-            if self.is_over() {
-                return Err(Error::fixed("TRYAGAIN the connection is closing"));
+    pub(super) async fn keys(&self, database: u8, pattern: &[u8]) -> Result<Vec<Bytes>> {
+        const TOO_MANY: Error =
+            Error::fixed("OOM the matching keys do not fit into the node's client buffers; use SCAN");
+        let mut walk = Walk::new(database, &self.readable_prefix(pattern)?, b"");
+        let (mut names, mut memory) = (Vec::new(), self.frontend.pool.reservation(ALLOWANCE));
+        while let Some(page) = self.next_page(&mut walk).await? {
+            for (name, _) in matching(pattern, with_names(&*self.frontend.storage, page).await?).await {
+                memory.grow(name.len() + ITEM_OVERHEAD).or(Err(TOO_MANY))?;
+                names.push(name);
             }
-            matching(pattern, page).await.into_iter().try_for_each(|(key, _)| visit(key))?;
         }
-        Ok(())
+        Ok(names)
     }
 
-    pub(super) async fn random_key(&self) -> Result<Reply> {
+    pub(super) async fn count_keys(&self, database: u8) -> Result<usize> {
         self.require(Permission::Read(b""))?;
-        Ok(self.frontend.random_key().await?.map_or(Reply::Null, Reply::Bulk))
+        let (mut walk, mut keys) = (Walk::new(database, b"", b""), 0);
+        while let Some(page) = self.next_page(&mut walk).await? {
+            keys += page.len();
+        }
+        Ok(keys)
     }
 
-    pub(super) async fn flush(&self, args: &[Bytes]) -> Result<Reply> {
-        if args.len() > 1 || args.iter().any(|mode| !matches!(keyword(mode).as_str(), "sync" | "async")) {
+    async fn next_page(&self, walk: &mut Walk) -> Result<Option<Vec<Key>>> {
+        if self.is_over() {
+            return Err(Error::fixed("TRYAGAIN the connection is closing"));
+        }
+        Ok(walk.page(&*self.frontend.storage, PAGE_RECORDS).await?)
+    }
+
+    pub(super) async fn random_key(&self, database: u8) -> Result<Option<Bytes>> {
+        self.require(Permission::Read(b""))?;
+        Ok(self.frontend.random_key(database).await?)
+    }
+
+    /// `None`: all databases.
+    pub(super) async fn flush(&self, database: Option<u8>, args: &[Bytes]) -> Result<Reply> {
+        if !is_flush_mode(args) {
             return Err(Error::SYNTAX);
         }
         self.require(Permission::Write(b""))?;
-        self.frontend.storage.clear().await?;
+        self.frontend.flush(database).await?;
         Ok(Reply::OK)
     }
 

@@ -1,12 +1,18 @@
 //! The state of one connection, and the dispatch of its commands.
 
 mod access;
+mod blocking;
 mod client;
+mod cluster;
+mod config;
+mod functions;
 mod info;
 mod introspection;
 mod keys;
 mod pipeline;
+mod programs;
 mod pubsub;
+mod scripts;
 mod transaction;
 
 use std::collections::VecDeque;
@@ -15,10 +21,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
+use thermocline_structures::keys::DATABASES;
 use thermocline_structures::{Protocol, Reply, glob_matches};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::blocking::Parked;
 use self::pipeline::{Batching, MAX_BATCH};
 use self::pubsub::Subscriptions;
 use self::transaction::Transaction;
@@ -41,8 +49,10 @@ pub(crate) struct Session {
     link: Box<dyn Link>,
     gate: Option<Box<dyn Gate>>,
     login: Result<(), Denied>,
+    database: u8,
     /// Parsed commands that have not run.
     queue: VecDeque<Result<Call>>,
+    parked: Option<Parked>,
     batching: Batching,
     /// Replaced with each login.
     observer: Option<Box<dyn ReadObserver>>,
@@ -62,7 +72,9 @@ impl Session {
             link,
             gate,
             login: Err(Denied(String::new())),
+            database: 0,
             queue: VecDeque::new(),
+            parked: None,
             batching: Batching::default(),
             observer: None,
             random: ChaCha8Rng::seed_from_u64(frontend.random()),
@@ -97,7 +109,11 @@ impl Session {
 
     /// Runs commands and delivers messages while the output has room.
     pub(crate) async fn run_queue(&mut self) {
-        while (self.has_queue() || self.has_messages()) && !self.output.is_full() && !self.has_quit && !self.is_over() {
+        if self.is_parked() {
+            Box::pin(self.resume()).await;
+            self.deliver_messages().await;
+        }
+        while (self.has_queue() || self.has_messages()) && self.can_run() {
             self.link.set_busy(true);
             self.deliver_messages().await;
             match self.queue.pop_front().map(|next| next.and_then(|call| self.admit(&call).map(|()| call))) {
@@ -106,7 +122,11 @@ impl Session {
                 None => {}
             }
         }
-        self.link.set_busy(self.has_queue() || self.is_subscribed());
+        self.link.set_busy(self.has_queue() || self.is_subscribed() || self.is_parked());
+    }
+
+    fn can_run(&self) -> bool {
+        !self.output.is_full() && !self.has_quit && !self.is_over() && !self.is_parked()
     }
 
     fn refuse(&mut self, error: Error) {
@@ -117,9 +137,17 @@ impl Session {
     async fn dispatch(&mut self, call: Call) {
         let (spec, started) = (call.spec, Instant::now());
         self.client.details.lock().last_command = Some((spec.name, started));
+        if self.awaits_v2(&call)
+            && let Err(failure) = self.frontend.storage.require_v2_programs().await
+        {
+            // Some clients ignore a failed `SELECT`, and would go on in database 0.
+            self.has_quit = matches!(spec.action, Action::Local(Local::Select));
+            return self.refuse(failure.into());
+        }
         let reply = match spec.action {
             Action::Control(command) => Box::pin(self.control(command, call.args())).await,
-            _ if self.transaction.is_open() => return self.queue_in_transaction(call),
+            _ if self.is_in_transaction() => return self.queue_in_transaction(call).await,
+            Action::Data(command) if command.may_block() => return Box::pin(self.run_blocking(call, started)).await,
             Action::Data(_) | Action::Local(Local::Publish) => return self.run_batch(call, started).await,
             Action::Local(command) => Box::pin(self.local(command, &call)).await.map(Some),
             Action::Standalone(command) => Box::pin(self.standalone(command, &call)).await,
@@ -151,10 +179,11 @@ impl Session {
             Standalone::Unsubscribe(topic) => return self.unsubscribe(topic, call).await.map(|()| None),
             Standalone::Auth => self.auth(args).await?,
             Standalone::Hello => self.hello(args).await?,
-            Standalone::DbSize => self.count_keys().await?,
-            Standalone::Flush => self.flush(args).await?,
-            Standalone::Keys => self.keys(&args[0]).await?,
-            Standalone::RandomKey => self.random_key().await?,
+            Standalone::DbSize => count(self.count_keys(self.database).await?),
+            Standalone::FlushAll => self.flush(None, args).await?,
+            Standalone::FlushDb => self.flush(Some(self.database), args).await?,
+            Standalone::Keys => bulks(self.keys(self.database, &args[0]).await?),
+            Standalone::RandomKey => self.random_key(self.database).await?.map_or(Reply::Null, Reply::Bulk),
             Standalone::Scan => self.scan(&args[0], &args[1..]).await?,
         }))
     }
@@ -163,16 +192,24 @@ impl Session {
         let args = call.args();
         match command {
             Local::Client => self.client_command(&args[0], &args[1..]),
+            Local::Cluster => self.cluster_command(&args[0], &args[1..]),
             Local::Command => introspection::command(args),
-            Local::Config => introspection::config(&self.frontend.host.status(), &args[0], &args[1..]),
+            Local::Config => self.config_command(&args[0], &args[1..]).await,
             Local::Echo => Ok(Reply::Bulk(args[0].clone())),
-            Local::Info => Ok(info::render(&self.frontend, args)),
-            Local::Move => check_database(&args[1]).and(Err(SAME_DATABASE)),
+            Local::Function => self.function_command(&args[0], &args[1..]).await,
+            Local::Info => Ok(Reply::Verbatim(self.info(args).await)),
             Local::Ping => self.ping(args),
             Local::Publish => Ok(count(self.publish(std::slice::from_ref(call)).await.iter().sum::<u64>())),
             Local::PubSub => self.pubsub(&args[0], &args[1..]).await,
             Local::Role => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())])),
-            Local::Select | Local::SwapDb => args.iter().try_for_each(check_database).map(|()| Reply::OK),
+            Local::Routing => Ok(Reply::OK),
+            Local::Script => self.script_command(&args[0], &args[1..]).await,
+            Local::Select => {
+                self.set_database(database(&args[0])?);
+                Ok(Reply::OK)
+            }
+            Local::SwapDb if database(&args[0])? == database(&args[1])? => Ok(Reply::OK),
+            Local::SwapDb => Err(Error::fixed("ERR SWAPDB is not supported, because it would rewrite every key")),
             Local::Time => {
                 let now = self.frontend.host.now_ms();
                 Ok(bulks([now / 1000, now % 1000 * 1000].map(|part| part.to_string())))
@@ -181,7 +218,16 @@ impl Session {
                 self.take_transaction();
                 Ok(Reply::OK)
             }
+            Local::Wait => match integer(&args[0]).and_then(|_| integer(&args[1]))? {
+                ..0 => Err(Error::fixed("ERR timeout is negative")),
+                _ => Ok(Reply::Integer(0)),
+            },
         }
+    }
+
+    fn set_database(&mut self, database: u8) {
+        self.database = database;
+        self.client.details.lock().database = database;
     }
 
     fn set_protocol(&mut self, protocol: Protocol) {
@@ -211,10 +257,13 @@ impl Drop for Session {
     }
 }
 
-const SAME_DATABASE: Error = Error::fixed("ERR source and destination objects are the same");
+fn database(index: &[u8]) -> Result<u8> {
+    const OUT_OF_RANGE: Error = Error::fixed("ERR DB index is out of range");
+    u8::try_from(integer(index)?).ok().filter(|index| *index < DATABASES).ok_or(OUT_OF_RANGE)
+}
 
-fn check_database(index: &Bytes) -> Result<()> {
-    if integer(index)? == 0 { Ok(()) } else { Err(Error::NO_DATABASE) }
+fn is_flush_mode(args: &[Bytes]) -> bool {
+    args.len() <= 1 && args.iter().all(|mode| matches!(keyword(mode).as_str(), "sync" | "async"))
 }
 
 /// Channel names and patterns are limited, because matching takes time in proportion to the product of their lengths.
@@ -248,6 +297,10 @@ fn keyword(argument: &[u8]) -> String {
 
 fn count(number: impl TryInto<i64>) -> Reply {
     Reply::Integer(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn map(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
+    Reply::Map(fields.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
 }
 
 fn bulks(values: impl IntoIterator<Item: Into<Bytes>>) -> Reply {

@@ -4,14 +4,13 @@
 //! their order. `GET`s are plain reads, which are cheaper. A batch that fails without effect runs again in smaller parts, so
 //! that a command does not fail for its neighbour's sake.
 
-use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use rand::RngExt;
-use thermocline_structures::{Entry, Kind, Program, Reply, check_key, exceeds_budget, wrong_type};
+use thermocline_structures::{Entry, Kind, Reply, exceeds_budget, keys, wrong_type};
 use tokio::time::Instant;
 
+use super::programs::Unit;
 use super::{Session, count};
 use crate::Failure;
 use crate::error::{Error, Result};
@@ -33,7 +32,10 @@ enum Class {
 impl Class {
     fn of(call: &Call) -> Option<Self> {
         match call.spec.action {
-            Action::Data(_) if call.spec.name == "get" && check_key(&call.args()[0]).is_ok() => Some(Self::Get),
+            Action::Data(_) if call.spec.name == "get" && call.args()[0].len() <= keys::MAX_NAME_BYTES => {
+                Some(Self::Get)
+            }
+            Action::Data(command) if command.may_block() => None,
             Action::Data(command) => Some(if command.is_read_only() { Self::Read } else { Self::Write }),
             Action::Local(Local::Publish) => Some(Self::Publish),
             _ => None,
@@ -66,13 +68,15 @@ impl Session {
     /// Runs `first`, and with it as many of the following commands as is useful.
     pub(super) async fn run_batch(&mut self, first: Call, started: Instant) {
         let class = Class::of(&first);
-        let joins =
-            |next: &&Result<Call>| next.as_ref().is_ok_and(|call| Class::of(call) == class && self.admit(call).is_ok());
+        let joins = |next: &&Result<Call>| {
+            next.as_ref()
+                .is_ok_and(|call| Class::of(call) == class && self.admit(call).is_ok() && !self.awaits_v2(call))
+        };
         let followers = self.queue.iter().take(self.batching.limit(class).saturating_sub(1)).take_while(joins).count();
         let mut batch: Vec<Call> = std::iter::once(first).chain(self.queue.drain(..followers).flatten()).collect();
         let length = if self.batching.by_shard > 0 { Box::pin(self.in_first_shard(&batch)).await } else { batch.len() };
-        let observed = observed_keys(class, &batch[..length]);
-        if let (Some(observer), [key]) = (&mut self.observer, &*observed) {
+        let observed = self.observed_key(class, &batch[..length]);
+        if let (Some(observer), Some(key)) = (&mut self.observer, &observed) {
             observer.before_read(key);
         }
         let (kind, answered) = match class {
@@ -85,10 +89,9 @@ impl Session {
                 ("other", batch.len())
             }
         };
-        if let (Some(observer), [key]) = (&mut self.observer, &*observed) {
+        if let (Some(observer), Some(key)) = (&mut self.observer, &observed) {
             observer.after_read(key);
         }
-        drop(observed);
         batch.drain(answered..).rev().for_each(|call| self.queue.push_front(Ok(call)));
         self.batching.by_shard = self.batching.by_shard.saturating_sub(answered);
         self.batching.singly = self.batching.singly.saturating_sub(answered);
@@ -96,8 +99,8 @@ impl Session {
     }
 
     /// Like the functions below, it returns the number of commands that it has answered. The others run again.
-    async fn get_one(&mut self, key: &Bytes) -> usize {
-        let found = match self.frontend.storage.get(key.clone()).await {
+    async fn get_one(&mut self, name: &Bytes) -> usize {
+        let found = match self.frontend.storage.get(keys::stored(self.database, name)).await {
             Ok(found) => found,
             Err(failure) => return self.fail(1, failure.into()),
         };
@@ -107,7 +110,7 @@ impl Session {
     }
 
     async fn get_many(&mut self, batch: &[Call]) -> usize {
-        let keys = batch.iter().map(|call| call.args()[0].clone()).collect();
+        let keys = batch.iter().map(|call| keys::stored(self.database, &call.args()[0])).collect();
         let leading = match self.frontend.storage.get_leading(keys).await {
             Ok(leading) if leading.is_empty() => return self.get_one(&batch[0].args()[0]).await,
             Ok(leading) => leading,
@@ -190,13 +193,17 @@ impl Session {
 
     /// Runs a batch as one program. If that has no replies, it breaks with the number of commands that have got an error.
     async fn execute_batch(&mut self, batch: &[Call]) -> ControlFlow<usize, Replies> {
-        let program = self.program(batch);
         if batch.len() == 1 {
-            return match self.frontend.execute(program).await {
+            return match self.execute(batch, Unit::Commands).await {
                 Ok(replies) => ControlFlow::Continue(replies),
+                Err(error) if self.closes_after(batch, &error) => ControlFlow::Break(1),
                 Err(error) => ControlFlow::Break(self.fail(1, error)),
             };
         }
+        let Ok(program) = self.pipelined_program(batch).await else {
+            self.batching.singly = batch.len();
+            return ControlFlow::Break(0);
+        };
         match self.frontend.execute_pipelined(program).await {
             Ok(Some(replies)) => ControlFlow::Continue(replies),
             declined => ControlFlow::Break(Box::pin(self.narrow(batch, declined.err())).await),
@@ -213,7 +220,8 @@ impl Session {
         }
         self.batching.singly = match failure {
             Some(failure @ (Failure::Final(_) | Failure::Unavailable(_))) => {
-                return self.fail(batch.len(), failure.into());
+                let error = failure.into();
+                return if self.closes_after(batch, &error) { batch.len() } else { self.fail(batch.len(), error) };
             }
             // Full tiers refuse a whole program, but only the commands that add data or recall an archived value are meant.
             Some(failure @ Failure::Full(_)) if adds_data(&batch[0]) => {
@@ -230,7 +238,8 @@ impl Session {
     async fn in_first_shard(&self, batch: &[Call]) -> usize {
         let mut first = None;
         for (index, call) in batch.iter().enumerate() {
-            for key in call.keys() {
+            for name in call.keys() {
+                let key = keys::stored(self.database, &name);
                 let Ok(shard) = self.frontend.storage.shard_end(&key).await else { return batch.len() };
                 if *first.get_or_insert_with(|| shard.clone()) != shard {
                     return index.max(1);
@@ -240,23 +249,14 @@ impl Session {
         batch.len()
     }
 
-    /// A program of the commands on keys among `calls`.
-    pub(super) fn program(&mut self, calls: &[Call]) -> Program {
-        let bytes = calls.iter().flat_map(|call| &call.words).map(|word| word.len() + 4).sum();
-        let mut program = Program::with_capacity(self.output.protocol, self.random.random(), bytes);
-        for call in calls.iter().filter(|call| matches!(call.spec.action, Action::Data(_))) {
-            program.push(&call.words);
+    /// The stored key of a read of one key that runs alone. Batched reads reach their devices in parallel without prefetch.
+    fn observed_key(&self, class: Option<Class>, batch: &[Call]) -> Option<Bytes> {
+        let stored = |names: &[Bytes]| if let [name] = names { Some(keys::stored(self.database, name)) } else { None };
+        match (class, batch) {
+            (Some(Class::Get), [call]) => stored(call.args()),
+            (Some(Class::Read), [call]) => stored(&call.keys()),
+            _ => None,
         }
-        program
-    }
-}
-
-/// The keys of a read that runs alone. Batched reads reach their devices in parallel without prefetch.
-fn observed_keys(class: Option<Class>, batch: &[Call]) -> Cow<'_, [Bytes]> {
-    match (class, batch) {
-        (Some(Class::Get), [call]) => Cow::Borrowed(call.args()),
-        (Some(Class::Read), [call]) => Cow::Owned(call.keys()),
-        _ => Cow::default(),
     }
 }
 

@@ -4,14 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_structures::{Reply, check_key};
+use thermocline_structures::{Reply, keys};
 use tokio::time::Instant;
 
 use super::Session;
+use super::programs::{Unit, is_mapped};
+use crate::Versions;
 use crate::error::{Error, Result};
-use crate::memory::{ALLOWANCE, Pool, Reservation, footprint};
+use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Pool, Reservation, footprint};
 use crate::parser::MAX_COMMAND_BYTES;
 use crate::table::{Action, Call};
+
+/// A shard evicts watch tokens beyond a limit, so a transaction with too many could never commit. Further keys must only be missing.
+const MAX_TOKEN_BYTES: usize = 128 << 10;
 
 pub(super) struct Transaction {
     is_open: bool,
@@ -20,18 +25,17 @@ pub(super) struct Transaction {
     /// A `WATCH` failed. The client may have pipelined `EXEC` behind it, which must not run unguarded.
     has_lost_watch: bool,
     calls: Vec<Call>,
+    /// Versions by stored key.
     watched: BTreeMap<Bytes, Option<u64>>,
+    /// The watch tokens of missing keys, which have no version to compare.
+    tokens: Vec<(Bytes, u64)>,
     memory: Reservation,
 }
 
 impl Transaction {
     pub(super) fn new(pool: &Arc<Pool>) -> Self {
         let (calls, watched, memory) = (Vec::new(), BTreeMap::new(), pool.reservation(ALLOWANCE));
-        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, memory }
-    }
-
-    pub(super) const fn is_open(&self) -> bool {
-        self.is_open
+        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, tokens: Vec::new(), memory }
     }
 
     pub(super) fn is_watching(&self) -> bool {
@@ -54,32 +58,45 @@ impl Transaction {
         }
     }
 
-    fn push(&mut self, call: Call) -> Result<()> {
+    async fn push(&mut self, call: Call) -> Result<()> {
         if let Action::Standalone(_) = call.spec.action {
             return Err(format!("ERR Command '{}' not allowed inside a transaction", call.spec.name).into());
         }
         if !self.has_failed {
-            self.reserve(&call.words)?;
+            self.reserve(&call.words).await?;
             self.calls.push(call);
         }
         Ok(())
     }
 
-    fn reserve(&mut self, words: &[Bytes]) -> Result<()> {
+    fn keys_for_tokens(&self, versions: &Versions) -> Vec<Bytes> {
+        let mut bytes: usize = self.tokens.iter().map(|(key, _)| key.len() + ITEM_OVERHEAD).sum();
+        let fits = |key: &Bytes| {
+            bytes += key.len() + ITEM_OVERHEAD;
+            bytes <= MAX_TOKEN_BYTES
+        };
+        versions.iter().filter(|(_, version)| version.is_none()).map(|(key, _)| key.clone()).take_while(fits).collect()
+    }
+
+    async fn reserve(&mut self, words: &[Bytes]) -> Result<()> {
         if self.memory.bytes() + footprint(words) > MAX_COMMAND_BYTES {
             return Err(Error::fixed("ERR the transaction exceeds the limit of 32 MiB"));
         }
-        self.memory.grow(footprint(words))
+        self.memory.resize(self.memory.bytes() + footprint(words)).await
     }
 }
 
 impl Session {
+    pub(crate) const fn is_in_transaction(&self) -> bool {
+        self.transaction.is_open
+    }
+
     pub(super) fn take_transaction(&mut self) -> Transaction {
         std::mem::replace(&mut self.transaction, Transaction::new(&self.frontend.pool))
     }
 
-    pub(super) fn queue_in_transaction(&mut self, call: Call) {
-        match self.transaction.push(call) {
+    pub(super) async fn queue_in_transaction(&mut self, call: Call) {
+        match self.transaction.push(call).await {
             Ok(()) => self.output.push(&Reply::Status("QUEUED")),
             Err(error) => self.refuse(error),
         }
@@ -100,16 +117,32 @@ impl Session {
         self.add_watches(keys).await.inspect_err(|_| self.transaction.has_lost_watch = true)
     }
 
-    async fn add_watches(&mut self, keys: &[Bytes]) -> Result<()> {
-        let mut keys = keys.to_vec();
-        // An invalid key never exists, so it never changes.
-        keys.retain(|key| check_key(key).is_ok() && !self.transaction.watched.contains_key(key));
-        self.transaction.reserve(&keys)?;
-        self.transaction.watched.extend(self.frontend.storage.versions(keys).await?);
+    async fn add_watches(&mut self, names: &[Bytes]) -> Result<()> {
+        let storage = &self.frontend.storage;
+        if names.iter().any(is_mapped) {
+            storage.require_v2_programs().await?;
+        }
+        // A key whose name is too long never exists, so it never changes.
+        let valid = names.iter().filter(|name| name.len() <= keys::MAX_NAME_BYTES);
+        let mut keys: Vec<Bytes> = valid.map(|name| keys::stored(self.database, name)).collect();
+        keys.retain(|key| !self.transaction.watched.contains_key(key));
+        self.transaction.reserve(&keys).await?;
+        let versions = storage.versions(keys).await?;
+        let missing = self.transaction.keys_for_tokens(&versions);
+        if !missing.is_empty() && storage.runs_v2_programs() {
+            let tokens = storage.watch_tokens(missing.clone()).await?;
+            self.transaction.tokens.extend(missing.into_iter().zip(tokens));
+        }
+        self.transaction.watched.extend(versions);
         Ok(())
     }
 
-    /// `None`: the reply has been written.
+    async fn has_stale_token(&self, tokens: Vec<(Bytes, u64)>) -> Result<bool> {
+        let (keys, expected): (Vec<Bytes>, Vec<u64>) = tokens.into_iter().unzip();
+        Ok(!keys.is_empty() && self.frontend.storage.watch_tokens(keys).await? != expected)
+    }
+
+    /// `None`: the reply has been written, or the connection closes without one.
     pub(super) async fn exec(&mut self) -> Result<Option<Reply>> {
         if !self.transaction.is_open {
             return Err(Error::fixed("ERR EXEC without MULTI"));
@@ -118,15 +151,15 @@ impl Session {
         if transaction.has_failed {
             return Err(Error::fixed("EXECABORT Transaction discarded because of previous errors."));
         }
-        if transaction.has_lost_watch {
+        if transaction.has_lost_watch || self.has_stale_token(transaction.tokens).await? {
             return Ok(Some(Reply::NullArray));
         }
-        let mut program = self.program(&transaction.calls);
-        transaction.watched.into_iter().for_each(|(key, version)| program.watch(key, version));
-        // Distinguishes a transaction without commands from an aborted one.
-        program.push_reply(&Reply::OK);
-        let kind = if program.is_read_only() { "read" } else { "write" };
-        let mut replies = self.frontend.execute(program).await?;
+        let writes = |call: &Call| matches!(call.spec.action, Action::Data(command) if !command.is_read_only());
+        let kind = if transaction.calls.iter().any(writes) { "write" } else { "read" };
+        let mut replies = match self.execute(&transaction.calls, Unit::Transaction(&transaction.watched)).await {
+            Err(error) if self.closes_after(&transaction.calls, &error) => return Ok(None),
+            result => result?,
+        };
         if replies.is_aborted() {
             return Ok(Some(Reply::NullArray));
         }

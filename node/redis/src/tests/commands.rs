@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::support::{Client, start};
+use super::support::{Client, start, start_v2};
 use crate::{Failure, table};
 
 #[tokio::test(start_paused = true)]
@@ -15,15 +15,15 @@ async fn connection_commands_keep_their_state_until_reset() {
     assert!(client.call("hello 3 setname app").await.starts_with("%7 server redis version 7.0.0 proto :3 id :1"));
     assert_eq!(
         client.call("GET a; CLIENT GETNAME; CONFIG GET data*; TIME").await,
-        "_; app; %1 databases 1; *2 1700000000 250000"
+        "_; app; %1 databases 16; *2 1700000000 250000"
     );
     assert_eq!(
         client.call("RESET; GET a; CLIENT GETNAME; COMMAND GETKEYS MSET a 1 b 2").await,
         "+RESET; $-1; $-1; *2 a b"
     );
     client.refused("HELLO 4", "-NOPROTO").await;
-    client.refused("SELECT 1", "-ERR DB index is out of range").await;
-    client.refused("EVAL x 0", "-ERR unknown command 'EVAL'").await;
+    client.refused("SELECT 16", "-ERR DB index is out of range").await;
+    client.refused("MONITOR", "-ERR unknown command 'MONITOR'").await;
     client.refused("CLIENT TRACKING ON", "-ERR unknown subcommand").await;
     assert!(client.call("INFO commandstats").await.contains("cmdstat_get:calls=2,"));
     assert_eq!((client.call("CLIENT KILL ID 2").await.as_str(), other.receive().await), (":1", None));
@@ -34,7 +34,7 @@ async fn connection_commands_keep_their_state_until_reset() {
 
 #[tokio::test(start_paused = true)]
 async fn every_command_answers_any_number_of_arguments() {
-    let (frontend, _) = start();
+    let (frontend, _) = start_v2();
     for spec in table::all() {
         for arguments in (0..5).flat_map(|count| [" 1".repeat(count), " ".repeat(count)]) {
             let reply = Client::of(&frontend).call(&format!("{}{arguments}", spec.name)).await;

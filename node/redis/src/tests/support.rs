@@ -1,5 +1,7 @@
 //! A front end on records in memory, and a client that sees its bytes.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +12,18 @@ use thermocline_structures::{Entry, Memory, Protocol, Records, Reply, reply_len}
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Failure, Frontend, Host, HostStatus, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions};
+use crate::{Failure, Frontend, Gate, Host, HostStatus, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions};
 
 pub(super) const POOL_BYTES: usize = 4 << 20;
 
 /// A key's first byte is its shard.
 #[derive(Default)]
 pub(super) struct State {
-    records: Memory,
+    pub(super) records: Memory,
+    /// Whether it runs version 2 programs, also across shards.
+    pub(super) is_upgraded: bool,
+    /// The number of programs that have written each key.
+    tokens: BTreeMap<Bytes, u64>,
     pub(super) writes: usize,
     /// The result of the next call.
     pub(super) failure: Option<Failure>,
@@ -38,6 +44,7 @@ impl Fake {
             accepts.then(|| {
                 let Ok(effects) = thermocline_structures::run(&code, self.now_ms(), &mut state.records);
                 state.writes += usize::from(!read_only);
+                effects.changes.iter().for_each(|(key, _)| *state.tokens.entry(key.clone()).or_default() += 1);
                 state.records.apply(effects.changes);
                 effects.reply
             })
@@ -67,7 +74,7 @@ impl Storage for Fake {
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
-        self.run_if(keys.iter().all(|key| key[0] == keys[0][0]), &keys, code, read_only)
+        self.run_if(self.runs_v2_programs() || keys.iter().all(|key| key[0] == keys[0][0]), &keys, code, read_only)
     }
 
     /// Like a node, it declines a batch that changes shards only a few times.
@@ -94,7 +101,25 @@ impl Storage for Fake {
     }
 
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
-        Box::pin(async { Ok(key.iter().take(1).map(|first| first + 1).collect()) })
+        Box::pin(async { Ok(key.iter().take(1).map(|first| first.saturating_add(1)).collect()) })
+    }
+
+    fn runs_v2_programs(&self) -> bool {
+        self.0.lock().is_upgraded
+    }
+
+    fn require_v2_programs(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.runs_v2_programs().then_some(()).ok_or_else(|| Failure::Unavailable("upgrading".to_owned()))
+        })
+    }
+
+    fn delete_range(&self, start: Bytes, end: Bytes) -> Pending<'_, ()> {
+        self.call(move |state| state.records.entries.retain(|key, _| !(&start..&end).contains(&key)))
+    }
+
+    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
+        self.call(move |state| keys.iter().map(|key| state.tokens.get(key).copied().unwrap_or(0)).collect())
     }
 }
 
@@ -129,6 +154,10 @@ impl Link for CancellationToken {
         "127.0.0.1:1".to_owned()
     }
 
+    fn local_address(&self) -> Option<SocketAddr> {
+        "[::ffff:127.0.0.2]:6379".parse().ok()
+    }
+
     fn shutdown(&self) -> Self {
         self.clone()
     }
@@ -140,7 +169,18 @@ impl Link for CancellationToken {
 
 pub(super) fn start() -> (Arc<Frontend>, Arc<Fake>) {
     let fake = Arc::new(Fake::default());
-    (Frontend::new(fake.clone(), fake.clone(), fake.clone(), POOL_BYTES, 1), fake)
+    (node(&fake, 1), fake)
+}
+
+pub(super) fn start_v2() -> (Arc<Frontend>, Arc<Fake>) {
+    let (frontend, fake) = start();
+    fake.0.lock().is_upgraded = true;
+    (frontend, fake)
+}
+
+/// A front end on these records, which no message of another reaches.
+pub(super) fn node(fake: &Arc<Fake>, seed: u64) -> Arc<Frontend> {
+    Frontend::new(fake.clone(), fake.clone(), fake.clone(), POOL_BYTES, seed)
 }
 
 pub(super) struct Client {
@@ -150,8 +190,12 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn of(frontend: &Arc<Frontend>) -> Self {
+        Self::behind(frontend, None)
+    }
+
+    pub(super) fn behind(frontend: &Arc<Frontend>, gate: Option<Box<dyn Gate>>) -> Self {
         let (stream, served) = tokio::io::duplex(64 << 10);
-        tokio::spawn(Arc::clone(frontend).serve(Box::new(served), Box::new(CancellationToken::new()), None));
+        tokio::spawn(Arc::clone(frontend).serve(Box::new(served), Box::new(CancellationToken::new()), gate));
         Self { stream, received: BytesMut::new() }
     }
 
@@ -187,6 +231,14 @@ impl Client {
             replies.push(self.receive().await.unwrap());
         }
         replies.join("; ")
+    }
+
+    /// Calls one command, whose words may hold any bytes.
+    pub(super) async fn call_words(&mut self, words: &[impl AsRef<[u8]>]) -> String {
+        let (words, mut encoded) = (words.iter().map(|word| Reply::bulk(word.as_ref().to_vec())), Vec::new());
+        Reply::Array(words.collect()).encode(Protocol::Resp2, &mut encoded);
+        self.stream.write_all(&encoded).await.unwrap();
+        self.receive().await.unwrap()
     }
 
     pub(super) async fn refused(&mut self, command: &str, error: &str) {

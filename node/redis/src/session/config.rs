@@ -1,0 +1,130 @@
+//! `CONFIG`. Manifests configure the cluster, so `notify-keyspace-events` is the only parameter whose change has an effect.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use thermocline_structures::{Reply, events, glob_matches, keys, parse_integer};
+
+use super::{Session, check_name, keyword, map};
+use crate::Permission;
+use crate::error::{Error, Result, excerpt};
+use crate::parser::MAX_ARGUMENT_BYTES;
+
+const EVENTS: &str = "notify-keyspace-events";
+
+/// Parameters that tune the in-memory encodings of Redis, with its defaults. A node remembers their values, and nothing uses them.
+const ENCODING_PARAMETERS: [(&str, i64); 17] = [
+    ("hash-max-listpack-entries", 512),
+    ("hash-max-listpack-value", 64),
+    ("hash-max-ziplist-entries", 512),
+    ("hash-max-ziplist-value", 64),
+    ("hll-sparse-max-bytes", 3000),
+    ("list-compress-depth", 0),
+    ("list-max-listpack-size", -2),
+    ("list-max-ziplist-size", -2),
+    ("set-max-intset-entries", 512),
+    ("set-max-listpack-entries", 128),
+    ("set-max-listpack-value", 64),
+    ("stream-node-max-bytes", 4096),
+    ("stream-node-max-entries", 100),
+    ("zset-max-listpack-entries", 128),
+    ("zset-max-listpack-value", 64),
+    ("zset-max-ziplist-entries", 128),
+    ("zset-max-ziplist-value", 64),
+];
+
+/// The validated effects of one `CONFIG SET`.
+#[derive(Default)]
+struct Changes {
+    events: Option<u16>,
+    encodings: BTreeMap<String, i64>,
+}
+
+impl Changes {
+    fn parse(pairs: &[[Bytes; 2]], current: &BTreeMap<&str, String>) -> Result<Self> {
+        let mut changes = Self::default();
+        for [name, value] in pairs {
+            let unknown = || format!("ERR Unknown option or number of arguments for CONFIG SET - '{}'", excerpt(name));
+            let (&name, current) = current.get_key_value(keyword(name).as_str()).ok_or_else(unknown)?;
+            let failed = |reason| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}");
+            if name == EVENTS {
+                let invalid = || failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+                changes.events = Some(events::parse(value).ok_or_else(invalid)?);
+            } else if ENCODING_PARAMETERS.iter().any(|(known, _)| *known == name) {
+                let invalid = || failed("argument couldn't be parsed into an integer");
+                changes.encodings.insert(without_alias(name), parse_integer(value).ok_or_else(invalid)?);
+            } else if !value.eq_ignore_ascii_case(current.as_bytes()) {
+                return Err(failed("can't set immutable config").into());
+            }
+        }
+        Ok(changes)
+    }
+}
+
+fn without_alias(name: &str) -> String {
+    name.replace("ziplist", "listpack")
+}
+
+impl Session {
+    pub(super) async fn config_command(&self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
+        match (keyword(subcommand).as_str(), args) {
+            ("get", []) => Err(Error::arity("config|get")),
+            ("get", patterns) => self.get_parameters(patterns).await,
+            ("resetstat", []) => {
+                self.require(Permission::Admin)?;
+                self.frontend.statistics.reset();
+                Ok(Reply::OK)
+            }
+            ("set", _) => self.set_parameters(args).await.map(|()| Reply::OK),
+            _ => Err(Error::usage("CONFIG", subcommand)),
+        }
+    }
+
+    async fn get_parameters(&self, patterns: &[Bytes]) -> Result<Reply> {
+        patterns.iter().try_for_each(|pattern| check_name(pattern))?;
+        let patterns: Vec<_> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
+        let mut parameters = self.parameters();
+        parameters.retain(|name, _| patterns.iter().any(|pattern| glob_matches(pattern, name.as_bytes())));
+        if let Some(flags) = parameters.get_mut(EVENTS) {
+            *flags = events::format(self.frontend.loaded_events().await);
+        }
+        Ok(map(parameters.into_iter().map(|(name, value)| (name, Reply::bulk(value)))))
+    }
+
+    async fn set_parameters(&self, args: &[Bytes]) -> Result<()> {
+        let (pairs @ [_, ..], []) = args.as_chunks() else { return Err(Error::arity("config|set")) };
+        let Changes { events, encodings } = Changes::parse(pairs, &self.parameters())?;
+        self.require(Permission::Write(b""))?;
+        if let Some(events) = events {
+            self.frontend.storage.require_v2_programs().await?;
+            self.frontend.set_events(events).await?;
+        }
+        self.frontend.encoding_parameters.lock().extend(encodings);
+        Ok(())
+    }
+
+    fn parameters(&self) -> BTreeMap<&'static str, String> {
+        let status = self.frontend.host.status();
+        let actual = [
+            ("appendfsync", "always"),
+            ("appendonly", "yes"),
+            ("cluster-enabled", "no"),
+            ("databases", &keys::DATABASES.to_string()),
+            ("maxclients", &status.max_clients.to_string()),
+            ("maxmemory", &status.memory_limit_bytes.to_string()),
+            ("maxmemory-policy", "noeviction"),
+            (EVENTS, &events::format(self.frontend.events())),
+            ("port", &status.port.to_string()),
+            ("proto-max-bulk-len", &MAX_ARGUMENT_BYTES.to_string()),
+            ("save", ""),
+            ("timeout", "0"),
+        ];
+        let changed = self.frontend.encoding_parameters.lock();
+        let encoding = |(name, default)| (name, changed.get(&without_alias(name)).unwrap_or(&default).to_string());
+        actual
+            .into_iter()
+            .map(|(name, value)| (name, value.to_owned()))
+            .chain(ENCODING_PARAMETERS.map(encoding))
+            .collect()
+    }
+}

@@ -1,0 +1,51 @@
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::support::{Client, node, start_v2};
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_the_primary_of_all_slots_except_for_libraries_that_only_probe() {
+    let mut client = Client::of(&start_v2().0);
+    let id = client.call("CLUSTER MYID").await;
+    assert_eq!(client.call("CLUSTER SLOTS").await, format!("*1 *3 :0 :16383 *4 127.0.0.2 :6379 {id} *0"));
+    assert!(client.call("CLUSTER NODES").await.starts_with(&format!("{id} 127.0.0.2:6379@6379 myself,master")));
+    assert_eq!(client.call("CLUSTER KEYSLOT 123456789; CLUSTER KEYSLOT }a{123456789}{b}").await, ":12739; :12739");
+    assert_ne!(client.call("CLUSTER KEYSLOT {}a").await, client.call("CLUSTER KEYSLOT {}b").await);
+    client.call("CLIENT SETINFO lib-name SE.Redis").await;
+    client.refused("CLUSTER NODES", "-ERR This instance has cluster support disabled").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn config_set_applies_all_of_its_parameters_or_none() {
+    let (frontend, fake) = start_v2();
+    let (mut client, get) = (Client::of(&frontend), "CONFIG GET notify* list-max-listpack-size");
+    let set = "CONFIG SET notify-keyspace-events Ex list-max-ziplist-size 4 maxmemory-policy";
+    client.refused(&format!("{set} allkeys-lru"), "-ERR CONFIG SET failed").await;
+    assert_eq!(client.call(get).await, "*4 list-max-listpack-size -2 notify-keyspace-events ");
+    client.call(&format!("{set} noeviction; FLUSHALL")).await;
+    assert_eq!(client.call(get).await, "*4 list-max-listpack-size 4 notify-keyspace-events xE");
+    assert_eq!(Client::of(&node(&fake, 2)).call("CONFIG GET notify*").await, "*2 notify-keyspace-events xE");
+}
+
+#[tokio::test(start_paused = true)]
+async fn resetstat_resets_info_but_not_the_metrics() {
+    let (frontend, _) = start_v2();
+    let replies = Client::of(&frontend).call("GET; GET; CONFIG RESETSTAT; GET; INFO errorstats").await;
+    assert!(replies.ends_with("errorstat_ERR:count=1 "), "{replies}");
+    assert_eq!(frontend.statistics().errors().next(), Some(("ERR", 3)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_key_count_runs_in_the_background_and_is_followed_by_a_pause() {
+    let (frontend, fake) = start_v2();
+    let mut client = Client::of(&frontend);
+    client.call("SET a 1").await;
+    let (_, entry) = fake.0.lock().records.entries.pop_first().unwrap();
+    fake.0.lock().records.entries.extend((0..80_000).map(|key| (key.to_string().into(), entry.clone())));
+    assert!(!client.call("INFO").await.contains("db0"));
+    sleep(Duration::from_secs(1)).await;
+    assert!(client.call("DEL 0; INFO keyspace").await.contains("db0:keys=80000,"));
+    sleep(Duration::from_secs(60)).await;
+    assert!(client.call("INFO keyspace").await.contains("db0:keys=79999,"));
+}
