@@ -15,6 +15,8 @@ mod libraries;
 mod native;
 mod number;
 mod pool;
+#[cfg(test)]
+mod tests;
 mod vm;
 
 use bytes::Bytes;

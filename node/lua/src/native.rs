@@ -7,6 +7,9 @@ use mlua::{AppDataRefMut, Error, IntoLuaMulti, Lua, LuaString, MultiValue, Resul
 use crate::budget::Meter;
 use crate::errors::Position;
 
+/// The most values that fit on the stack of a native function.
+pub(crate) const MAX_RESULTS: usize = 8000;
+
 /// Borrows state of the current run. The borrow must end before Lua code runs.
 pub(crate) fn state<T: 'static>(lua: &Lua) -> Result<AppDataRefMut<'_, T>> {
     lua.try_app_data_mut().ok().flatten().ok_or_else(|| Error::runtime("no script is running"))

@@ -4,7 +4,7 @@
 -- empty, read-only proxy.
 
 local native = ...
-local error, next, pairs, pcall, select, tonumber, type, unpack = error, next, pairs, pcall, select, tonumber, type, unpack
+local error, pairs, pcall, select, tonumber, type, unpack = error, pairs, pcall, select, tonumber, type, unpack
 local insert, remove, sort = table.insert, table.remove, table.sort
 
 local READ_ONLY = "Attempt to modify a readonly table"
@@ -126,7 +126,8 @@ local function check_shift(list, position)
 end
 
 function globals.unpack(list, first, last)
-  if (first or last) and type(list) == "table" then
+  if first == nil and last == nil then return unpack(list) end
+  if type(list) == "table" then
     local from, to = tonumber(first) or 1, tonumber(last) or #list
     if to - from >= MAX_RESULTS then error("too many results to unpack") end
     to_index(from)
@@ -163,6 +164,19 @@ for name, each in pairs(pick(table, { "foreach", "foreachi" })) do
     return each(list, function(key, value) return visit(key, value) end)
   end
 end
+
+-- The native gmatch takes a single step. Its state lives here, where the collector can see it.
+local next_match = string.gmatch
+
+function string.gmatch(subject, pattern)
+  local offset = 0
+  local function advance(next_offset, ...)
+    offset = next_offset or offset
+    return ...
+  end
+  return function() return advance(next_match(subject, pattern, offset)) end
+end
+string.gfind = string.gmatch
 
 -- The body of a library sees only this
 
