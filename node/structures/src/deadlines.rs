@@ -166,6 +166,7 @@ fn last_option(args: &[Bytes], first: usize) -> Option<(Form, &'static str, &Byt
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::words;
     use crate::{Memory, Protocol, Reply, run};
 
     /// Runs commands at the time 100 s, and returns their replies.
@@ -205,6 +206,14 @@ mod tests {
             let lines = ["SET k v", line, "EXISTS k"];
             assert_eq!(replies(&rules, &lines), replies(&none, &lines), "{line}");
         }
+    }
+
+    #[test]
+    fn restore_gets_an_absolute_deadline() {
+        let rules = DeadlineRules { ttl_origin_ms: Some(500), refused: Some((50..=100, "no".to_owned())) };
+        assert_eq!(rules.rewrite(words("restore k 7 p replace")), Ok(words("restore k 507 p absttl replace")));
+        assert_eq!(rules.rewrite(words("restore k 0 p")), Ok(words("restore k 0 p")));
+        assert!(rules.rewrite(words("restore k 60 p ABSTTL")).is_err());
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod lcs;
 mod lists;
 mod object;
 mod ranges;
+mod scripts;
 mod sets;
 mod shared;
 mod sort;
@@ -43,6 +44,7 @@ pub(crate) const V2_GROUPS: &[(&str, &[crate::Command])] = &[
     ("generic", dump::COMMANDS),
     ("list", blocking::LIST_COMMANDS),
     ("sorted-set", blocking::SORTED_SET_COMMANDS),
+    (scripts::GROUP, scripts::COMMANDS),
     ("stream", streams::COMMANDS),
     ("bitmap", bitmaps::COMMANDS),
     ("hyperloglog", hyperloglog::COMMANDS),

@@ -1,10 +1,12 @@
 //! Tests through [`run`]. Replies are compared with Valkey's in `tests/layers`.
 
+mod databases;
 mod format;
 mod large;
 mod portable;
 mod programs;
 mod random;
+mod samples;
 
 use bytes::Bytes;
 

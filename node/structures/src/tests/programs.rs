@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{Database, NOW_MS, program};
-use crate::{Entry, Kind, Records, check_key, glob_matches, glob_prefix, head_of, run};
+use super::{Database, NOW_MS, program, words};
+use crate::{Block, Entry, Kind, Output, Publication, Records, check_key, glob_matches, glob_prefix, head_of, run};
 
 /// Has a string under every key, but fails every read of a value, and owns no element keys.
 struct Broken;
@@ -144,4 +144,57 @@ fn only_a_command_that_adds_data_makes_a_program_add_data() {
         let program = super::program(1, script);
         assert_eq!((program.adds_data(), !crate::only_deletes(&program.encode())), (adds, adds), "{script}");
     }
+}
+
+#[test]
+fn a_limit_discards_an_atomic_program_but_another_error_does_not() {
+    let mut database = Database::filled(1);
+    database.call("SETRANGE big 8388607 x");
+    database.options.atomic = true;
+    for (script, cause) in [
+        ("APPEND big x", "value exceeds"),
+        (&["GET big"; 9].join("; "), "reply exceeds"),
+        ("HRANDFIELD h -1999000", "memory limit of 64 MiB"),
+        ("COPY big a; COPY big b; COPY big c; COPY big d", "changes exceed"),
+        ("LCS big big", "work limit"),
+    ] {
+        assert_eq!((database.call(&format!("DEL l; {script}")).as_str(), database.writes), ("", 0), "{script}");
+        assert!(database.output.refusal.take().unwrap().contains(cause), "{script}");
+    }
+    assert!(database.call("DEL l; INCR h").starts_with(":1 -WRONGTYPE"));
+    assert_eq!(database.writes, 1);
+}
+
+#[test]
+fn the_scale_multiplies_the_budget() {
+    let mut database = Database::default();
+    database.call("SETRANGE big 8388607 x");
+    database.options.scale = 2;
+    let reply = database.call(&(0..8).map(|n| format!("COPY big {n}")).collect::<Vec<_>>().join("; "));
+    assert_eq!(reply, ":1 ".repeat(7) + "-ERR changes exceed the limit of 64 MiB; write in smaller parts");
+    assert!(crate::exceeds_budget(&database.output.replies[7 * b":1\r\n".len()..]));
+}
+
+#[test]
+fn an_output_survives_encoding_and_replies_alone_stay_plain() {
+    let plain = Output { replies: "+OK\r\n".into(), ..Output::default() };
+    assert_eq!(plain.clone().encode(), "+OK\r\n");
+    let full = Output {
+        refusal: Some("ERR no".to_owned()),
+        ready: words("a b"),
+        messages: vec![Publication { channel: "c".into(), payload: "m".into(), sharded: true }],
+        block: Some(Block { timeout_ms: 5, retry: words("blpop a 0") }),
+        question: Some((3, words("keys *"))),
+        ..plain
+    };
+    let encoded = full.clone().encode();
+    assert_eq!(Output::decode(encoded.clone()), full);
+    assert!((1..encoded.len()).all(|len| Output::decode(encoded.slice(..len)).refusal.unwrap().contains("malformed")));
+}
+
+#[test]
+fn a_script_cannot_catch_a_failed_read() {
+    let mut program = Database::default().program();
+    program.push(&words("EVAL pcall(redis.pcall,'get','k') 0"));
+    assert_eq!(run(&program.encode(), NOW_MS, &mut Broken), Err("disk failure"));
 }

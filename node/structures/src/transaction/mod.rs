@@ -1,6 +1,7 @@
 //! A program's view of the records: uncommitted changes over the store, with rollback and a budget.
 
 mod envelope;
+mod keyspace;
 mod names;
 mod overlay;
 
@@ -11,8 +12,9 @@ use bytes::Bytes;
 use self::envelope::Causes;
 use self::overlay::{Change, Overlay, size};
 use crate::error::{Error, Result, ensure};
+use crate::glob::matches_within;
 use crate::limits::{
-    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES,
+    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_KEY_BYTES, MAX_STEPS, MAX_VALUE_BYTES,
 };
 use crate::mix::{Random, mix};
 use crate::program::Context;
@@ -92,6 +94,15 @@ impl<'a> Transaction<'a> {
     /// Refuses work that cannot fit before it starts, which leaves the budget to later commands.
     pub(crate) fn check_budget(&self, elements: usize) -> Result<()> {
         ensure(self.steps.saturating_add(elements) <= self.budget.steps, Error::TOO_MUCH_WORK)
+    }
+
+    /// Matches a glob pattern, and counts the comparisons as work.
+    pub(crate) fn glob_matches(&mut self, pattern: &[u8], text: &[u8]) -> Result<bool> {
+        const FUEL: usize = MAX_STEPS * BYTES_PER_STEP;
+        let mut fuel = FUEL;
+        let matched = matches_within(pattern, text, &mut fuel);
+        self.charge(0, FUEL - fuel)?;
+        matched.ok_or(Error::TOO_MUCH_WORK)
     }
 
     /// Counts data that stays in memory until the command ends.
