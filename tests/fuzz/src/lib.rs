@@ -2,6 +2,7 @@
 //!
 //! Targets for private parsers are in the `fuzz` modules of their crates.
 
+pub mod redis;
 #[cfg(test)]
 mod replay;
 
@@ -66,6 +67,16 @@ fn round_trip<T: FromStr + Display + Debug + PartialEq>(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn edited_rdb_data_is_refused_or_round_trips() {
+        replay::check("rdb", redis::rdb);
+    }
+
+    #[test]
+    fn edited_redis_commands_keep_their_records_intact() {
+        replay::check("redis-program", redis::program);
+    }
 
     #[test]
     fn an_edited_heat_digest_is_refused_or_merges() {

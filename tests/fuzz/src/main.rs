@@ -13,7 +13,9 @@ static TARGET: LazyLock<fn(&[u8])> =
         "log-entry" => thermocline_shard::raft::fuzz::log_entry,
         "log-store" => thermocline_engine::fuzz::log_store,
         "quantity" => thermocline_fuzz::quantity,
+        "rdb" => thermocline_fuzz::redis::rdb,
         "record" => thermocline_engine::fuzz::record,
+        "redis-program" => thermocline_fuzz::redis::program,
         "redis-request" => thermocline_redis::fuzz::request,
         other => {
             eprintln!("fuzz: unknown target {other:?}; set FUZZ_TARGET to the name of a directory in tests/fuzz/seeds");

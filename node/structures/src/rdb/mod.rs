@@ -5,10 +5,13 @@
 
 mod file;
 mod input;
+mod libraries;
 mod output;
 mod packed;
 mod payload;
 mod streams;
+#[cfg(test)]
+mod tests;
 mod value;
 
 use std::io;
@@ -17,8 +20,9 @@ use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 pub use self::file::{FileReader, HEADER_BYTES, Key, Record, is_header};
+pub use self::libraries::Libraries;
 pub(crate) use self::payload::{dump_collection, dump_string, parse_value};
-pub use self::payload::{dump_libraries, dump_stream, parse_libraries};
+pub use self::payload::{dump_libraries, dump_stream, parse_libraries, seal};
 use crate::portable::{Element, Type};
 
 static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);

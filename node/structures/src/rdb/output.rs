@@ -2,7 +2,7 @@
 
 use bytes::BufMut;
 
-use super::packed::{END, LISTPACK_HEADER_BYTES, back_length_bytes};
+use super::packed::{END, LISTPACK_HEADER_BYTES};
 
 pub(super) fn put_number(out: &mut Vec<u8>, number: u64) {
     match number {
@@ -66,5 +66,16 @@ impl Listpack {
         self.entries.extend((0..last).rev().map(|digit| (size >> (7 * digit)) as u8 | 0x80));
         // The largest count means "unknown".
         self.count = self.count.saturating_add(1);
+    }
+}
+
+/// The size of the length that follows a listpack entry. All bounds but the first are one less than the digits allow, as in Redis 7.
+const fn back_length_bytes(entry_bytes: usize) -> usize {
+    match entry_bytes {
+        0..0x80 => 1,
+        0x80..0x3fff => 2,
+        0x3fff..0x1f_ffff => 3,
+        0x1f_ffff..0xfff_ffff => 4,
+        _ => 5,
     }
 }

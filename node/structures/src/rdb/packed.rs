@@ -58,17 +58,6 @@ impl Packed {
     }
 }
 
-/// The size of the length that follows a listpack entry. All bounds but the first are one less than the digits allow, as in Redis.
-pub(super) const fn back_length_bytes(entry_bytes: usize) -> usize {
-    match entry_bytes {
-        0..0x80 => 1,
-        0x80..0x3fff => 2,
-        0x3fff..0x1f_ffff => 3,
-        0x1f_ffff..0xfff_ffff => 4,
-        _ => 5,
-    }
-}
-
 fn listpack_entry(rest: &mut Bytes) -> Option<Bytes> {
     let before = rest.len();
     let entry = match rest.try_get_u8().ok()? {
@@ -84,7 +73,9 @@ fn listpack_entry(rest: &mut Bytes) -> Option<Bytes> {
         0xf4 => integer::<8>(rest)?,
         _ => return None,
     };
-    take(back_length_bytes(before - rest.len()), rest)?;
+    // The entry's size follows in digits of 7 bits. At some sizes, servers before Valkey 9 write a leading zero.
+    let digits = (before - rest.len()).ilog2() as usize / 7 + 1;
+    take(digits + usize::from(rest.starts_with(&[0])), rest)?;
     Some(entry)
 }
 

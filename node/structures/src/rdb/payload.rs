@@ -81,7 +81,8 @@ pub fn parse_libraries(payload: &[u8]) -> Option<Vec<Bytes>> {
     input.unsupported.is_none().then_some(sources)
 }
 
-pub(crate) fn seal(mut body: Vec<u8>, version: u16) -> Bytes {
+/// Appends the version and the checksum.
+pub fn seal(mut body: Vec<u8>, version: u16) -> Bytes {
     body.put_u16_le(version);
     body.put_u64_le(CHECKSUM.checksum(&body));
     body.into()
