@@ -99,6 +99,9 @@ impl Stream {
             return Ok(());
         }
         let existed = stored.is_some();
+        if !existed {
+            tx.notify(self.items.name(), "xgroup-createconsumer");
+        }
         let consumer = ConsumerState { name: name.clone(), seen_ms: now_ms, ..stored.unwrap_or_default() };
         self.put(tx, consumer.encode(group.number), existed)
     }

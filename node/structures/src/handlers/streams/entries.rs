@@ -74,8 +74,10 @@ pub(super) fn xadd(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply
     }
     let id = requested.resolve(stream.metadata.last_id, now_ms(tx))?;
     stream.append(tx, id, args.rest)?;
-    if let Some(trim) = trim {
-        stream.trim(tx, trim)?;
+    if let Some(trim) = trim
+        && stream.trim(tx, trim)? > 0
+    {
+        tx.notify(key, "xtrim");
     }
     stream.save(tx)?;
     tx.wake(key);
