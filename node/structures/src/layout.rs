@@ -16,6 +16,7 @@ pub(crate) const ELEMENT_OVERHEAD_BYTES: usize = SEPARATOR_BYTES + 8;
 const HEAD_VERSION: u8 = 1;
 const INLINE: u8 = 0;
 const EXTERNAL: u8 = 1;
+const PACKED: u8 = 2;
 
 /// The type of a collection. The discriminants are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +40,9 @@ pub(crate) struct Header {
     pub len: usize,
     /// Names the element records. `None` if the elements follow the header.
     pub generation: Option<u64>,
-    /// The size of the largest element record so far, which determines the page size of scans.
+    /// Each element record holds a run of elements instead of one.
+    pub packed: bool,
+    /// The size of the largest element so far, which determines the page size of scans.
     pub largest: u32,
     /// The position of a list's first element.
     pub first: u64,
@@ -49,11 +52,16 @@ pub(crate) struct Header {
 
 impl Header {
     pub(crate) fn empty(of: Type) -> Self {
-        Self { of, len: 0, generation: None, largest: 0, first: 1 << 63, scores: (u64::MAX, 0) }
+        Self { of, len: 0, generation: None, packed: false, largest: 0, first: 1 << 63, scores: (u64::MAX, 0) }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![HEAD_VERSION, self.of as u8, if self.generation.is_some() { EXTERNAL } else { INLINE }];
+        let storage = match self.generation {
+            None => INLINE,
+            Some(_) if self.packed => PACKED,
+            Some(_) => EXTERNAL,
+        };
+        let mut out = vec![HEAD_VERSION, self.of as u8, storage];
         put_len(&mut out, self.len);
         if let Some(generation) = self.generation {
             out.put_u64(generation);
@@ -79,8 +87,10 @@ impl Header {
             .find(|of| *of as u8 == tag)?;
         let mut header =
             Self { len: take_len(input).filter(|len| (1..=MAX_ELEMENTS).contains(len))?, ..Self::empty(of) };
-        if storage != EXTERNAL {
-            return (storage == INLINE).then_some(header);
+        match storage {
+            INLINE => return Some(header),
+            EXTERNAL | PACKED => header.packed = storage == PACKED,
+            _ => return None,
         }
         header.generation = Some(input.try_get_u64().ok()?);
         header.largest = input.try_get_u32().ok()?;

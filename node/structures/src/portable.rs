@@ -60,7 +60,12 @@ impl Head {
 
     /// The elements of one record. `suffix` is its key after the [`Self::record_prefix`].
     pub fn record_elements(&self, suffix: Bytes, value: Bytes) -> Vec<Element> {
-        self.elements(listed_items(self.of(), suffix, value).unwrap_or_default())
+        let listed = |suffix, value| listed_items(self.of(), suffix, value).unwrap_or_default();
+        if !self.header.packed {
+            return self.elements(listed(suffix, value));
+        }
+        let run = decode_items(value).unwrap_or_default().into_iter().filter(|(subkey, _)| !subkey.is_empty());
+        self.elements(run.flat_map(|(subkey, value)| listed(subkey.slice(1..), value)).collect())
     }
 
     fn elements(&self, items: Vec<Item>) -> Vec<Element> {

@@ -1,9 +1,10 @@
-//! Reads and writes a collection's element records by subkey.
+//! Reads and writes a collection's elements by subkey.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::runs::MAX_RUN_BYTES;
 use super::{Collection, Item, decode_items, encode_items};
 use crate::error::{Error, Result, ensure};
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, element_key};
@@ -25,19 +26,27 @@ impl Collection {
     }
 
     pub(super) fn get_element(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Option<Bytes>> {
+        if self.header.packed {
+            return self.get_packed(tx, subkey);
+        }
         Ok(tx.get_record(&self.element_key(subkey))?.map(|entry| entry.value))
     }
 
-    /// Writes an element record, or deletes it if `value` is `None`.
+    /// Writes an element, or deletes it if `value` is `None`.
     pub(super) fn set_element(&mut self, tx: &mut Transaction<'_>, subkey: &[u8], value: Option<Bytes>) -> Result<()> {
+        let bytes = value.as_ref().map_or(0, Bytes::len);
+        self.header.largest = self.header.largest.max(u32::try_from(bytes).unwrap_or(u32::MAX));
+        if self.header.packed { self.set_packed(tx, subkey, value) } else { self.set_record(tx, subkey, value) }
+    }
+
+    pub(super) fn set_record(&self, tx: &mut Transaction<'_>, subkey: &[u8], value: Option<Bytes>) -> Result<()> {
         let key = self.element_key(subkey);
         ensure(tx.owns(&key), Error::limit("ERR a shard boundary divides this collection; merge the two shards"))?;
         let Some(value) = value else { return tx.delete_record(&key) };
-        self.header.largest = self.header.largest.max(u32::try_from(value.len()).unwrap_or(u32::MAX));
         tx.put_record(&key, Entry::new(Kind::Element, value, 0))
     }
 
-    /// Reads a bucket: a record of the items that share a subkey, nearly always one.
+    /// Reads a bucket: an element with the items that share a subkey, nearly always one.
     pub(super) fn get_bucket(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Vec<Item>> {
         decode_items(self.get_element(tx, subkey)?.unwrap_or_default())
     }
@@ -47,7 +56,7 @@ impl Collection {
     }
 
     pub(super) fn max_page_records(&self) -> usize {
-        (MAX_PAGE_BYTES / self.header.largest.max(1) as usize).clamp(1, MAX_PAGE_RECORDS)
+        (MAX_PAGE_BYTES / MAX_RUN_BYTES.max(self.header.largest as usize)).clamp(1, MAX_PAGE_RECORDS)
     }
 
     /// Calls `visit` with the number in each subkey, the rest of the subkey and the value, until it returns `false`.
@@ -68,6 +77,21 @@ impl Collection {
 
     /// As [`walk`](Self::walk), with whole subkeys.
     pub(super) fn walk_elements(
+        &self,
+        tx: &mut Transaction<'_>,
+        subkeys: Range<&[u8]>,
+        reverse: bool,
+        expected: usize,
+        visit: impl FnMut(&mut Transaction<'_>, Bytes, Bytes) -> Result<bool>,
+    ) -> Result<()> {
+        if self.header.packed {
+            self.walk_packed(tx, subkeys, reverse, expected, visit)
+        } else {
+            self.walk_records(tx, subkeys, reverse, expected, visit)
+        }
+    }
+
+    pub(super) fn walk_records(
         &self,
         tx: &mut Transaction<'_>,
         subkeys: Range<&[u8]>,

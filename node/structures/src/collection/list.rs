@@ -5,8 +5,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::elements::numbered;
+use super::rewrite::keep_all;
 use super::{Collection, Window, bare};
 use crate::error::{Error, Result, ensure};
+use crate::limits::MAX_INLINE_ELEMENTS;
 use crate::transaction::Transaction;
 
 pub(super) const TAG: u8 = b'l';
@@ -92,6 +94,11 @@ impl Collection {
 
     /// Keeps only `range`. Rewrites it as a new generation if that is cheaper than deleting the rest.
     pub(crate) fn trim(&mut self, tx: &mut Transaction<'_>, range: Range<usize>) -> Result<()> {
+        if range.len() > MAX_INLINE_ELEMENTS && self.prefers_rewrite(tx, self.len().saturating_sub(range.len())) {
+            let kept = self.subkey_at(range.start).to_vec()..self.subkey_at(range.end).to_vec();
+            self.header.first += range.start as u64;
+            return self.rewrite(tx, range.len(), [kept], keep_all);
+        }
         let rewritten_bytes = range.len().saturating_mul(self.header.largest as usize + DELETION_BYTES);
         if rewritten_bytes < self.len().saturating_sub(range.len()) * DELETION_BYTES {
             let kept = self.slice(tx, range)?;

@@ -68,6 +68,7 @@ impl Collection {
             removed += usize::from(self.update(tx, name, None)?.is_some());
         }
         self.header.len = self.len().saturating_sub(removed);
+        self.removed += removed;
         Ok(removed)
     }
 

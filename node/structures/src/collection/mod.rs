@@ -1,4 +1,4 @@
-//! Collections in their two representations: inline in the head, or in element records.
+//! Collections in their three representations: inline in the head, a record for each element, or [`packed`].
 //!
 //! This module hides the representation from the commands. [`members`] gives access by name, [`sorted`] by score and
 //! rank, [`list`] by index, and [`ordered`] by ranges of names.
@@ -7,7 +7,14 @@ mod elements;
 mod list;
 mod members;
 mod ordered;
+mod packed;
+mod rewrite;
+mod runs;
 mod sorted;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
 
 use bytes::Bytes;
 
@@ -37,8 +44,11 @@ pub(crate) struct Collection {
     /// It was not read from a head.
     created: bool,
     changed: bool,
-    /// A member with the lowest or highest score was removed.
-    scores_stale: bool,
+    /// The number of members that were removed one by one.
+    removed: usize,
+    /// Whether a member with the lowest score was removed, and whether one with the highest.
+    scores_stale: (bool, bool),
+    buffer: RefCell<packed::Buffer>,
 }
 
 impl Collection {
@@ -51,7 +61,9 @@ impl Collection {
             inline: Vec::new(),
             created: true,
             changed: false,
-            scores_stale: false,
+            removed: 0,
+            scores_stale: (false, false),
+            buffer: RefCell::default(),
         }
     }
 
@@ -101,12 +113,6 @@ impl Collection {
         Ok(len)
     }
 
-    /// Replaces the value at `name` with a copy of the collection, including its expiry.
-    pub(crate) fn copy_to(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
-        let items = self.items(tx)?;
-        Self::store(tx, name, self.of(), items, self.expires_at_ms).map(drop)
-    }
-
     pub(crate) fn name(&self) -> &Bytes {
         &self.name
     }
@@ -145,13 +151,13 @@ impl Collection {
         if self.is_inline() {
             return head + payload_bytes(&self.inline) + 2 * self.len();
         }
-        let element = self.key.len() + ELEMENT_OVERHEAD_BYTES + self.header.largest as usize;
-        self.element_count().saturating_mul(element).saturating_add(head)
+        let key_bytes = if self.header.packed { 0 } else { self.key.len() + ELEMENT_OVERHEAD_BYTES };
+        self.elements_for(self.len()).saturating_mul(key_bytes + self.header.largest as usize).saturating_add(head)
     }
 
-    /// The number of elements that the items take outside the head.
-    fn element_count(&self) -> usize {
-        self.len().saturating_mul(if self.of() == Type::SortedSet { 2 } else { 1 })
+    /// The number of elements that so many items take outside the head.
+    fn elements_for(&self, items: usize) -> usize {
+        items.saturating_mul(if self.of() == Type::SortedSet { 2 } else { 1 })
     }
 
     /// All items. Those of lists, sorted sets and streams are in order.
@@ -177,6 +183,7 @@ impl Collection {
         self.changed |= !self.is_empty();
         self.header = Header::empty(self.of());
         self.inline.clear();
+        self.buffer.take();
     }
 
     /// Writes the head if the collection changed, or deletes it if the collection became empty.
@@ -188,10 +195,10 @@ impl Collection {
             return tx.delete(&self.name);
         }
         ensure(self.len() <= MAX_ELEMENTS, Error::limit("ERR collection exceeds the limit of 4294967295 elements"))?;
+        self.renew_by_chance(tx)?;
         self.spill_if_large(tx)?;
-        if self.scores_stale && self.common_score().is_none() {
-            self.narrow_scores(tx)?;
-        }
+        self.flush(tx)?;
+        self.narrow_scores(tx)?;
         ensure(self.inline.len() <= MAX_UNSPILLED_ELEMENTS, Error::TOO_MANY_UNSPILLED)?;
         let value = encode_items(self.header.encode(), &self.inline);
         if self.created && matches!(self.of(), Type::List | Type::SortedSet | Type::Stream) {
@@ -200,15 +207,19 @@ impl Collection {
         tx.put(&self.name, Entry::new(Kind::Collection, value, self.expires_at_ms))
     }
 
-    /// Moves the inline items to element records of a new generation. A collection never moves back.
-    fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
-        let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
+    fn can_spill(&self, tx: &Transaction<'_>) -> bool {
         let fits = self.key.len() + ELEMENT_OVERHEAD_BYTES + sorted::MAX_SUBKEY_BYTES <= MAX_KEY_BYTES;
         // A shard that has the head and the last possible element key has all keys between them.
-        if !(large && fits && tx.owns(&element_key(&self.key, u64::MAX, &[u8::MAX]))) {
+        fits && tx.owns(&element_key(&self.key, u64::MAX, &[u8::MAX]))
+    }
+
+    /// Moves the inline items to element records of a new generation.
+    fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
+        if !(large && self.can_spill(tx)) {
             return Ok(());
         }
-        self.header.generation = Some(tx.random.next());
+        self.start_generation(tx);
         let items = std::mem::take(&mut self.inline);
         match self.of() {
             Type::List => self.write_from(tx, 0, items.into_iter().map(|(element, _)| element)),

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::rewrite::keep_all;
 use super::{Collection, Item};
 use crate::error::{Error, Result, ensure};
 use crate::transaction::Transaction;
@@ -59,6 +60,10 @@ impl Collection {
     pub(crate) fn remove_items(&mut self, tx: &mut Transaction<'_>, names: Range<&[u8]>, count: usize) -> Result<()> {
         if count == 0 {
             return Ok(());
+        }
+        if self.prefers_rewrite(tx, count) {
+            let kept = [vec![TAG]..subkey(names.start), subkey(names.end)..vec![TAG + 1]];
+            return self.rewrite(tx, self.len().saturating_sub(count), kept, keep_all);
         }
         let mut doomed = Vec::new();
         self.walk_items(tx, names, false, count, |tx, (name, _)| {

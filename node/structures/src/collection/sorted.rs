@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::elements::numbered;
 use super::members::replace;
-use super::{Collection, Item, decode_items};
+use super::{Collection, Item, decode_items, encode_items};
 use crate::error::{Error, Result};
 use crate::layout::Type;
 use crate::transaction::Transaction;
@@ -159,6 +159,16 @@ impl Collection {
         Ok(found)
     }
 
+    /// Removes existing members, given in ascending order.
+    pub(crate) fn remove_positions(&mut self, tx: &mut Transaction<'_>, doomed: &[Position]) -> Result<()> {
+        if !self.prefers_rewrite(tx, doomed.len()) {
+            return self.remove(tx, doomed.iter().map(|position| &position.member)).map(drop);
+        }
+        self.scores_stale = (true, true);
+        let len = self.len().saturating_sub(doomed.len());
+        self.rewrite(tx, len, self.all_subkeys(), |subkey, value| without(doomed, subkey, value))
+    }
+
     fn extent(&self) -> Range<Position> {
         Position::before(Score(self.header.scores.0))..Position::after(Score(self.header.scores.1))
     }
@@ -218,7 +228,8 @@ impl Collection {
         let (lowest, highest) = self.header.scores;
         if let Some(from) = from {
             let score = Score::decode(from)?;
-            self.scores_stale |= score.0 == lowest || score.0 == highest;
+            self.scores_stale.0 |= score.0 == lowest;
+            self.scores_stale.1 |= score.0 == highest;
             self.set_indexed(tx, &Position { score, member: member.clone() }, false)?;
         }
         if let Some(to) = to {
@@ -240,12 +251,34 @@ impl Collection {
         self.set_bucket(tx, &subkey, &bucket)
     }
 
-    /// Sets the header's score bounds to the scores of the first and the last member.
+    /// Sets the header's score bounds to the scores of the first and the last member, if those were removed.
     pub(super) fn narrow_scores(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        if self.scores_stale == (false, false) || self.is_inline() || self.common_score().is_some() {
+            return Ok(());
+        }
+        // Version 1 reads both ends, and the work that it counts must not change.
+        let (low, high) = if tx.is_v2() { self.scores_stale } else { (true, true) };
+        let (lowest, highest) = self.header.scores;
         let mut end = |reverse| self.by_rank(tx, 0..1, reverse)?.pop().map(|end| end.score.0).ok_or(Error::CORRUPT);
-        self.header.scores = (end(false)?, end(true)?);
+        self.header.scores = (if low { end(false)? } else { lowest }, if high { end(true)? } else { highest });
         Ok(())
     }
+}
+
+/// The value of a bucket or index element without the `doomed` members. `None` if no member is left.
+fn without(doomed: &[Position], subkey: &Bytes, value: Bytes) -> Result<Option<Bytes>> {
+    let stays = |score, member| doomed.binary_search(&Position { score, member }).is_err();
+    let indexed_score = subkey.strip_prefix(&[TAG]).map(Score::decode).transpose()?;
+    if let Some(score) = indexed_score.filter(|_| value.is_empty()) {
+        return Ok(stays(score, subkey.slice(1 + size_of::<Score>()..)).then_some(value));
+    }
+    let mut kept = Vec::new();
+    for item in decode_items(value)? {
+        if stays(indexed_score.map_or_else(|| Score::decode(&item.1), Ok)?, item.0.clone()) {
+            kept.push(item);
+        }
+    }
+    Ok((!kept.is_empty()).then(|| encode_items(Vec::new(), &kept)))
 }
 
 /// The members of one index record, in scan order.

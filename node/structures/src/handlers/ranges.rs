@@ -186,7 +186,7 @@ fn remove(tx: &mut Transaction<'_>, mut args: Args<'_>, by: By) -> Result<Reply>
         set.clear();
     } else {
         let members = selection.read(tx, &set, Window::ALL)?;
-        set.remove(tx, members.iter().map(|position| &position.member))?;
+        set.remove_positions(tx, &members)?;
     }
     let removed = before - set.len();
     set.save(tx)?;

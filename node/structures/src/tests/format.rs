@@ -1,6 +1,6 @@
 //! The persisted bytes, as `docs/redis-format.md` describes them.
 
-use super::{Database, program};
+use super::{Database, NOW_MS, program};
 use crate::layout::element_key;
 use crate::mix::{Random, hash, mix};
 use crate::{Reply, elements_end, generation_prefix, head_of, split_point};
@@ -45,6 +45,33 @@ fn element_records_have_the_documented_bytes() {
     assert_eq!(&list[..5], b"\x01\x04\x01\x81\x01");
     assert_eq!(&list[13..], b"\0\0\0\x04\x80\0\0\0\0\0\0\0");
     assert_eq!(&sorted[17..], b"\x80\0\0\0\0\0\0\0\xc0\x60\0\0\0\0\0\0");
+}
+
+#[test]
+fn runs_have_the_documented_bytes() {
+    let mut database = Database::default();
+    database.call(&format!("RPUSH l{}", " a b".repeat(8193)));
+    let mut records = database.memory.entries.iter();
+    let ((_, head), (key, run)) = (records.next().unwrap(), records.next().unwrap());
+    assert!(head.value.starts_with(b"\x01\x04\x02\x82\x80\x01"));
+    assert!(run.value.starts_with(b"\x09l\x80\0\0\0\0\0\0\0\x01a\x09l\x80\0\0\0\0\0\0\x01\x01b"));
+    assert!(key.ends_with(b"l\x80\0\0\0\0\0\x01\x54") && run.value.ends_with(b"\x01\x54\x01a"));
+}
+
+#[test]
+fn stream_items_have_the_documented_bytes() {
+    let mut database = Database::default();
+    database.call("XADD x 1-2 f v; XADD x 3-4 f v; XDEL x 3-4; XGROUP CREATE x G 0; XREADGROUP GROUP G C STREAMS x >");
+    let numbers = |numbers: &[u64]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<_>>();
+    let expected: [&[&[u8]]; 6] = [
+        &[b"\x01\x05\0\x05"],
+        &[b"\x01a\x48", &numbers(&[1, 1, 2, 3, 4, 3, 4, 2, 1])],
+        &[b"\x0ac", &numbers(&[0]), b"C\x28", &numbers(&[NOW_MS, NOW_MS, 1, 1, 2])],
+        &[b"\x11e", &numbers(&[1, 2]), b"\x04\x01f\x01v"],
+        &[b"\x02gG\x38", &numbers(&[0, 1, 2, u64::MAX, 1, 1, 2])],
+        &[b"\x19p", &numbers(&[0, 1, 2]), b"\x11", &numbers(&[NOW_MS, 1]), b"C"],
+    ];
+    assert_eq!(database.memory.entries[&b"x"[..]].value, expected.concat().concat());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Database;
-use crate::portable::{Element, Head, Type, create};
+use crate::portable::{Element, Head, Type, add_command, create};
 
 fn elements_of(database: &Database, key: &[u8]) -> (Type, Vec<Element>) {
     let entries = &database.memory.entries;
@@ -21,9 +21,13 @@ fn elements_of(database: &Database, key: &[u8]) -> (Type, Vec<Element>) {
 #[test]
 fn a_collection_that_is_created_from_its_elements_gives_the_same_replies() {
     let long = "x".repeat(2000);
-    for len in [3, 300] {
+    for len in [3, 300, 17_000] {
         let (mut source, mut target) = (Database::filled(len), Database::filled(400));
         source.call(&format!("ZADD z inf {long}a inf {long}b -inf low 0.1 tenth 5e-324 least 1.7e308 most"));
+        // The largest copies are packed.
+        for key in ["h", "s", "z", "l"] {
+            assert_eq!(source.call(&format!("RENAME {key} t; RENAME t {key}")), "+OK +OK");
+        }
         for key in ["h", "s", "z", "l"].map(Bytes::from) {
             let (of, elements) = elements_of(&source, &key);
             let (length, records) = create(&key, of, elements.clone(), 77, b"").unwrap();
@@ -32,6 +36,20 @@ fn a_collection_that_is_created_from_its_elements_gives_the_same_replies() {
         }
         let reads = "HGETALL h; SMEMBERS s; ZRANGE z 0 -1 WITHSCORES; ZSCORE z tenth; LRANGE l 0 -1";
         assert_eq!(target.call(reads), source.call(reads));
+    }
+}
+
+#[test]
+fn a_stream_loads_from_its_items_in_any_order() {
+    for len in [3, 300] {
+        let (mut source, mut target, key) = (Database::default(), Database::v1(), Bytes::from("x"));
+        source.call(&vec!["XADD x * f v"; len].join("; "));
+        source.call("XGROUP CREATE x g 0; XREADGROUP GROUP g c COUNT 2 STREAMS x >");
+        let (of, elements) = elements_of(&source, &key);
+        for part in elements.chunks(5).rev() {
+            assert_eq!(target.call_words(&add_command(&key, of, part.to_vec())), format!(":{}", part.len()));
+        }
+        assert_eq!(target.call("XINFO STREAM x FULL COUNT 0"), source.call("XINFO STREAM x FULL COUNT 0"));
     }
 }
 

@@ -1,0 +1,134 @@
+//! Writes a collection into a new generation: to copy it, to drop many elements at once, or to leave tombstones behind.
+//!
+//! Elements pass through in pages, so only the size of the result counts against the program's limits.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Collection, listing_tag, members};
+use crate::error::Result;
+use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type};
+use crate::limits::{CHANGE_OVERHEAD_BYTES, MAX_INLINE_ELEMENTS};
+use crate::transaction::Transaction;
+
+/// A generation that starts with more elements is packed. Removing more at once may rewrite the rest.
+const BULK_ELEMENTS: usize = 1 << 14;
+/// The approximate size of a subkey and its framing.
+const SUBKEY_BYTES: usize = 16;
+/// A set is renewed, on average, after this many removals per member.
+const REMOVALS_PER_RENEWAL: usize = 2;
+const MAX_RENEWAL_BYTES: usize = 3 << 20;
+/// A program that has done more work renews nothing, so that renewals cannot add up to one of its limits.
+const MAX_STEPS_BEFORE_RENEWAL: usize = 50_000;
+
+pub(super) type Subkeys = Range<Vec<u8>>;
+
+/// The filter that keeps every element.
+pub(super) fn keep_all(_: &Bytes, value: Bytes) -> Result<Option<Bytes>> {
+    Ok(Some(value))
+}
+
+impl Collection {
+    /// Starts a generation without elements, for as many items as the header counts.
+    pub(super) fn start_generation(&mut self, tx: &mut Transaction<'_>) {
+        self.header.generation = Some(tx.random.next());
+        self.header.packed = tx.is_v2() && self.elements_for(self.len()) > BULK_ELEMENTS;
+        self.header.largest = 0;
+        self.changed = true;
+    }
+
+    pub(super) fn all_subkeys(&self) -> Vec<Subkeys> {
+        let by_name = (self.of() == Type::SortedSet).then_some(members::TAG);
+        by_name.into_iter().chain([listing_tag(self.of())]).map(|tag| vec![tag]..vec![tag + 1]).collect()
+    }
+
+    /// Replaces the value at `name` with a copy of the collection, including its expiry.
+    pub(crate) fn copy_to(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
+        let mut copy =
+            Self { header: self.header, expires_at_ms: self.expires_at_ms, ..Self::empty(tx, name, self.of()) };
+        if !tx.is_v2() || self.is_inline() || self.len() <= MAX_INLINE_ELEMENTS || !copy.can_spill(tx) {
+            let items = self.items(tx)?;
+            return Self::store(tx, name, self.of(), items, self.expires_at_ms).map(drop);
+        }
+        copy.fill_from(tx, self, self.all_subkeys(), keep_all)?;
+        copy.save(tx)
+    }
+
+    /// Keeps `len` items: the elements in `subkeys`, with the values that `filter` returns for them.
+    pub(super) fn rewrite(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        len: usize,
+        subkeys: impl IntoIterator<Item = Subkeys>,
+        filter: impl Fn(&Bytes, Bytes) -> Result<Option<Bytes>>,
+    ) -> Result<()> {
+        self.flush(tx)?;
+        let source = Self { header: self.header, ..Self::empty(tx, &self.name, self.of()) };
+        self.header.len = len;
+        self.fill_from(tx, &source, subkeys, filter)
+    }
+
+    fn fill_from(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        source: &Self,
+        subkeys: impl IntoIterator<Item = Subkeys>,
+        filter: impl Fn(&Bytes, Bytes) -> Result<Option<Bytes>>,
+    ) -> Result<()> {
+        tx.check_budget(self.elements_for(self.len()))?;
+        self.start_generation(tx);
+        subkeys.into_iter().try_for_each(|Range { start, end }| {
+            source.walk_elements(tx, &start[..]..&end[..], false, usize::MAX, |tx, subkey, value| {
+                if let Some(value) = filter(&subkey, value)? {
+                    self.set_element(tx, &subkey, Some(value))?;
+                }
+                Ok(true)
+            })
+        })
+    }
+
+    /// What one element record adds to a program's changes, besides its value.
+    fn record_bytes(&self) -> usize {
+        CHANGE_OVERHEAD_BYTES + self.key.len() + ELEMENT_OVERHEAD_BYTES + SUBKEY_BYTES
+    }
+
+    /// Estimates the changes of a new generation with `len` items, from the largest element.
+    fn generation_bytes(&self, len: usize) -> usize {
+        let elements = self.elements_for(len);
+        let overhead = if elements > BULK_ELEMENTS { SUBKEY_BYTES } else { self.record_bytes() };
+        elements.saturating_mul(overhead + self.header.largest as usize)
+    }
+
+    /// Whether to remove `count` items by rewriting the others: if that is cheaper, or if the deletions cannot fit.
+    pub(super) fn prefers_rewrite(&self, tx: &Transaction<'_>, count: usize) -> bool {
+        let (deletions, budget) = (self.elements_for(count), tx.budget.change_bytes);
+        let deleted_bytes = deletions.saturating_mul(self.record_bytes());
+        let is_cheaper = self.generation_bytes(self.len().saturating_sub(count)) < deleted_bytes.min(budget);
+        let is_forced = deleted_bytes > budget && !self.header.packed;
+        tx.is_v2() && !self.is_inline() && deletions > BULK_ELEMENTS && (is_cheaper || is_forced)
+    }
+
+    /// Now and then moves a set or sorted set away from its tombstones.
+    ///
+    /// Pops scan, and a scan steps over every tombstone that compaction has not yet dropped. Renewing with a chance that
+    /// is proportional to the removals keeps their expected number proportional to the length, without a stored counter.
+    pub(super) fn renew_by_chance(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        let has_churn = self.removed > 0 && !self.is_inline() && matches!(self.of(), Type::Set | Type::SortedSet);
+        let is_affordable = tx.steps <= MAX_STEPS_BEFORE_RENEWAL
+            && self.elements_for(self.len()) <= BULK_ELEMENTS
+            && self.generation_bytes(self.len()) <= MAX_RENEWAL_BYTES;
+        if !(tx.is_v2() && has_churn && is_affordable)
+            || tx.random.below(REMOVALS_PER_RENEWAL * self.len()) >= self.removed
+        {
+            return Ok(());
+        }
+        // With room to grow, so that a set near the threshold does not move back and forth.
+        if self.len() > MAX_INLINE_ELEMENTS / 2 {
+            return self.rewrite(tx, self.len(), self.all_subkeys(), keep_all);
+        }
+        self.inline = self.items(tx)?;
+        self.header = Header { len: self.inline.len(), ..Header::empty(self.of()) };
+        Ok(())
+    }
+}
