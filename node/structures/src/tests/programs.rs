@@ -161,7 +161,8 @@ fn a_limit_discards_an_atomic_program_but_another_error_does_not() {
         assert_eq!((database.call(&format!("DEL l; {script}")).as_str(), database.writes), ("", 0), "{script}");
         assert!(database.output.refusal.take().unwrap().contains(cause), "{script}");
     }
-    assert!(database.call("DEL l; INCR h").starts_with(":1 -WRONGTYPE"));
+    let reply = database.call("DEL l; INCR h; SETRANGE big 536870912 x");
+    assert!(reply.starts_with(":1 -WRONGTYPE") && reply.contains("maximum allowed size"), "{reply}");
     assert_eq!(database.writes, 1);
 }
 
