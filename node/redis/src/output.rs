@@ -13,6 +13,8 @@ const FRAMING_BYTES: usize = 128;
 
 pub(crate) struct Output {
     pub(crate) protocol: Protocol,
+    /// Drops replies, but not the messages of subscriptions.
+    pub(crate) is_muted: bool,
     buffer: Vec<u8>,
     sent: usize,
     memory: Reservation,
@@ -23,7 +25,7 @@ impl Output {
     pub(crate) fn new(pool: &Arc<Pool>, statistics: Arc<Statistics>) -> Self {
         // A buffer that is almost full must still have room for a small reply.
         let memory = pool.reservation(2 * ALLOWANCE);
-        Self { protocol: Protocol::default(), buffer: Vec::new(), sent: 0, memory, statistics }
+        Self { protocol: Protocol::default(), is_muted: false, buffer: Vec::new(), sent: 0, memory, statistics }
     }
 
     /// Whether further commands must wait until the client has read its replies.
@@ -33,6 +35,9 @@ impl Output {
 
     /// Makes room for a reply of this size, if the pool has it.
     pub(crate) fn try_reserve(&mut self, bytes: usize) -> bool {
+        if self.is_muted {
+            return true;
+        }
         let fits = self.memory.try_resize(self.buffer.len() + bytes + FRAMING_BYTES);
         if fits {
             self.buffer.reserve(bytes + FRAMING_BYTES);
@@ -51,6 +56,9 @@ impl Output {
         reply.encode(self.protocol, &mut self.buffer);
         if let Reply::Error(text) = reply {
             self.statistics.count_error(text.as_bytes());
+        }
+        if self.is_muted && !matches!(reply, Reply::Push(_)) {
+            return self.buffer.truncate(start);
         }
         // Pushes are counted by their subscription or reserved beforehand.
         let may_drop = self.buffer.len() - start > FRAMING_BYTES && !matches!(reply, Reply::Error(_) | Reply::Push(_));
@@ -78,7 +86,9 @@ impl Output {
         if let [b'-', text @ ..] = reply {
             self.statistics.count_error(text);
         }
-        self.buffer.extend_from_slice(reply);
+        if !self.is_muted {
+            self.buffer.extend_from_slice(reply);
+        }
     }
 
     /// Appends the encoded reply of a command that cannot run again.

@@ -12,7 +12,28 @@ use crate::error::{Error, Result, excerpt, integer};
 
 const MAX_LABEL_BYTES: usize = 256;
 
+/// The setting of `CLIENT REPLY`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplyMode {
+    On,
+    Off,
+    SkipNext,
+}
+
 impl Session {
+    /// Decides whether the next command gets its reply.
+    pub(super) fn apply_reply_mode(&mut self) {
+        self.output.is_muted = self.reply_mode != ReplyMode::On;
+        if self.reply_mode == ReplyMode::SkipNext {
+            self.reply_mode = ReplyMode::On;
+            self.batching.isolate_next();
+        }
+    }
+
+    fn set_reply_mode(&mut self, mode: ReplyMode) {
+        (self.reply_mode, self.output.is_muted) = (mode, mode != ReplyMode::On);
+    }
+
     pub(super) fn ping(&self, args: &[Bytes]) -> Result<Reply> {
         match args {
             [_, _, ..] => Err(Error::arity("ping")),
@@ -27,12 +48,13 @@ impl Session {
         self.drop_subscriptions();
         self.set_protocol(Protocol::Resp2);
         self.set_database(0);
+        self.set_reply_mode(ReplyMode::On);
         self.client.details.lock().name.clear();
         self.log_out();
         Reply::Status("RESET")
     }
 
-    pub(super) fn client_command(&self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
+    pub(super) fn client_command(&mut self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
         let details = &self.client.details;
         match (keyword(subcommand).as_str(), args) {
             ("setname", [name]) => details.lock().name = label(name)?,
@@ -41,6 +63,12 @@ impl Session {
                 "lib-ver" => details.lock().library_version = label(value)?,
                 _ => return Err(format!("ERR Unrecognized option '{}'", excerpt(field)).into()),
             },
+            ("reply", [mode]) => self.set_reply_mode(match keyword(mode).as_str() {
+                "on" => ReplyMode::On,
+                "skip" if self.reply_mode != ReplyMode::Off => ReplyMode::SkipNext,
+                "skip" | "off" => ReplyMode::Off,
+                _ => return Err(Error::SYNTAX),
+            }),
             // No client is ever evicted to make room for another.
             ("no-evict", [mode]) if matches!(keyword(mode).as_str(), "on" | "off") => {}
             ("id", []) => return Ok(count(self.client.id)),

@@ -7,9 +7,10 @@ use crc::{CRC_16_XMODEM, Crc};
 use thermocline_structures::Reply;
 
 use super::info::fields;
-use super::{Session, count, keyword, map};
+use super::{Session, count, help, keyword, map};
 use crate::error::{Error, Result};
 
+const FORMS: &[&str] = &["INFO", "KEYSLOT <key>", "MYID", "NODES", "REPLICAS <id>", "SHARDS", "SLOTS"];
 const SLOTS: u16 = 16_384;
 const LAST_SLOT: u16 = SLOTS - 1;
 /// The `lib-name`s of StackExchange.Redis, rueidis and valkey-go. They switch to cluster mode if `CLUSTER` succeeds, and then refuse
@@ -29,6 +30,7 @@ impl Session {
             ("replicas" | "slaves", [_]) => Ok(Reply::Array(Vec::new())),
             ("shards", []) => Ok(primary.shards()),
             ("slots", []) => Ok(primary.slots()),
+            ("help", []) => Ok(help("CLUSTER", FORMS)),
             _ => Err(Error::usage("CLUSTER", subcommand)),
         }
     }

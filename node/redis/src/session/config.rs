@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thermocline_structures::{Reply, events, glob_matches, keys, parse_integer};
 
-use super::{Session, check_name, keyword, map};
+use super::{Session, check_name, help, keyword, map};
 use crate::Permission;
 use crate::error::{Error, Result, excerpt};
 use crate::parser::MAX_ARGUMENT_BYTES;
 
+const FORMS: &[&str] = &["GET <pattern> ...", "RESETSTAT", "SET <parameter> <value> ..."];
 const EVENTS: &str = "notify-keyspace-events";
 
 /// Parameters that tune the in-memory encodings of Redis, with its defaults. A node remembers their values, and nothing uses them.
@@ -76,6 +77,7 @@ impl Session {
                 Ok(Reply::OK)
             }
             ("set", _) => self.set_parameters(args).await.map(|()| Reply::OK),
+            ("help", []) => Ok(help("CONFIG", FORMS)),
             _ => Err(Error::usage("CONFIG", subcommand)),
         }
     }

@@ -7,11 +7,21 @@ use thermocline_lua::Function;
 use thermocline_structures::Reply;
 
 use super::scripts::NOT_BUSY;
-use super::{Session, check_name, count, is_flush_mode, keyword, map, matching};
+use super::{Session, check_name, count, help, is_flush_mode, keyword, map, matching};
 use crate::Permission;
 use crate::error::{Error, Result, excerpt};
 use crate::libraries::{Libraries, Library};
 
+const FORMS: &[&str] = &[
+    "DELETE <library>",
+    "DUMP",
+    "FLUSH [ASYNC|SYNC]",
+    "KILL",
+    "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
+    "LOAD [REPLACE] <source>",
+    "RESTORE <payload> [APPEND|FLUSH|REPLACE]",
+    "STATS",
+];
 const ENGINE: &str = "LUA";
 const NO_LIBRARY: Error = Error::fixed("ERR Library not found");
 
@@ -39,6 +49,7 @@ impl Session {
             ("restore", [payload]) => self.restore_libraries(payload, "append").await,
             ("restore", [payload, policy]) => self.restore_libraries(payload, &keyword(policy)).await,
             ("stats", []) => Ok(statistics(&frontend.libraries().await?.libraries)),
+            ("help", []) => Ok(help("FUNCTION", FORMS)),
             _ => Err(Error::usage("FUNCTION", subcommand)),
         }
     }

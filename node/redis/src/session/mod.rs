@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::blocking::Parked;
+use self::client::ReplyMode;
 use self::pipeline::{Batching, MAX_BATCH};
 use self::pubsub::Subscriptions;
 use self::transaction::Transaction;
@@ -50,6 +51,7 @@ pub(crate) struct Session {
     gate: Option<Box<dyn Gate>>,
     login: Result<(), Denied>,
     database: u8,
+    reply_mode: ReplyMode,
     /// Parsed commands that have not run.
     queue: VecDeque<Result<Call>>,
     parked: Option<Parked>,
@@ -73,6 +75,7 @@ impl Session {
             gate,
             login: Err(Denied(String::new())),
             database: 0,
+            reply_mode: ReplyMode::On,
             queue: VecDeque::new(),
             parked: None,
             batching: Batching::default(),
@@ -116,10 +119,11 @@ impl Session {
         while (self.has_queue() || self.has_messages()) && self.can_run() {
             self.link.set_busy(true);
             self.deliver_messages().await;
-            match self.queue.pop_front().map(|next| next.and_then(|call| self.admit(&call).map(|()| call))) {
-                Some(Ok(call)) => self.dispatch(call).await,
-                Some(Err(error)) => self.refuse(error),
-                None => {}
+            let Some(next) = self.queue.pop_front() else { continue };
+            self.apply_reply_mode();
+            match next.and_then(|call| self.admit(&call).map(|()| call)) {
+                Ok(call) => self.dispatch(call).await,
+                Err(error) => self.refuse(error),
             }
         }
         self.link.set_busy(self.has_queue() || self.is_subscribed() || self.is_parked());
@@ -297,6 +301,10 @@ fn keyword(argument: &[u8]) -> String {
 
 fn count(number: impl TryInto<i64>) -> Reply {
     Reply::Integer(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn help(command: &str, forms: &[&str]) -> Reply {
+    Reply::Array(forms.iter().map(|form| Reply::Text(format!("{command} {form}"))).collect())
 }
 
 fn map(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {

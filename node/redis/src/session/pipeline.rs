@@ -55,6 +55,10 @@ pub(super) struct Batching {
 }
 
 impl Batching {
+    pub(super) fn isolate_next(&mut self) {
+        self.singly = self.singly.max(1);
+    }
+
     fn limit(&self, class: Option<Class>) -> usize {
         match class {
             _ if self.singly > 0 => 1,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thermocline_structures::Reply;
 
-use super::{Session, count, is_flush_mode, keyword};
+use super::{Session, count, help, is_flush_mode, keyword};
 use crate::Permission;
 use crate::error::{Error, Result};
 use crate::libraries::{Libraries, Snapshot};
@@ -14,6 +14,7 @@ use crate::parser::MAX_COMMAND_BYTES;
 use crate::registry::Retention;
 use crate::table::Call;
 
+const FORMS: &[&str] = &["EXISTS <sha1> ...", "FLUSH [ASYNC|SYNC]", "KILL", "LOAD <source>"];
 /// A script ends at its time limit, so none ever waits to be killed.
 pub(super) const NOT_BUSY: Error = Error::fixed("NOTBUSY No scripts in execution right now.");
 const NO_FUNCTION: Error = Error::fixed("ERR Function not found");
@@ -38,6 +39,7 @@ impl Session {
                 let retention = if may_write { Retention::UntilFlush } else { Retention::Temporary };
                 self.frontend.load_script(source, retention).await.map(Reply::bulk)
             }
+            ("help", []) => Ok(help("SCRIPT", FORMS)),
             _ => Err(Error::usage("SCRIPT", subcommand)),
         }
     }

@@ -49,3 +49,10 @@ async fn a_long_key_count_runs_in_the_background_and_is_followed_by_a_pause() {
     sleep(Duration::from_secs(60)).await;
     assert!(client.call("INFO keyspace").await.contains("db0:keys=79999,"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn client_reply_drops_the_replies_of_commands_that_still_run() {
+    let mut client = Client::of(&start_v2().0);
+    client.send("CLIENT REPLY OFF; INCR a; GET a; NOSUCH; CLIENT REPLY ON; CLIENT REPLY SKIP; INCR a; INCR a").await;
+    assert_eq!([client.receive().await.unwrap(), client.receive().await.unwrap()], ["+OK", ":3"]);
+}
