@@ -135,6 +135,34 @@ async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
     cluster.finish()
 }
 
+#[test]
+fn databases_scripts_and_watches_hold_on_every_node() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis())?;
+    cluster.split("m")?;
+    let mut nodes = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
+    until("scripts are enabled", || nodes.iter_mut().try_for_each(|node| node.check(&[("EVAL return(1) 0", "1")])))?;
+
+    let digest = nodes[0].call("SCRIPT LOAD return{redis.call('incr','a'),redis.call('incr','z')}")?;
+    let increment = format!("EVALSHA {digest} 0");
+    nodes[1].check(&[
+        (&increment, "1 1"),
+        ("SELECT 1", "OK"),
+        (&increment, "1 1"),
+        ("FLUSHDB", "OK"),
+        ("DBSIZE", "0"),
+    ])?;
+    nodes[2].check(&[(&increment, "2 2"), ("EVAL return(redis.call('keys','*')) 0", "a z"), ("SCRIPT FLUSH", "OK")])?;
+    nodes[1].check(&[(&increment, "NOSCRIPT")])?;
+
+    nodes[0].check(&[("WATCH missing", "OK")])?;
+    nodes[2].check(&[("SET missing 1", "OK"), ("DEL missing", "1")])?;
+    nodes[0].check(&[("MULTI", "OK"), ("INCR a", "QUEUED"), ("EXEC", "nil")])?;
+
+    let address = nodes[2].0.peer_addr()?;
+    nodes[2].check(&[("CLUSTER SLOTS", &format!("0 16383 {} {}", address.ip(), address.port()))])?;
+    cluster.finish()
+}
+
 /// Sends each cursor to another node.
 fn scan_in_turn(nodes: &mut [Connection<TcpStream>]) -> Result<Vec<String>> {
     let (mut cursor, mut keys) = (0_u64, Vec::new());
