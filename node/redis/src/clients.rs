@@ -36,8 +36,14 @@ impl Client {
     }
 
     /// The client's line in `CLIENT LIST`.
-    pub(crate) fn describe(&self) -> String {
-        let (Self { id, address, opened, .. }, flags) = (self, if self.is_subscriber() { 'P' } else { 'N' });
+    pub(crate) fn describe(&self, is_blocked: bool) -> String {
+        let Self { id, address, opened, .. } = self;
+        let flags = match (self.is_subscriber(), is_blocked) {
+            (true, true) => "Pb",
+            (true, false) => "P",
+            (false, true) => "b",
+            (false, false) => "N",
+        };
         let details = self.details.lock();
         let Details { name, user, library, library_version, database, subscriptions: [sub, psub, ssub], .. } =
             &*details;

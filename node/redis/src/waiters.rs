@@ -145,6 +145,11 @@ impl Waiters {
         self.0.lock().slots.values().filter(|slot| slot.is_blocked()).count()
     }
 
+    /// The ids of the blocked clients.
+    pub(crate) fn client_ids(&self) -> BTreeSet<u64> {
+        self.0.lock().slots.values().filter(|slot| slot.is_blocked()).map(|slot| slot.client).collect()
+    }
+
     /// Ends a client's wait, and returns whether it was blocked. An attempt that is running still delivers its result.
     pub(crate) fn unblock(&self, client: u64, with_error: bool) -> bool {
         let slots = &mut self.0.lock().slots;

@@ -1,5 +1,8 @@
 //! Keyspace notifications: the flags of `notify-keyspace-events`, and the messages that a command's writes cause. Pure.
 
+#[cfg(test)]
+mod tests;
+
 use bytes::Bytes;
 
 use crate::{Command, Publication};

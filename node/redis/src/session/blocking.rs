@@ -123,12 +123,15 @@ impl Session {
     ///
     /// A value of another type does not end the wait, so the program also reads the types of the sources.
     async fn retry(&mut self, Parked { call, waiter, .. }: &Parked) -> Result<Option<Bytes>> {
-        let (mut program, sources) = (self.program(std::slice::from_ref(call)), sources(call));
+        let (mut program, sources) = (self.program(&[]), sources(call));
         sources.iter().for_each(|name| program.push(&[Bytes::from_static(b"type"), name.clone()]));
+        // Only a program's last command can block.
+        program.push(&call.words);
         let mut replies = self.frontend.execute(program).await?;
+        let types: Vec<_> = sources.iter().map(|_| replies.take()).collect();
         let reply = replies.take();
         let is_spurious = reply.starts_with(b"-WRONGTYPE")
-            && awaited_type(&waiter.interest).is_some_and(|awaited| sources.iter().all(|_| replies.take() != awaited));
+            && awaited_type(&waiter.interest).is_some_and(|awaited| types.iter().all(|found| found != awaited));
         Ok((replies.take_block().is_none() && !is_spurious).then_some(reply))
     }
 }

@@ -76,10 +76,11 @@ impl Session {
                 let name = details.lock().name.clone();
                 return Ok(if name.is_empty() { Reply::Null } else { Reply::bulk(name) });
             }
-            ("info", []) => return Ok(Reply::Verbatim(self.client.describe().into())),
+            ("info", []) => return Ok(Reply::Verbatim(self.client.describe(false).into())),
             ("list", filters) => {
+                let (clients, blocked) = (self.select_clients(filters, false)?, self.frontend.waiters.client_ids());
                 let lines: String =
-                    self.select_clients(filters, false)?.iter().map(|client| client.describe()).collect();
+                    clients.iter().map(|client| client.describe(blocked.contains(&client.id))).collect();
                 return Ok(Reply::Verbatim(lines.into()));
             }
             ("kill", [address]) => {

@@ -1,8 +1,12 @@
 //! Tests of whole connections. Most run on Tokio's paused clock.
 
+mod blocking;
+mod buffers;
 mod commands;
 mod databases;
 mod limits;
+mod notifications;
+mod pair;
 mod reference;
 mod scripts;
 mod server;

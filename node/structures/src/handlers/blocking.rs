@@ -1,5 +1,8 @@
 //! Blocking pops. A handler makes one attempt; if that finds nothing, it asks the front end to wait and try again.
 
+#[cfg(test)]
+mod tests;
+
 use bytes::Bytes;
 
 use super::lists::End::{self, Left, Right};

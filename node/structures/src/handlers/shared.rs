@@ -6,9 +6,7 @@ use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Score};
 use crate::error::{Error, Result, ensure};
-use crate::glob::matches_within;
 use crate::layout::Type;
-use crate::limits::{BYTES_PER_STEP, MAX_STEPS};
 use crate::number::format_double;
 use crate::transaction::Transaction;
 
@@ -100,12 +98,7 @@ impl<'a> ScanOptions<'a> {
     }
 
     fn selects(&self, tx: &mut Transaction<'_>, name: &[u8]) -> Result<bool> {
-        const FUEL: usize = MAX_STEPS * BYTES_PER_STEP;
-        let Some(pattern) = self.pattern else { return Ok(true) };
-        let mut fuel = FUEL;
-        let matched = matches_within(pattern, name, &mut fuel);
-        tx.charge(0, FUEL - fuel)?;
-        matched.ok_or(Error::TOO_MUCH_WORK)
+        self.pattern.map_or(Ok(true), |pattern| tx.glob_matches(pattern, name))
     }
 }
 
