@@ -138,6 +138,17 @@ pub(crate) fn install_hook(lua: &Lua) -> Result<()> {
     })
 }
 
+/// Makes the allocator enforce the memory limit while `work` compiles or runs a script.
+///
+/// Under a limit, mlua wraps each of its allocations in a protected call. The setup of a run and the conversion of its
+/// reply avoid that cost, and rely on their [`Meter`].
+pub(crate) fn with_heap_limit<T>(lua: &Lua, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let previous = lua.set_memory_limit(state::<Budget>(lua)?.limits.memory)?;
+    let result = work();
+    lua.set_memory_limit(previous)?;
+    result
+}
+
 /// Ends the run. From now on `pcall` rethrows, and the run's result is its first failure.
 pub(crate) fn stop(lua: &Lua, failure: Failure) -> Error {
     state::<Budget>(lua).map_or_else(|error| error, |mut budget| budget.stop(failure))

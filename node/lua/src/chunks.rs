@@ -1,6 +1,7 @@
 //! Compiles sources, and caches the chunks of one VM.
 
-use lru::LruCache;
+use std::collections::VecDeque;
+
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, Lua, Result, Table};
 
@@ -31,24 +32,27 @@ pub(crate) fn compile(lua: &Lua, source: &[u8], name: &str, environment: Table) 
 /// Chunks by source. No shebang is valid for both a script and a library, so the two kinds never share an entry.
 pub(crate) struct Chunks {
     environment: Table,
-    cache: LruCache<Vec<u8>, Function>,
+    /// The most recently used comes first. Most sources differ in length, so a scan is cheaper than hashing one.
+    cache: VecDeque<(Vec<u8>, Function)>,
     source_bytes: usize,
 }
 
 impl Chunks {
     pub(crate) fn new(environment: Table) -> Self {
-        Self { environment, cache: LruCache::unbounded(), source_bytes: 0 }
+        Self { environment, cache: VecDeque::new(), source_bytes: 0 }
     }
 
     pub(crate) fn get(&mut self, lua: &Lua, source: &[u8], name: &str) -> Result<Function> {
-        if let Some(chunk) = self.cache.get(source) {
-            return Ok(chunk.clone());
+        let index = self.cache.iter().position(|(cached, _)| cached == source);
+        if let Some((source, chunk)) = index.and_then(|index| self.cache.remove(index)) {
+            self.cache.push_front((source, chunk.clone()));
+            return Ok(chunk);
         }
         let chunk = compile(lua, header::body(source), name, self.environment.clone())?;
-        self.cache.put(source.to_vec(), chunk.clone());
+        self.cache.push_front((source.to_vec(), chunk.clone()));
         self.source_bytes += source.len();
         while (self.cache.len() > MAX_CACHED_CHUNKS || self.source_bytes > MAX_CACHED_BYTES)
-            && let Some((evicted, _)) = self.cache.pop_lru()
+            && let Some((evicted, _)) = self.cache.pop_back()
         {
             self.source_bytes -= evicted.len();
         }

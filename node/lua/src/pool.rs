@@ -46,7 +46,7 @@ impl Pool {
         work: impl FnOnce(&mut Vm) -> Result<T, RunError>,
     ) -> Result<T, RunError> {
         let idle = self.idle.lock().pop();
-        let mut vm = idle.map_or_else(|| Vm::new(self.limits.memory), Ok)?;
+        let mut vm = idle.map_or_else(Vm::new, Ok)?;
         let result = vm.within(budget(self.limits, Arc::clone(&self.heavy), vm.used_memory()), work);
         let is_suspect = matches!(result, Err(RunError::Vm(_) | RunError::Stopped(Failure::Limit(_))));
         if !is_suspect && vm.used_memory() <= MAX_IDLE_BYTES {

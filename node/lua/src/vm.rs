@@ -30,7 +30,7 @@ struct Uncaught {
 }
 
 impl Vm {
-    pub(crate) fn new(memory_limit: usize) -> mlua::Result<Self> {
+    pub(crate) fn new() -> mlua::Result<Self> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
         lua.set_app_data(InFlight::default());
         libraries::install(&lua)?;
@@ -43,7 +43,6 @@ impl Vm {
         let sandbox = include_bytes!("sandbox.lua");
         let sandbox: Table = chunks::compile(&lua, sandbox, &format!("={SANDBOX}"), lua.globals())?.call(native)?;
 
-        lua.set_memory_limit(memory_limit)?;
         budget::install_hook(&lua)?;
         Ok(Self {
             chunks: Chunks::new(sandbox.get("environment")?),
@@ -136,7 +135,8 @@ impl Vm {
     }
 
     fn compile(&mut self, source: &[u8], chunk_name: &str, kind: &str) -> Result<Function> {
-        self.chunks.get(&self.lua, source, chunk_name).map_err(|error| match error {
+        let chunk = budget::with_heap_limit(&self.lua, || self.chunks.get(&self.lua, source, chunk_name));
+        chunk.map_err(|error| match error {
             Error::SyntaxError { message, .. } => RunError::script(format!("Error compiling {kind}: {message}")),
             other => other.into(),
         })
@@ -144,7 +144,8 @@ impl Vm {
 
     /// Calls an entry point of the sandbox.
     fn enter(&self, entry: &Function, args: impl IntoLuaMulti) -> mlua::Result<Result<LuaValue, Uncaught>> {
-        let (succeeded, value, position): (bool, LuaValue, Option<String>) = entry.call(args)?;
+        let (succeeded, value, position): (bool, LuaValue, Option<String>) =
+            budget::with_heap_limit(&self.lua, || entry.call(args))?;
         if succeeded {
             return Ok(Ok(value));
         }

@@ -63,6 +63,19 @@ fn the_memory_limit_covers_the_heap_native_buffers_and_the_reply() {
 }
 
 #[test]
+fn memory_may_run_out_at_any_allocation() {
+    let source = "local kept
+        while true do
+          local json = cjson.encode(cmsgpack.unpack(cmsgpack.pack({id = tostring(kept), redis.pcall('fail')})))
+          kept = {kept, cjson.decode(json), json:gsub('%a+', string.upper), loadstring('return 1'), pcall(redis.call)}
+        end";
+    for memory in (20_000..150_000).step_by(499) {
+        let result = Pool::new(Limits { memory, ..UNHURRIED }).run(&script(source), &mut Recorder::default());
+        assert!(matches!(&result, Err(Failure::Limit(text)) if text.contains("memory limit")), "{memory}: {result:?}");
+    }
+}
+
+#[test]
 fn an_abort_cannot_be_caught_and_leaves_the_vm_usable() {
     for (statement, calls) in [("redis.pcall('abort')", 1), ("while true do end", 0)] {
         for source in with_catchers(statement) {
