@@ -11,7 +11,7 @@ use thermocline_structures::{Block, Reply, keys};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use super::{Session, keyword};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::memory::{ALLOWANCE, Reservation, footprint};
 use crate::table::{Call, Spec};
 use crate::waiters::{Interest, Unblock, Waiter};
@@ -66,7 +66,7 @@ impl Session {
         match self.first_attempt(call, started).await {
             Ok(Some(reply)) => self.output.push_final(&reply).await,
             Ok(None) => self.frontend.keep_polling(),
-            Err(error) => self.output.push_error(error),
+            Err(error) => self.fail_blocking(error),
         }
         // Counted once, and without the time for which it blocks.
         self.record(kind(spec), std::iter::once(spec), started);
@@ -109,13 +109,23 @@ impl Session {
                     parked.waiter.postpone();
                     parked.backoff = Some(Box::pin(sleep(BACKOFF)));
                 }
-                Err(error) => return self.output.push_error(error),
+                Err(error) => return self.fail_blocking(error),
             },
         }
         if parked.has_timed_out() {
             self.output.push(&Reply::NullArray);
         } else {
             self.parked = Some(Parked { is_due: false, ..parked });
+        }
+    }
+
+    /// An unknown outcome closes the connection, as a failover of Redis would. Workers reconnect, but may exit on an error reply.
+    fn fail_blocking(&mut self, error: Error) {
+        if error.cause == Cause::UnknownOutcome {
+            self.frontend.statistics.server_errors.add(1);
+            self.has_quit = true;
+        } else {
+            self.output.push_error(error);
         }
     }
 

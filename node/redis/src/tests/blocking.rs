@@ -106,7 +106,7 @@ async fn a_wrong_type_ends_the_wait_only_at_the_destination() {
 #[tokio::test(start_paused = true)]
 async fn an_attempt_is_repeated_only_if_it_had_no_effect() {
     for (failure, expected) in
-        [(Failure::Unavailable("down".into()), "*2 a x"), (Failure::Final("lost".into()), "-ERR lost")]
+        [(Failure::Unavailable("down".into()), Some("*2 a x")), (Failure::Final("lost".into()), None)]
     {
         let (frontend, fake) = start_v2();
         let mut client = blocked(&frontend, "BLPOP a b 0").await;
@@ -114,8 +114,7 @@ async fn an_attempt_is_repeated_only_if_it_had_no_effect() {
         Client::of(&frontend).call("RPUSH a x").await;
         sleep(MINUTE).await;
         fake.0.lock().broken = None;
-        sleep(POLL).await;
-        assert_eq!(reply(&mut client).await, expected);
+        assert_eq!(timeout(POLL, client.receive()).await.unwrap().as_deref(), expected);
     }
 }
 
