@@ -74,7 +74,7 @@ pub enum Command {
     Del(DelArguments),
     /// List records in key order
     Scan(ScanArguments),
-    /// Import records from a CSV, JSON Lines or JSON array file, which may be compressed, or from a Redis server
+    /// Import records from a CSV, JSON Lines, JSON array or RDB file, which may be compressed, or from a Redis server
     Import(ImportArguments),
     /// Export records to a JSONL or CSV file
     Export(ExportArguments),

@@ -9,8 +9,7 @@ use std::io::{self, Cursor, Read};
 use thermocline_client::Record;
 
 use crate::transfer::{
-    FileFormat, Mark, ReadOptions, RecordReader, RecordWriter, Selection, Source, SourcePosition, TextEncoding,
-    open_text,
+    Content, FileFormat, Mark, ReadOptions, RecordReader, RecordWriter, Selection, Source, SourcePosition, TextEncoding,
 };
 
 /// A short compressed input can stand for gigabytes.
@@ -22,7 +21,8 @@ pub fn import_input(input: &[u8]) {
     let label = ["", "utf-16le", "windows-1252", "shift_jis"][usize::from(selector & 3)];
     let text = |stream: Box<dyn Read>| {
         let encoding = label.parse::<TextEncoding>().ok();
-        let reader = open_text(Source::Stream(stream), encoding, &SourcePosition::default()).ok()?;
+        let reader =
+            Content::open(Source::Stream(stream), &SourcePosition::default()).ok()?.into_text(encoding).ok()?;
         let mut text = Vec::new();
         reader.take(MAX_TEXT_BYTES).read_to_end(&mut text).ok()?;
         Some(text)

@@ -89,8 +89,8 @@ pub struct ImportOptions {
 /// `import` from a Redis server
 #[derive(Debug, Default, Args)]
 pub struct RedisOptions {
-    /// Copy a Redis database with its TTLs instead of a file: redis://USER:PASSWORD@HOST:PORT/DATABASE, where only the host
-    /// is required, or rediss:// for TLS. The password can also be in REDISCLI_AUTH
+    /// Copy a Redis server instead of a file: redis://USER:PASSWORD@HOST:PORT/DATABASE, where only the host is required, or
+    /// rediss:// for TLS. Without DATABASE, it copies all databases. The password can also be in REDISCLI_AUTH
     #[arg(long, value_name = "URL", conflicts_with_all = [
         "file", "format", "resume", "restart", "progress_file", "key", "value", "delimiter", "encoding", "trim", "skip_lines",
     ])]
@@ -101,6 +101,9 @@ pub struct RedisOptions {
     /// The cluster's Redis port, through which --from writes [default: that of the local cluster]
     #[arg(long, requires = "from", conflicts_with = "file", value_name = "HOST:PORT")]
     pub to: Option<String>,
+    /// The cluster's database for the one in the URL [default: the same number; with a prefix, 0]
+    #[arg(long, requires = "from", conflicts_with = "file", value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(0..16))]
+    pub to_database: Option<u8>,
 }
 
 /// `export`

@@ -15,6 +15,7 @@ use output_file::{Begun, OutputFile};
 use serde::Serialize;
 use thermocline_client::{Client, DisplayKey, Record, ScanOptions};
 use thermocline_proto::v1::ValueType;
+use thermocline_structures::keys;
 
 use super::{Ended, key_range, progress};
 use crate::{
@@ -134,6 +135,9 @@ fn write<W: Write>(
         Exported::Unreadable { key, reason } => {
             losses.has_unreadable = true;
             Ok(losses.skip(&key, reason))
+        }
+        Exported::Record(record) if record.key.starts_with(keys::PREFIX) && writer.is_text_only() => {
+            Ok(losses.skip_mapped(&record.key))
         }
         Exported::Record(record) if record.r#type() != ValueType::String => {
             Ok(losses.skip(&record.key, &format!("CSV cannot hold a {}", type_name(record.r#type()))))

@@ -9,9 +9,10 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
 use serde::Serialize;
 
-use super::{Ended, progress};
+use super::{Ended, import_rdb, progress};
 use crate::{
     CommandError, ExitCode,
     args::{ImportArguments, added::ImportOptions},
@@ -19,8 +20,8 @@ use crate::{
     interrupt::Interrupt,
     output::record_count,
     transfer::{
-        FileFormat, ImportPlan, ImportSummary, Importer, LineError, Mark, ProgressFile, ReadOptions, RecordReader,
-        Selection, Source, SourcePosition, StoreSink, StreamedInput, TransferError, open_text,
+        Content, FileFormat, ImportPlan, ImportSummary, Importer, LineError, Mark, ProgressFile, ReadOptions,
+        RecordReader, Selection, Source, SourcePosition, StoreSink, StreamedInput, TransferError,
     },
 };
 
@@ -35,14 +36,42 @@ struct Imported {
     seconds: f64,
 }
 
+/// An open file or pipe.
+pub(super) struct Input {
+    pub content: Content,
+    pub position: SourcePosition,
+    /// `None` unless it is a regular file.
+    pub length: Option<u64>,
+}
+
+impl Input {
+    pub(super) fn open(path: &Path, interrupt: &Interrupt) -> Result<Self, CommandError> {
+        let ((source, length), position) = (open(path, interrupt)?, SourcePosition::default());
+        let content = Content::open(source, &position).map_err(|source| {
+            if interrupt.asked() {
+                TransferError::Interrupted { records: 0, resume: "run the same command again".to_owned() }
+            } else {
+                TransferError::Refused { source: LineError::Read { line: 1, source } }
+            }
+        })?;
+        Ok(Self { content, position, length })
+    }
+}
+
 pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &ImportOptions) -> Ended {
     let interrupt = Interrupt::listen(
         || "waiting for requests in flight; press Ctrl-C again to exit now".to_owned(),
         || "aborted: the last batches may or may not have been written".to_owned(),
     )?;
     let format = format(arguments, added)?;
-    let (source, length) = open(&arguments.file, &interrupt)?;
-    let progress_path = progress_path(arguments, length.is_none())?;
+    let is_streamed =
+        arguments.file.as_os_str() == "-" || fs::metadata(&arguments.file).is_ok_and(|file| !file.is_file());
+    let progress_path = progress_path(arguments, is_streamed)?;
+    let input = Input::open(&arguments.file, &interrupt)?;
+    if format.is_none() && (input.content.is_rdb() || arguments.file.extension().is_some_and(|name| name == "rdb")) {
+        return Box::pin(import_rdb::run(context, arguments, added, input, &interrupt)).await;
+    }
+    let Input { content, position, length } = input;
     let resume_hint = resume_hint(progress_path.is_some());
     let stopped = |source: LineError, records: u64| {
         if interrupt.asked() {
@@ -51,8 +80,7 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
             TransferError::Refused { source }
         }
     };
-    let position = SourcePosition::default();
-    let mut reader = start_reading(source, format, added, &position).map_err(|source| stopped(source, 0))?;
+    let mut reader = start_reading(content, format, added).map_err(|source| stopped(source, 0))?;
     let progress_file = progress_path.map(|path| {
         ProgressFile::new(path, reader.format(), arguments.prefix.clone()).with_options(typed_options(added))
     });
@@ -72,10 +100,10 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
     let bar = progress::bar(&context.printer, length, true);
     bar.set_position(position.bytes());
     let plan = ImportPlan {
-        prefix: added.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into()),
+        prefix: prefix(arguments, added),
         batch_records: arguments.batch as usize,
         concurrency: arguments.concurrency as usize,
-        now_ms: u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0),
+        now_ms: now_ms(),
         resume_hint: resume_hint.to_owned(),
     };
     let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
@@ -127,6 +155,14 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
     }
 }
 
+pub(super) fn prefix(arguments: &ImportArguments, added: &ImportOptions) -> Bytes {
+    added.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into())
+}
+
+pub(super) fn now_ms() -> u64 {
+    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
+}
+
 fn warn(context: &Context, warnings: Vec<String>) {
     for warning in warnings {
         context.printer.warn(&format!("warning: {warning}"));
@@ -169,12 +205,11 @@ fn format(arguments: &ImportArguments, added: &ImportOptions) -> Result<Option<F
 }
 
 fn start_reading(
-    source: Source,
+    content: Content,
     format: Option<FileFormat>,
     added: &ImportOptions,
-    position: &SourcePosition,
 ) -> Result<RecordReader<Box<dyn Read>>, LineError> {
-    let text = open_text(source, added.encoding, position).map_err(|source| LineError::Read { line: 1, source })?;
+    let text = content.into_text(added.encoding).map_err(|source| LineError::Read { line: 1, source })?;
     let options = ReadOptions {
         selection: Selection { key: added.key.clone(), value: added.value.clone() },
         delimiter: added.delimiter,

@@ -25,6 +25,10 @@ impl CollectionView {
 
 impl fmt::Display for CollectionView {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} of length {}", self.thermocline_type, self.length)
+        match self.thermocline_type {
+            // Its head also counts groups, consumers and pending entries.
+            "stream" => write!(formatter, "stream of {} stored items", self.length),
+            of => write!(formatter, "{of} of length {}", self.length),
+        }
     }
 }

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use thermocline_client::{DisplayKey, Error as ClientError};
 use thermocline_proto::v1::{TypedRecord, ValueType};
+use thermocline_structures::keys;
 use tokio::task::JoinHandle;
 
 use super::{
@@ -24,7 +25,10 @@ use super::{
 use crate::interrupt::Interrupt;
 
 /// A batch is closed when it holds so many bytes, whatever its count: well under what one message may carry.
-const BATCH_BYTES: usize = 1024 * 1024;
+pub const BATCH_BYTES: usize = 1024 * 1024;
+
+/// A failure of the cluster or of a temporary file.
+pub type WriteError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Takes batches of records.
 pub trait BatchSink: Send + Sync + 'static {
@@ -230,15 +234,7 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
     fn send(&mut self, Batch { records, first_line, end }: Batch) {
         let (keys, count) = (records.iter().map(|record| record.key.clone()).collect(), records.len() as u64);
         let sink = Arc::clone(&self.sink);
-        let task = tokio::spawn(async move {
-            // Plain writes also work on a standalone node, and on those of every release.
-            if records.iter().all(|record| record.r#type() == ValueType::String && record.expires_at_ms == 0) {
-                let pairs: Vec<_> = records.into_iter().map(|record| (record.key, record.value)).collect();
-                sink.write(pairs).await
-            } else {
-                sink.write_typed(records).await.map(drop)
-            }
-        });
+        let task = tokio::spawn(async move { write_batch(&*sink, records).await });
         self.in_flight.push_back(InFlight { task, keys, first_line, records: count, end });
     }
 
@@ -286,7 +282,22 @@ impl<S: BatchSink, R: Read> Importer<S, R> {
     }
 }
 
-async fn write_parts(sink: &impl BatchSink, spool: Spool) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// Writes whole records. It prefers plain writes, which also work on a standalone node and on those of every release.
+pub async fn write_batch(sink: &impl BatchSink, records: Vec<TypedRecord>) -> Result<(), ClientError> {
+    // Only a typed write checks that the cluster supports mapped keys.
+    let is_plain = |record: &TypedRecord| {
+        record.r#type() == ValueType::String && record.expires_at_ms == 0 && !record.key.starts_with(keys::PREFIX)
+    };
+    if records.iter().all(is_plain) {
+        let pairs: Vec<_> = records.into_iter().map(|record| (record.key, record.value)).collect();
+        sink.write(pairs).await
+    } else {
+        sink.write_typed(records).await.map(drop)
+    }
+}
+
+/// Writes a collection that takes several requests.
+pub async fn write_parts(sink: &impl BatchSink, spool: Spool) -> Result<(), WriteError> {
     let overhead = whole_record::element_overhead(spool.head().key.len());
     let (mut parts, mut stored) = (spool.into_parts(usize::MAX, overhead)?, 0);
     while let Some(part) = parts.next_part()? {

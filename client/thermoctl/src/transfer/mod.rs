@@ -24,15 +24,17 @@ mod whole_record;
 
 pub use error::TransferError;
 pub use export_source::{ExportSource, Exported, resume_after};
-pub use import::{BatchSink, ImportPlan, ImportSummary, Importer};
-pub use input::{Source, SourcePosition, TextEncoding, open_text};
+pub use import::{BATCH_BYTES, BatchSink, ImportPlan, ImportSummary, Importer, WriteError, write_batch, write_parts};
+pub use input::{Content, Source, SourcePosition, TextEncoding};
 pub use parse::{LineError, Mark, ReadOptions, Selection};
 pub use progress_file::ProgressFile;
 pub use record_reader::RecordReader;
 pub use record_writer::{RecordWriter, csv_header};
+pub use spool::Spool;
 pub use store_sink::StoreSink;
 pub use streamed_input::StreamedInput;
 pub use typed_line::type_name;
+pub use whole_record::weight;
 
 use std::path::Path;
 

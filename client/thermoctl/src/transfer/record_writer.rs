@@ -52,6 +52,11 @@ impl<W: Write> RecordWriter<W> {
         self.formulas
     }
 
+    /// Whether it refuses keys and values that are not UTF-8.
+    pub fn is_text_only(&self) -> bool {
+        self.format == FileFormat::Csv && !self.base64
+    }
+
     /// Writes what stands before the first record.
     ///
     /// # Errors

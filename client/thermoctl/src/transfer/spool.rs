@@ -6,6 +6,8 @@ use bytes::Bytes;
 use tempfile::SpooledTempFile;
 use thermocline_proto::v1::{CollectionElement, TypedRecord};
 
+use super::whole_record::element_overhead;
+
 const MEMORY_BYTES: usize = 4 << 20;
 /// The weight of one part, unless it has a single element.
 pub(super) const PART_BYTES: usize = 1 << 20;
@@ -16,6 +18,8 @@ pub struct Spool {
     /// Its key, type and expiry. `length` counts the elements so far.
     head: TypedRecord,
     file: BufWriter<SpooledTempFile>,
+    /// The size of the names and values.
+    bytes: usize,
 }
 
 impl Spool {
@@ -23,7 +27,7 @@ impl Spool {
     pub fn new(mut first: TypedRecord) -> io::Result<Self> {
         let elements = std::mem::take(&mut first.elements);
         let file = BufWriter::new(SpooledTempFile::new(MEMORY_BYTES));
-        let mut spool = Self { head: TypedRecord { length: 0, offset: 0, ..first }, file };
+        let mut spool = Self { head: TypedRecord { length: 0, offset: 0, ..first }, file, bytes: 0 };
         spool.append(&elements)?;
         Ok(spool)
     }
@@ -33,12 +37,30 @@ impl Spool {
         &self.head
     }
 
+    /// Replaces the key, the type and the expiry.
+    pub fn with_head(self, head: TypedRecord) -> Self {
+        Self { head: TypedRecord { length: self.head.length, ..head }, ..self }
+    }
+
+    /// Whether an import can write the collection at once.
+    pub const fn fits_one_request(&self) -> bool {
+        self.bytes + self.head.length as usize * element_overhead(self.head.key.len()) <= PART_BYTES
+    }
+
+    /// The whole collection, in memory.
+    pub fn into_record(self) -> io::Result<TypedRecord> {
+        let mut parts = self.into_parts(usize::MAX, 0)?;
+        let elements = (0..parts.next.length).map(|_| parts.read_element()).collect::<io::Result<_>>()?;
+        Ok(TypedRecord { elements, ..parts.next })
+    }
+
     /// Adds the next elements.
     pub fn append(&mut self, elements: &[CollectionElement]) -> io::Result<()> {
         for element in elements {
             for bytes in [&element.name, &element.value] {
                 self.file.write_all(&bytes.len().to_ne_bytes()).map_err(explained)?;
                 self.file.write_all(bytes).map_err(explained)?;
+                self.bytes += bytes.len();
             }
             self.file.write_all(&element.score.to_ne_bytes()).map_err(explained)?;
         }

@@ -7,7 +7,10 @@ use thermocline_proto::{
     MAX_KEY_BYTES, MAX_VALUE_BYTES,
     v1::{TypedRecord, ValueType},
 };
-use thermocline_structures::{Reply, check_key};
+use thermocline_structures::{
+    Reply, check_key,
+    keys::{self, Listed},
+};
 
 use super::{
     parse::{FileRecord, LineError, Mark},
@@ -38,7 +41,7 @@ pub(super) const fn element_overhead(key_bytes: usize) -> usize {
 }
 
 /// The bytes that a record counts towards its batch.
-pub(super) fn weight(record: &TypedRecord) -> usize {
+pub fn weight(record: &TypedRecord) -> usize {
     let overhead = element_overhead(record.key.len());
     let elements: usize = record.elements.iter().map(|element| spool::weight(element, overhead)).sum();
     record.key.len() + record.value.len() + elements
@@ -67,12 +70,31 @@ fn read_line<R: Read>(
     prefix: &Bytes,
 ) -> Result<Option<(TypedRecord, u64, Mark)>, LineError> {
     let Some(FileRecord { key, value, typed, line, end, .. }) = reader.next_record()? else { return Ok(None) };
-    let key = if prefix.is_empty() { key } else { [prefix.as_ref(), key.as_ref()].concat().into() };
+    let key = prefixed(prefix, key).ok_or_else(|| LineError::Bad {
+        line,
+        detail: "this Redis key is stored under the hash of its name, so it cannot get a prefix".to_owned(),
+    })?;
     let typed = typed.unwrap_or_else(|| TypedRecord { r#type: ValueType::String.into(), ..TypedRecord::default() });
     let record = TypedRecord { key, value, ..typed };
     match problem(&record) {
         Some(detail) => Err(LineError::Bad { line, detail }),
         None => Ok(Some((record, line, end))),
+    }
+}
+
+/// A mapped key gets the prefix before its name, and stays in its database. `None` if its name is hashed, or would be.
+fn prefixed(prefix: &[u8], key: Bytes) -> Option<Bytes> {
+    if prefix.is_empty() {
+        return Some(key);
+    }
+    if !key.starts_with(keys::PREFIX) {
+        return Some([prefix, &key].concat().into());
+    }
+    match keys::listed(&key) {
+        Listed::Name(database, name) => Some(keys::stored(database, &[prefix, &name].concat().into()))
+            .filter(|key| keys::name_record(key).is_none()),
+        Listed::Hashed(_) => None,
+        Listed::Internal => Some(key),
     }
 }
 

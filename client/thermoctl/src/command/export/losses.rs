@@ -1,6 +1,11 @@
 //! Names the keys that an export leaves out, or writes without their TTL.
 
+use bytes::Bytes;
 use thermocline_client::DisplayKey;
+use thermocline_structures::{
+    keys::{self, Listed},
+    rdb::Libraries,
+};
 
 use crate::output::count;
 
@@ -22,6 +27,17 @@ impl Losses {
         (self.skipped <= MAX_WARNINGS).then(|| format!("warning: skipped {}: {reason}", DisplayKey(key)))
     }
 
+    /// Skips a Redis key that is not stored under its name. Cached scripts and other internal records are no loss.
+    pub(super) fn skip_mapped(&mut self, key: &Bytes) -> Option<String> {
+        match keys::listed(key) {
+            Listed::Name(database @ 1.., name) => self.skip(&name, &format!("CSV cannot hold database {database}")),
+            Listed::Name(_, name) => self.skip(&name, "CSV cannot hold this name"),
+            Listed::Hashed(_) => self.skip(key, "CSV cannot hold a key that is stored under the hash of its name"),
+            Listed::Internal if *key == Libraries::key() => self.skip(key, "CSV cannot hold function libraries"),
+            Listed::Internal => None,
+        }
+    }
+
     pub(super) fn drop_ttl(&mut self, key: &[u8]) -> Option<String> {
         self.dropped_ttls += 1;
         (self.dropped_ttls <= MAX_WARNINGS)
@@ -33,7 +49,7 @@ impl Losses {
         let advice =
             if self.has_unreadable { "" } else { "; JSON Lines keeps both, and --allow-loss accepts the loss" };
         (self.skipped + self.dropped_ttls > 0).then(|| {
-            format!("warning: the export is incomplete (collections skipped: {skipped}, TTLs dropped: {ttls}){advice}")
+            format!("warning: the export is incomplete (keys skipped: {skipped}, TTLs dropped: {ttls}){advice}")
         })
     }
 }

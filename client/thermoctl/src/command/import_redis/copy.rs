@@ -4,24 +4,28 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use redis::{Pipeline, pipe};
-use thermocline_structures::{Reply, check_key};
 
 use super::server::{Connection, Failure};
+use crate::command::import_tally::prefixed_name;
 
-const PAGE_ELEMENTS: u64 = 256;
+pub(super) const PAGE_ELEMENTS: u64 = 256;
 const MAX_VALUE_BYTES: usize = 8 << 20;
 /// Leaves room for the encoding of an element record.
-const MAX_ELEMENT_BYTES: usize = MAX_VALUE_BYTES - 16;
+pub(super) const MAX_ELEMENT_BYTES: usize = MAX_VALUE_BYTES - 16;
 /// The size of one write, unless a single element is larger.
 const WRITE_BYTES: usize = 1 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The reply of `PTTL` for a missing key.
-const MISSING: i64 = -2;
+pub(super) const MISSING: i64 = -2;
+/// The reply of `HPTTL` for a field without a TTL.
+const PERSISTENT: i64 = -1;
 
 pub(super) enum Outcome {
     Copied,
-    /// A list or sorted set was copied, but its ranks shifted between two pages.
+    /// A list, sorted set or stream was copied, but changed between two pages.
     Torn,
+    /// A hash was copied without the TTLs of this many fields.
+    WithoutFieldTtls(u64),
     /// The key expired or was deleted after the scan.
     Gone,
     Skipped(String),
@@ -60,22 +64,25 @@ pub(super) struct Copier {
     pub target: Connection,
     pub prefix: Bytes,
     pub retry_for: Duration,
+    /// Whether the source may have hash fields with a TTL.
+    pub counts_field_ttls: bool,
 }
 
 impl Copier {
     /// Replaces the key in the cluster. Starts over if the cluster is unavailable or the key changes its type.
     pub(super) async fn copy(&self, key: &[u8]) -> Result<Outcome, Failure> {
-        let to = [&self.prefix, key].concat();
-        if let Err(Reply::Error(reason)) = check_key(&to) {
-            return Ok(Outcome::Skipped(reason.trim_start_matches("ERR ").to_owned()));
-        }
+        let to = match prefixed_name(&self.prefix, key) {
+            Ok(to) => to,
+            Err(reason) => return Ok(Outcome::Skipped(reason.to_owned())),
+        };
         let mut first_failure = None;
         loop {
             let result = self.attempt(key, &to).await;
             let transient =
                 result.as_ref().is_err_and(|error| error.has_code("TRYAGAIN") || error.has_code("WRONGTYPE"));
             if !transient || first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
-                return result;
+                let refused = |reason| Outcome::Skipped(format!("a write failed, so it may be incomplete: {reason}"));
+                return result.or_else(|error| error.refusal().map(refused).ok_or(error));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -89,6 +96,7 @@ impl Copier {
             "set" => Collection::Set,
             "zset" => Collection::SortedSet,
             "list" => Collection::List,
+            "stream" => return Box::pin(self.copy_stream(key, to)).await,
             "none" => return Ok(Outcome::Gone),
             other => return Ok(Outcome::Skipped(format!("the type {other} is not supported"))),
         };
@@ -113,6 +121,7 @@ impl Copier {
     async fn copy_collection(&self, collection: Collection, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
         let (command, width) = collection.writer();
         let (mut cursor, mut started, mut last, mut is_torn) = (0, false, Vec::new(), false);
+        let mut field_ttls = 0;
         let abandoned = loop {
             let Page { mut arguments, next, ttl_ms } = self.read_page(collection, key, cursor).await?;
             if matches!(collection, Collection::SortedSet | Collection::List) {
@@ -128,6 +137,9 @@ impl Copier {
             if largest > MAX_ELEMENT_BYTES {
                 break Outcome::Skipped("one of its elements exceeds 8 MiB".to_owned());
             }
+            if self.counts_field_ttls && collection == Collection::Hash && !arguments.is_empty() {
+                field_ttls += self.count_field_ttls(key, &arguments).await?;
+            }
             for elements in arguments.chunks(width * WRITE_BYTES.div_ceil(largest)) {
                 let mut write = pipe();
                 if !std::mem::replace(&mut started, true) {
@@ -140,7 +152,11 @@ impl Copier {
                 self.write(&write).await?;
             }
             if next == 0 {
-                return Ok(if is_torn { Outcome::Torn } else { Outcome::Copied });
+                return Ok(match field_ttls {
+                    0 if is_torn => Outcome::Torn,
+                    0 => Outcome::Copied,
+                    _ => Outcome::WithoutFieldTtls(field_ttls),
+                });
             }
             cursor = next;
         };
@@ -172,7 +188,15 @@ impl Copier {
         Ok(Page { arguments, next: if is_full { end - 1 } else { 0 }, ttl_ms })
     }
 
-    async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {
+    /// `arguments` has the fields and values of one page.
+    async fn count_field_ttls(&self, key: &[u8], arguments: &[Vec<u8>]) -> Result<u64, Failure> {
+        let fields: Vec<_> = arguments.iter().step_by(2).collect();
+        let (ttls,): (Vec<i64>,) =
+            self.source.query(pipe().cmd("HPTTL").arg((key, "FIELDS", fields.len(), fields))).await?;
+        Ok(ttls.into_iter().filter(|ttl_ms| *ttl_ms != PERSISTENT).count() as u64)
+    }
+
+    pub(super) async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {
         self.target.query(commands).await
     }
 }

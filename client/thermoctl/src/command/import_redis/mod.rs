@@ -1,110 +1,181 @@
-//! `import --from`: copies a Redis database through the cluster's Redis port.
+//! `import --from`: copies the databases and function libraries of a Redis server through the cluster's Redis port.
 
 mod copy;
+mod inventory;
 mod server;
+mod stream;
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::Instant,
-};
-
-use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use indicatif::ProgressBar;
-use serde::Serialize;
-use thermocline_client::DisplayKey;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, future::try_join_all, stream::iter};
+use redis::pipe;
+use thermocline_structures::{keys::DATABASES, rdb};
 
 use self::{
     copy::{Copier, Outcome},
+    inventory::Inventory,
     server::{Connection, Failure, Server},
 };
-use super::{Ended, progress};
+use super::{
+    Ended, import,
+    import_tally::{RERUN, Tally, checked_database, key_label},
+    progress,
+};
 use crate::{
-    CommandError, ExitCode,
+    CommandError,
     args::{ImportArguments, added::AddedOptions},
     context::Context,
     interrupt::Interrupt,
-    output::{printable, record_count},
 };
 
 /// The keys in flight on each pair of connections.
 const PIPELINE_DEPTH: usize = 32;
-const MAX_SKIP_WARNINGS: u64 = 100;
 /// A larger `SCAN` would block the source for too long.
 const MAX_SCAN_COUNT: u32 = 10_000;
-/// The names under which `INFO` of Redis and of Valkey counts the hashes that have fields with a TTL.
-const FIELD_TTL_COUNTS: [&str; 2] = ["subexpiry", "keys_with_volatile_items"];
-const RERUN: &str = "run the same command again to copy every key";
-
-#[derive(Debug, Serialize)]
-struct Imported {
-    records: u64,
-    skipped: u64,
-    seconds: f64,
-}
 
 struct Import<'a> {
-    context: &'a Context,
+    tally: Tally<'a>,
     interrupt: Interrupt,
-    /// Its position is the number of keys copied.
-    bar: ProgressBar,
-    skipped: AtomicU64,
+    source: Connection,
+    target: Connection,
+    copiers: Vec<Copier>,
+    scan_count: u32,
 }
 
 pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &AddedOptions) -> Ended {
-    let (source, target) = (Server::source(&added.redis)?, Server::target(context, &added.redis)?);
-    let prefix = added.import.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into());
+    let (from, to) = (Server::source(&added.redis)?, Server::target(context, &added.redis)?);
+    let prefix = import::prefix(arguments, &added.import);
+    let selected = selection(from.database, added.redis.to_database, &prefix)?;
+    let (read_timeout, write_timeout) = (context.global.timeout, context.global.timeout.max(arguments.patience));
+    let (source, target) = (from.connect(read_timeout).await?, to.connect(write_timeout).await?);
+    let source_info = source.info().await.unwrap_or_default();
+    check_servers(&source_info, &target.info().await?)?;
+
+    let tally = Tally::new(&context.printer, progress::bar(&context.printer, None, false));
+    let inventory = match Inventory::parse(&source_info) {
+        Some(inventory) => inventory,
+        None => probe(&source, &tally).await,
+    };
     let mut copiers = Vec::new();
     for _ in 0..arguments.concurrency {
         copiers.push(Copier {
-            source: source.connect(context.global.timeout).await?,
-            target: target.connect(context.global.timeout.max(arguments.patience)).await?,
+            source: from.connect(read_timeout).await?,
+            target: to.connect(write_timeout).await?,
             prefix: prefix.clone(),
             retry_for: arguments.patience,
+            counts_field_ttls: inventory.has_field_ttls,
         });
     }
-    let scanner = source.connect(context.global.timeout).await?;
-    let source_info = scanner.info().await.unwrap_or_default();
-    check_servers(&source_info, &target.connect(context.global.timeout).await?.info().await?)?;
-    for warning in omissions(&source_info, source.database()) {
-        context.printer.warn(&format!("warning: {warning}"));
-    }
-
     let interrupt = Interrupt::listen(
         || "finishing the keys in flight; press Ctrl-C again to exit now".to_owned(),
         || format!("aborted: some collections may be incomplete; {RERUN}"),
     )?;
-    let import = Import { context, interrupt, bar: progress::bar(&context.printer, None, false), skipped: 0.into() };
-    let start = Instant::now();
-    let result = import.copy_all(&scanner, &copiers, MAX_SCAN_COUNT.min(arguments.batch * arguments.concurrency)).await;
-    let imported = Imported {
-        records: import.bar.position(),
-        skipped: import.skipped.load(Relaxed),
-        seconds: start.elapsed().as_secs_f64(),
+    if inventory.is_cluster_node {
+        tally.warn("the source is one node of a Redis Cluster; import from each primary");
+    }
+    let scan_count = MAX_SCAN_COUNT.min(arguments.batch * arguments.concurrency);
+    let import = Import { tally, interrupt, source, target, copiers, scan_count };
+    let result = match selected {
+        Some((from, to)) => import.copy_selected(&inventory, from, to).await,
+        None => import.copy_server(&inventory).await,
     };
-    import.bar.finish_and_clear();
-    result.map_err(|error| CommandError::Fleet {
-        attempted: "the import".to_owned(),
-        detail: format!(
-            "{error}; it copied {}, and some collections may be incomplete; {RERUN}",
-            record_count(imported.records)
-        ),
-        code: ExitCode::Partial,
-    })?;
-    import.report(&imported)
+    result.map_err(|error| import.tally.failure(error, RERUN))?;
+    import.tally.report(&import.interrupt)
+}
+
+/// The source's database and the cluster's, if the URL selects one. A prefix separates its keys from those of database 0.
+fn selection(from: Option<u64>, to: Option<u8>, prefix: &Bytes) -> Result<Option<(u64, u8)>, CommandError> {
+    match (from, to) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(CommandError::Usage("--to-database requires a URL that ends in /DATABASE".to_owned())),
+        (Some(from), Some(to)) => Ok(Some((from, to))),
+        (Some(from), None) if !prefix.is_empty() => Ok(Some((from, 0))),
+        (Some(from), None) => checked_database(from)
+            .map(|to| Some((from, to)))
+            .map_err(|reason| CommandError::Usage(format!("{reason}; choose one with --to-database"))),
+    }
+}
+
+/// Takes the inventory of a source that denies `INFO`.
+async fn probe(source: &Connection, tally: &Tally<'_>) -> Inventory {
+    let (mut databases, mut probed) = (Vec::new(), 0);
+    while probed < DATABASES.into() && source.select(probed).await.is_ok() {
+        if !matches!(source.query(pipe().cmd("DBSIZE")).await, Ok((0u64,))) {
+            databases.push(probed);
+        }
+        probed += 1;
+    }
+    tally.warn(&format!(
+        "the source denies INFO, so databases from {probed} on and function libraries may go unnoticed"
+    ));
+    Inventory {
+        databases,
+        has_field_ttls: source.query::<()>(pipe().cmd("HPTTL").arg(("", "FIELDS", 1, ""))).await.is_ok(),
+        has_libraries: read_libraries(source).await.is_ok_and(|sources| !sources.is_empty()),
+        is_cluster_node: false,
+    }
+}
+
+async fn read_libraries(source: &Connection) -> Result<Vec<Bytes>, Failure> {
+    let (payload,): (Vec<u8>,) = source.query(pipe().cmd("FUNCTION").arg("DUMP")).await?;
+    rdb::parse_libraries(&payload).ok_or_else(|| Failure::unexpected_reply("invalid FUNCTION DUMP payload".into()))
 }
 
 impl Import<'_> {
-    async fn copy_all(&self, scanner: &Connection, copiers: &[Copier], page: u32) -> Result<(), Failure> {
+    async fn copy_server(&self, inventory: &Inventory) -> Result<(), Failure> {
+        for &database in &inventory.databases {
+            match checked_database(database) {
+                Ok(to) => self.copy_database(database, to).await?,
+                Err(reason) => self.tally.skip(
+                    format_args!("database {database}"),
+                    format_args!("{reason}; import it with --to-database and a URL that ends in /{database}"),
+                ),
+            }
+        }
+        if inventory.has_libraries && !self.interrupt.asked() {
+            self.copy_libraries().await;
+        }
+        Ok(())
+    }
+
+    async fn copy_selected(&self, inventory: &Inventory, from: u64, to: u8) -> Result<(), Failure> {
+        const ADVICE: &str = "a URL without a database copies everything";
+        for other in inventory.databases.iter().filter(|other| **other != from) {
+            self.tally.warn(&format!("database {other} also has keys; {ADVICE}"));
+        }
+        if inventory.has_libraries {
+            self.tally.warn(&format!("the source also has function libraries; {ADVICE}"));
+        }
+        self.copy_database(from, to).await
+    }
+
+    async fn copy_libraries(&self) {
+        let sources = read_libraries(&self.source).await;
+        for source in sources.inspect_err(|error| self.tally.skip("the function libraries", error)).unwrap_or_default()
+        {
+            if let Err(error) =
+                self.target.query::<()>(pipe().cmd("FUNCTION").arg(("LOAD", "REPLACE", source.as_ref()))).await
+            {
+                self.tally.skip_library(&source, error);
+            }
+        }
+    }
+
+    async fn copy_database(&self, from: u64, to: u8) -> Result<(), Failure> {
+        self.source.select(from).await?;
+        for copier in &self.copiers {
+            copier.source.select(from).await?;
+            copier.target.select(to.into()).await?;
+        }
         let mut cursor = 0u64;
         loop {
             let ((next, mut keys),): ((u64, Vec<Vec<u8>>),) =
-                scanner.query(redis::pipe().cmd("SCAN").arg(cursor).arg("COUNT").arg(page)).await?;
+                self.source.query(pipe().cmd("SCAN").arg(cursor).arg("COUNT").arg(self.scan_count)).await?;
             // SCAN can repeat a key, which must not be copied twice at once. Sorted keys also batch by shard.
             keys.sort();
             keys.dedup();
-            let shares = keys.chunks(keys.len().div_ceil(copiers.len()).max(1));
-            try_join_all(copiers.iter().zip(shares).map(|(copier, keys)| {
-                stream::iter(keys).map(Ok).try_for_each_concurrent(PIPELINE_DEPTH, |key| self.copy_one(copier, key))
+            let shares = keys.chunks(keys.len().div_ceil(self.copiers.len()).max(1));
+            try_join_all(self.copiers.iter().zip(shares).map(|(copier, keys)| {
+                iter(keys).map(Ok).try_for_each_concurrent(PIPELINE_DEPTH, move |key| self.copy_key(copier, from, key))
             }))
             .await?;
             if next == 0 || self.interrupt.asked() {
@@ -114,37 +185,25 @@ impl Import<'_> {
         }
     }
 
-    async fn copy_one(&self, copier: &Copier, key: &[u8]) -> Result<(), Failure> {
+    async fn copy_key(&self, copier: &Copier, database: u64, key: &[u8]) -> Result<(), Failure> {
         if self.interrupt.asked() {
             return Ok(());
         }
-        match copier.copy(key).await? {
-            Outcome::Copied => self.bar.inc(1),
+        let (outcome, label) = (copier.copy(key).await?, || key_label(database, key));
+        if !matches!(outcome, Outcome::Gone | Outcome::Skipped(_)) {
+            self.tally.copied(1);
+            self.tally.bar.inc(1);
+        }
+        match outcome {
+            Outcome::Copied | Outcome::Gone => {}
             Outcome::Torn => {
-                self.bar.inc(1);
                 let problem = "changed while it was copied, so it may lack or repeat elements; stop its writers";
-                self.bar.suspend(|| self.context.printer.warn(&format!("warning: {} {problem}", DisplayKey(key))));
+                self.tally.warn(&format!("{} {problem}", label()));
             }
-            Outcome::Gone => {}
-            Outcome::Skipped(reason) => {
-                if self.skipped.fetch_add(1, Relaxed) < MAX_SKIP_WARNINGS {
-                    let warning = format!("warning: skipped {}: {}", DisplayKey(key), printable(&reason));
-                    self.bar.suspend(|| self.context.printer.warn(&warning));
-                }
-            }
+            Outcome::WithoutFieldTtls(fields) => self.tally.drop_field_ttls(&label(), fields),
+            Outcome::Skipped(reason) => self.tally.skip(label(), reason),
         }
         Ok(())
-    }
-
-    fn report(&self, imported: &Imported) -> Ended {
-        self.context.printer.print(imported, |Imported { records, skipped, seconds }| {
-            format!("{} imported in {seconds:.1} s, {skipped} skipped", record_count(*records))
-        })?;
-        if self.interrupt.asked() {
-            self.context.printer.warn(&format!("interrupted; {RERUN}"));
-            return Ok(ExitCode::Interrupted);
-        }
-        Ok(if imported.skipped > 0 { ExitCode::Partial } else { ExitCode::Success })
     }
 }
 
@@ -158,31 +217,21 @@ fn check_servers(source_info: &str, target_info: &str) -> Result<(), CommandErro
     Err(CommandError::Usage(problem.to_owned()))
 }
 
-/// Describes the data that the source's `INFO` shows and this import does not reach.
-fn omissions(info: &str, database: i64) -> impl Iterator<Item = String> {
-    info.lines().filter_map(move |line| {
-        if line == "cluster_enabled:1" {
-            return Some("the source is one node of a Redis Cluster; import from each primary".to_owned());
-        }
-        let (other, counts) = line.strip_prefix("db")?.split_once(":keys=")?;
-        if other.parse::<i64>().ok()? != database {
-            return Some(format!("database {other} also has keys; import it with a URL that ends in /{other}"));
-        }
-        let mut counts = counts.split(',').filter_map(|count| count.split_once('='));
-        let (_, hashes) = counts.find(|(name, count)| FIELD_TTL_COUNTS.contains(name) && *count != "0")?;
-        Some(format!("hashes with TTLs on single fields: {hashes}; those fields are copied without their TTL"))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn ttls_of_hash_fields_cause_a_warning() {
-        for (counts, warnings) in [("subexpiry=0", 0), ("subexpiry=2", 1), ("keys_with_volatile_items=2", 1)] {
-            let info = format!("# Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=9,{counts}\r\n");
-            assert_eq!(omissions(&info, 0).filter(|warning| warning.contains("fields: 2;")).count(), warnings);
+    fn a_database_keeps_its_number_unless_an_option_places_it() {
+        for (from, to, prefix, expected) in [
+            (None, None, "app:", Some(None)),
+            (Some(1), None, "", Some(Some((1, 1)))),
+            (Some(1), None, "db1:", Some(Some((1, 0)))),
+            (Some(20), Some(4), "app:", Some(Some((20, 4)))),
+            (Some(20), None, "", None),
+            (None, Some(4), "", None),
+        ] {
+            assert_eq!(selection(from, to, &prefix.into()).ok(), expected);
         }
     }
 }

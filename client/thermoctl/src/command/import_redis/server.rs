@@ -1,9 +1,9 @@
 //! Connections to the source and to the cluster's Redis port.
 
-use std::{error::Error, time::Duration};
+use std::{cell::Cell, error::Error, time::Duration};
 
 use redis::{
-    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, ProtocolVersion,
+    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ParsingError, Pipeline, ProtocolVersion,
     RedisConnectionInfo, RedisError, aio::MultiplexedConnection,
 };
 use thermocline_client::{Credentials, Dialer};
@@ -20,12 +20,16 @@ use crate::{CommandError, ExitCode, args::added::RedisOptions, context::Context,
 
 /// The variable that redis-cli reads. Other users of the host can see a password in a URL.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
+const SOURCE: &str = "the source";
+const CLUSTER: &str = "the cluster";
 
 pub(super) struct Server {
     role: &'static str,
     address: String,
     settings: RedisConnectionInfo,
     dialer: Dialer,
+    /// The database in the URL. Connections start in database 0.
+    pub database: Option<u64>,
 }
 
 impl Server {
@@ -48,7 +52,10 @@ impl Server {
         {
             settings = settings.set_password(password);
         }
-        Self::new("the source", address, settings, &credentials)
+        let path = rest.split(['?', '#']).next().and_then(|rest| rest.split_once('/'));
+        let has_database = path.is_some_and(|(_, path)| !path.trim_matches('/').is_empty());
+        let database = has_database.then(|| u64::try_from(settings.db())).transpose().map_err(|_| invalid())?;
+        Ok(Self { database, ..Self::new(SOURCE, address, settings.set_db(0), &credentials)? })
     }
 
     pub(super) fn target(context: &Context, options: &RedisOptions) -> Result<Self, CommandError> {
@@ -61,7 +68,7 @@ impl Server {
             let password = str::from_utf8(&login.password).map_err(|_| usage("--from needs a password in UTF-8"))?;
             settings = settings.set_username(&login.user).set_password(password);
         }
-        Self::new("the cluster", address, settings, &credentials)
+        Self::new(CLUSTER, address, settings, &credentials)
     }
 
     fn new(
@@ -71,11 +78,7 @@ impl Server {
         credentials: &Credentials,
     ) -> Result<Self, CommandError> {
         let unusable = |error| usage(&format!("cannot use the TLS settings for {role}: {}", chain(&error)));
-        Ok(Self { role, dialer: credentials.dialer(&address).map_err(unusable)?, address, settings })
-    }
-
-    pub(super) fn database(&self) -> i64 {
-        self.settings.db()
+        Ok(Self { role, dialer: credentials.dialer(&address).map_err(unusable)?, address, settings, database: None })
     }
 
     /// Connects and logs in. `timeout` also applies to each request.
@@ -109,7 +112,7 @@ impl Server {
         // Reveals a missing password. A user who may only read keys cannot PING, which is fine.
         match redis::cmd("PING").exec_async(&mut inner).await {
             Err(error) if error.code() != Some("NOPERM") => Err(error),
-            _ => Ok(Connection { role: self.role, inner }),
+            _ => Ok(Connection { role: self.role, inner, database: Cell::new(0) }),
         }
     }
 }
@@ -139,6 +142,17 @@ pub(super) struct Failure {
 }
 
 impl Failure {
+    /// A reply of the source that cannot be parsed.
+    pub(super) fn unexpected_reply(error: ParsingError) -> Self {
+        Self { role: SOURCE, source: error.into() }
+    }
+
+    /// The reason, if the cluster refused a command in a way that need not affect other keys.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let errors = self.source.clone().into_server_errors().filter(|_| self.role == CLUSTER)?;
+        errors.first().filter(|(_, error)| error.code() == "ERR")?.1.details().map(str::to_owned)
+    }
+
     /// Whether the server refused a command with this error code.
     pub(super) fn has_code(&self, code: &str) -> bool {
         self.source
@@ -158,11 +172,21 @@ impl From<Failure> for CommandError {
 pub(super) struct Connection {
     role: &'static str,
     inner: MultiplexedConnection,
+    database: Cell<u64>,
 }
 
 impl Connection {
     pub(super) async fn query<T: FromRedisValue>(&self, commands: &Pipeline) -> Result<T, Failure> {
         commands.query_async(&mut self.inner.clone()).await.map_err(|source| Failure { role: self.role, source })
+    }
+
+    /// Sends `SELECT` only for a change, because proxies and restricted users may lack it.
+    pub(super) async fn select(&self, database: u64) -> Result<(), Failure> {
+        if self.database.get() != database {
+            self.query::<()>(redis::pipe().cmd("SELECT").arg(database)).await?;
+            self.database.set(database);
+        }
+        Ok(())
     }
 
     pub(super) async fn info(&self) -> Result<String, Failure> {

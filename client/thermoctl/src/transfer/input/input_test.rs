@@ -14,7 +14,8 @@ const XZ: &str = "/Td6WFoAAATm1rRGAgAhARYAAAB0L+WjAQAea2V5LHZhbHVlCnBlYXIsZ3JlZW
 fn read(bytes: &[u8], encoding: Option<&str>) -> (String, Option<String>) {
     let source = Source::Stream(Box::new(Cursor::new(bytes.to_vec())));
     let mut text = Vec::new();
-    let result = open_text(source, encoding.map(|label| label.parse().unwrap()), &SourcePosition::default())
+    let result = Content::open(source, &SourcePosition::default())
+        .and_then(|content| content.into_text(encoding.map(|label| label.parse().unwrap())))
         .and_then(|mut input| input.read_to_end(&mut text));
     (String::from_utf8_lossy(&text).into_owned(), result.err().map(|error| error.to_string()))
 }

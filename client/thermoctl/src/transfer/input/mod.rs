@@ -13,6 +13,7 @@ use std::{
 };
 
 pub use encoding::TextEncoding;
+use thermocline_structures::rdb;
 
 /// The bytes of an import, as they are stored.
 pub enum Source {
@@ -61,16 +62,33 @@ impl<R: Read> Read for Tracked<R> {
     }
 }
 
-/// Opens `source` as text. UTF-8 passes through unchanged and unchecked, including its byte order mark.
-///
-/// # Errors
-/// If the source cannot be read, or is an archive or an encoding that is not supported.
-pub fn open_text(
-    source: Source,
-    encoding: Option<TextEncoding>,
-    position: &SourcePosition,
-) -> io::Result<Box<dyn Read>> {
-    encoding::transcode(compression::decompress(source, position)?, encoding)
+/// The decompressed bytes of a [`Source`].
+pub struct Content {
+    head: Vec<u8>,
+    rest: Box<dyn Read>,
+}
+
+impl Content {
+    /// Fails if the source cannot be read, or is an archive that is not supported.
+    pub fn open(source: Source, position: &SourcePosition) -> io::Result<Self> {
+        let mut rest = compression::decompress(source, position)?;
+        Ok(Self { head: read_head(&mut rest, rdb::HEADER_BYTES as u64)?, rest })
+    }
+
+    /// Whether it starts as an RDB file.
+    pub fn is_rdb(&self) -> bool {
+        rdb::is_header(&self.head)
+    }
+
+    /// The bytes as they are.
+    pub fn into_bytes(self) -> Box<dyn Read> {
+        Box::new(rejoin(self.head, self.rest))
+    }
+
+    /// UTF-8 passes through unchanged and unchecked, including its byte order mark. Fails if the encoding is not supported.
+    pub fn into_text(self, encoding: Option<TextEncoding>) -> io::Result<Box<dyn Read>> {
+        encoding::transcode(self.into_bytes(), encoding)
+    }
 }
 
 /// Reads the first `length` bytes, or fewer if the input is shorter.
