@@ -83,7 +83,8 @@ test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from i
 test-mobile: bootstrap ## 10,000 seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SEED=0)
 	@MOBILE_SCRIPTS=10000 scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
 
-test-redis: bootstrap ## Redis client libraries, and linearizability through the Redis port (needs Node.js and Maven)
+test-redis: bootstrap ## Redis clients, job queues and locks, also under faults, and linearizability (needs Node.js, Maven, micromamba)
+	@scripts/bootstrap --redis
 	@scripts/build
 	@scripts/redis-clients --lint
 	@scripts/redis-clients

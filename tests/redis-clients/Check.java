@@ -4,19 +4,37 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.Jedis;
 import redis.clients.jedis.JedisPubSub;
 import redis.clients.jedis.RedisClient;
+import redis.clients.jedis.RedisClusterClient;
 
-/** Checks Jedis against the server in REDIS_URL, with the pooled client and with a single connection. */
+/** Checks Jedis against the server in REDIS_URL: pooled and with a single connection, or in cluster mode. */
 public class Check {
   public static void main(String[] arguments) {
+    if (List.of(arguments).contains("cluster")) {
+      clusterMode(URI.create(System.getenv("REDIS_URL")));
+      return;
+    }
     try (var client = RedisClient.create(URI.create(System.getenv("REDIS_URL")));
         var other = new Jedis(URI.create(System.getenv("OTHER_REDIS_URL")))) {
       client.flushDB();
       data(client);
       transactions(client, other);
       messages(client, other);
+    }
+  }
+
+  static void clusterMode(URI seed) {
+    try (var client = RedisClusterClient.create(new HostAndPort(seed.getHost(), seed.getPort()))) {
+      equal(client.getClusterNodes().size(), 1);
+      try (var pipeline = client.pipelined()) {
+        pipeline.set("a", "1");
+        pipeline.set("z", "2");
+      }
+      equal(client.get("a"), "1");
+      equal(client.evalsha(client.scriptLoad("return redis.call('incr', KEYS[1])"), 1, "z"), 3L);
     }
   }
 

@@ -1,4 +1,4 @@
-// Checks go-redis against the server in REDIS_URL.
+// Checks go-redis against the server in REDIS_URL. The argument "cluster" selects cluster mode.
 package main
 
 import (
@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -25,7 +26,27 @@ func equal[T any](actual, expected T) {
 }
 
 func main() {
-	ctx := context.Background()
+	if slices.Contains(os.Args, "cluster") {
+		clusterMode(context.Background())
+	} else {
+		standalone(context.Background())
+	}
+}
+
+func clusterMode(ctx context.Context) {
+	client := redis.NewClusterClient(must(redis.ParseClusterURL(os.Getenv("REDIS_URL"))))
+	must(client.TxPipelined(ctx, func(pipeline redis.Pipeliner) error {
+		pipeline.Set(ctx, "a{tag}", 1, 0)
+		pipeline.Set(ctx, "z{tag}", 2, 0)
+		return nil
+	}))
+	sum := redis.NewScript("return redis.call('get', KEYS[1]) + redis.call('get', KEYS[2])")
+	equal(must(sum.Run(ctx, client, []string{"a{tag}", "z{tag}"}).Int()), 3)
+	equal(must(client.DBSize(ctx).Result()), 2)
+	equal(must(client.ClusterShards(ctx).Result())[0].Slots, []redis.SlotRange{{Start: 0, End: 16383}})
+}
+
+func standalone(ctx context.Context) {
 	client := redis.NewClient(must(redis.ParseURL(os.Getenv("REDIS_URL"))))
 	other := redis.NewClient(must(redis.ParseURL(os.Getenv("OTHER_REDIS_URL"))))
 	must(client.FlushDB(ctx).Result())

@@ -60,9 +60,22 @@ class RedisPy(unittest.TestCase):
 
     def test_introspection(self) -> None:
         self.assertEqual(self.client.info()["redis_mode"], "standalone")
-        self.assertEqual(self.client.config_get("databases"), {"databases": "1"})
+        self.assertEqual(self.client.config_get("databases"), {"databases": "16"})
         self.assertEqual(self.client.client_info()["lib-name"], "redis-py")
         self.assertEqual(self.client.command()["get"]["arity"], 2)
+
+
+class ClusterMode(unittest.TestCase):
+    def test_commands_pipelines_and_scripts(self) -> None:
+        with redis.RedisCluster.from_url(URL) as client:
+            self.assertEqual([f"redis://{node.name}" for node in client.get_nodes()], [URL])
+            self.assertEqual(client.cluster_keyslot("a{tag}"), client.keyslot("tag"))
+            client.mset_nonatomic({"a": 1, "z": 2})
+            self.assertEqual(client.pipeline().incr("a").incr("z").execute(), [2, 3])
+            self.assertEqual(client.eval("return redis.call('get', KEYS[1])", 1, "z"), b"3")
+            self.assertCountEqual(client.scan_iter(), [b"a", b"z"])
+            # The client asks the server for the keys of this command.
+            self.assertFalse(client.xread({"stream": 0}))
 
 
 class Django(unittest.TestCase):
