@@ -12,6 +12,7 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 const CHANGES_EXCEEDED: &str = "ERR changes exceed the limit";
 const WORK_EXCEEDED: &str = "ERR request exceeds the work limit";
 const REPLY_EXCEEDED: &str = "ERR reply exceeds the limit of 64 MiB; read in smaller parts";
+pub(crate) const VALUE_EXCEEDED: &str = "ERR value exceeds the limit of 8 MiB";
 const MESSAGES_EXCEEDED: &str = "ERR the messages that the request publishes exceed the limit of 12 MiB";
 
 /// Why a command failed. Texts start with their error code.
@@ -47,7 +48,7 @@ impl Error {
     pub(crate) const NUMKEYS: Self = Self::new("ERR numkeys should be greater than 0");
     pub(crate) const NEGATIVE_LIMIT: Self = Self::new("ERR LIMIT can't be negative");
     pub(crate) const CORRUPT: Self = Self::new("ERR the records of this collection are corrupt or incomplete");
-    pub(crate) const VALUE_TOO_LARGE: Self = Self::limit("ERR value exceeds the limit of 8 MiB");
+    pub(crate) const VALUE_TOO_LARGE: Self = Self::limit(VALUE_EXCEEDED);
     pub(crate) const NAME_TOO_LONG: Self = Self::limit("ERR key exceeds the limit of 65536 bytes");
     pub(crate) const REPLY_TOO_LARGE: Self = Self::limit(REPLY_EXCEEDED);
     pub(crate) const TOO_MANY_MESSAGES: Self = Self::limit(MESSAGES_EXCEEDED);

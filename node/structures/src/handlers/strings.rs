@@ -6,7 +6,7 @@ use super::expiry::{Time, put_until};
 use super::shared::{DECIMAL_ARITHMETIC, NOT_FINITE};
 use crate::args::Args;
 use crate::command::{Command, adds, frees, read};
-use crate::error::{Error, Result, ensure};
+use crate::error::{Error, Result, VALUE_EXCEEDED, ensure};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::number::{add_decimals, index_range, parse_double, parse_integer};
 use crate::transaction::Transaction;
@@ -36,9 +36,8 @@ pub(super) const COMMANDS: &[Command] = &[
     read("substr", 4, getrange),
 ];
 
-/// Redis fails beyond this size too, so applications expect an ordinary error with its text.
+/// Redis fails beyond this size too, so the error must not discard a script or `MULTI` block.
 const REDIS_MAX_STRING_BYTES: usize = 512 << 20;
-const TOO_LARGE_FOR_REDIS: Error = Error::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
 pub(super) fn plain(value: &Bytes) -> Entry {
     Entry::new(Kind::Plain, value.clone(), 0)
@@ -186,7 +185,7 @@ fn setrange(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn overwrite(tx: &mut Transaction<'_>, key: &Bytes, entry: &Entry, offset: usize, patch: &[u8]) -> Result<Reply> {
     let end = offset.saturating_add(patch.len());
     let len = end.max(entry.value.len());
-    ensure(len <= REDIS_MAX_STRING_BYTES || !tx.is_v2(), TOO_LARGE_FOR_REDIS)?;
+    ensure(len <= REDIS_MAX_STRING_BYTES, Error::new(VALUE_EXCEEDED))?;
     ensure(len <= MAX_VALUE_BYTES, Error::VALUE_TOO_LARGE)?;
     let mut value = Vec::with_capacity(len);
     value.extend_from_slice(entry.value.get(..offset).unwrap_or(&entry.value));

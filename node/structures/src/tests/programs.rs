@@ -162,7 +162,7 @@ fn a_limit_discards_an_atomic_program_but_another_error_does_not() {
         assert!(database.output.refusal.take().unwrap().contains(cause), "{script}");
     }
     let reply = database.call("DEL l; INCR h; SETRANGE big 536870912 x");
-    assert!(reply.starts_with(":1 -WRONGTYPE") && reply.contains("maximum allowed size"), "{reply}");
+    assert!(reply.starts_with(":1 -WRONGTYPE") && reply.ends_with("-ERR value exceeds the limit of 8 MiB"), "{reply}");
     assert_eq!(database.writes, 1);
 }
 
