@@ -11,7 +11,6 @@ use bytes::Bytes;
 
 use self::grid::Point;
 use self::query::Syntax::{Radius, RadiusByMember, Search};
-use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Score};
 use crate::command::MovableKeys::Found;
@@ -19,6 +18,7 @@ use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::SortedSet;
 use crate::transaction::Transaction;
+use crate::{Protocol, Reply};
 
 const ORDER: &str = "Unsorted results are in geohash order.";
 
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = &[
     adds("geoadd", -5, geoadd),
     read("geodist", -4, geodist),
     read("geohash", -2, |tx, args| describe(tx, args, &Reply::Null, |point| Reply::bulk(point.standard_geohash()))),
-    read("geopos", -2, |tx, args| describe(tx, args, &Reply::NullArray, coordinates_reply)),
+    read("geopos", -2, geopos),
     adds("georadius", -6, |tx, args| search::run(tx, args, Radius, true))
         .movable(Found(|words| query::destination(words, 6)))
         .differs(ORDER),
@@ -61,8 +61,18 @@ fn locate(tx: &mut Transaction<'_>, index: &Collection, member: &Bytes) -> Resul
     Ok(index.score(tx, member)?.map(point_of))
 }
 
-fn coordinates_reply(point: Point) -> Reply {
-    Reply::Array(vec![Reply::Double(point.longitude), Reply::Double(point.latitude)])
+fn geopos(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
+    let protocol = tx.protocol();
+    describe(tx, args, &Reply::NullArray, |point| coordinates_reply(point, protocol))
+}
+
+/// RESP2 clients see the text, which has 17 decimals in Redis.
+fn coordinates_reply(point: Point, protocol: Protocol) -> Reply {
+    let coordinate = |degrees: f64| match protocol {
+        Protocol::Resp2 => Reply::bulk(format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned()),
+        Protocol::Resp3 => Reply::Double(degrees),
+    };
+    Reply::Array(vec![coordinate(point.longitude), coordinate(point.latitude)])
 }
 
 fn distance_reply(distance: f64) -> Reply {
@@ -95,8 +105,14 @@ fn geodist(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     Ok(ends.map_or(Reply::Null, |(from, to)| distance_reply(sphere::distance(from, to) / unit)))
 }
 
-fn describe(tx: &mut Transaction<'_>, mut args: Args<'_>, missing: &Reply, reply: fn(Point) -> Reply) -> Result<Reply> {
+fn describe(
+    tx: &mut Transaction<'_>,
+    mut args: Args<'_>,
+    missing: &Reply,
+    reply: impl Fn(Point) -> Reply,
+) -> Result<Reply> {
     let index = Collection::open(tx, args.bytes()?, SortedSet)?;
-    let replies = args.rest.iter().map(|member| Ok(locate(tx, &index, member)?.map_or_else(|| missing.clone(), reply)));
+    let replies =
+        args.rest.iter().map(|member| Ok(locate(tx, &index, member)?.map_or_else(|| missing.clone(), &reply)));
     replies.collect::<Result<_>>().map(Reply::Array)
 }

@@ -2,13 +2,13 @@
 
 use super::query::{Center, Order, Query, ResultOptions, Syntax};
 use super::{coordinates_reply, distance_reply, locate, point_of, sphere};
-use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Position, Score, Window};
 use crate::error::{Error, Result};
 use crate::handlers::sorted_sets::store_members;
 use crate::layout::Type::SortedSet;
 use crate::transaction::Transaction;
+use crate::{Protocol, Reply};
 
 const NO_SUCH_MEMBER: Error = Error::new("ERR could not decode requested zset member");
 
@@ -19,7 +19,7 @@ struct Match {
 }
 
 impl Match {
-    fn into_reply(self, options: &ResultOptions<'_>) -> Reply {
+    fn into_reply(self, options: &ResultOptions<'_>, protocol: Protocol) -> Reply {
         let Position { score, member } = self.position;
         if !options.has_details() {
             return Reply::Bulk(member);
@@ -28,7 +28,7 @@ impl Match {
             Some(Reply::Bulk(member)),
             options.with_distance.then(|| distance_reply(self.distance)),
             options.with_hash.then(|| Reply::Integer(score.value() as i64)),
-            options.with_coordinates.then(|| coordinates_reply(point_of(score))),
+            options.with_coordinates.then(|| coordinates_reply(point_of(score), protocol)),
         ];
         Reply::Array(parts.into_iter().flatten().collect())
     }
@@ -53,7 +53,7 @@ pub(super) fn run(tx: &mut Transaction<'_>, args: Args<'_>, syntax: Syntax, may_
     let matches = matches.into_iter().take(options.count.unwrap_or(usize::MAX));
     match options.destination {
         Some(key) => store_members(tx, key, matches.map(|found| found.into_stored(options)).collect()),
-        None => Ok(Reply::Array(matches.map(|found| found.into_reply(options)).collect())),
+        None => Ok(Reply::Array(matches.map(|found| found.into_reply(options, tx.protocol())).collect())),
     }
 }
 

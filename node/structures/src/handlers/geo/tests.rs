@@ -1,8 +1,8 @@
 use super::grid::Point;
 use super::sphere::{Shape, distance};
-use crate::lookup;
 use crate::mix::Random;
 use crate::tests::{Database, words};
+use crate::{Protocol, lookup};
 
 #[test]
 fn the_cover_includes_every_point_of_a_shape() {
@@ -36,4 +36,14 @@ fn a_search_crosses_the_antimeridian() {
 fn the_last_destination_is_a_key_of_the_command() {
     let command = words("GEORADIUS g 0 0 1 km STORE store ASC STOREDIST d");
     assert_eq!(lookup(&command[0]).unwrap().keys(&command), ["g", "d"]);
+}
+
+#[test]
+fn coordinates_have_17_decimals_in_resp2() {
+    let mut database = Database::default();
+    database.protocol = Protocol::Resp2;
+    database.call("GEOADD g 13.361389 38.115556 p");
+    for command in ["GEOPOS g p", "GEORADIUSBYMEMBER g p 1 m WITHCOORD"] {
+        assert!(database.call(command).ends_with("*2 13.36138933897018433 38.11555639549629859"), "{command}");
+    }
 }
