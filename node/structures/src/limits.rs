@@ -13,6 +13,8 @@ pub(crate) const HELD_OVERHEAD_BYTES: usize = 160;
 /// Work is counted in steps: one per element visited, and one per [`BYTES_PER_STEP`] bytes read or compared.
 pub(crate) const MAX_STEPS: usize = 2_000_000;
 pub(crate) const BYTES_PER_STEP: usize = 128;
+/// Bytes that are only copied in memory count this many times less.
+pub(crate) const COPY_DISCOUNT: usize = 32;
 /// A collection with more elements than this moves them to element records.
 pub(crate) const MAX_INLINE_ELEMENTS: usize = 128;
 /// A collection with more bytes than this moves them to element records.

@@ -14,12 +14,13 @@ use self::overlay::{Change, Overlay, size};
 use crate::error::{Error, Result, ensure};
 use crate::glob::matches_within;
 use crate::limits::{
-    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, HELD_OVERHEAD_BYTES, MAX_KEY_BYTES, MAX_STEPS, MAX_VALUE_BYTES,
+    BYTES_PER_STEP, Budget, CHANGE_OVERHEAD_BYTES, COPY_DISCOUNT, HELD_OVERHEAD_BYTES, MAX_KEY_BYTES, MAX_STEPS,
+    MAX_VALUE_BYTES,
 };
 use crate::mix::{Random, mix};
 use crate::program::Context;
 use crate::records::range;
-use crate::{Block, Effects, Entry, Output, Protocol, Publication, Records};
+use crate::{Block, Effects, Entry, Kind, Output, Protocol, Publication, Records};
 
 /// The methods in this file take stored keys, and those in [`names`] take the names that clients use.
 pub(crate) struct Transaction<'a> {
@@ -29,6 +30,8 @@ pub(crate) struct Transaction<'a> {
     /// Set during a call of a script.
     script_protocol: Option<Protocol>,
     overlay: Overlay,
+    /// The stored record that [`Self::get_cached`] read last.
+    cached: Option<(Bytes, Option<Entry>)>,
     pub budget: Budget,
     pub steps: usize,
     /// The memory that the current command holds.
@@ -58,6 +61,7 @@ impl<'a> Transaction<'a> {
             database: context.options.database,
             script_protocol: None,
             overlay: Overlay::default(),
+            cached: None,
             budget: if context.is_v2 { Budget::v2(context.options.scale) } else { Budget::V1 },
             steps: 0,
             held_bytes: 0,
@@ -184,7 +188,10 @@ impl<'a> Transaction<'a> {
     fn write(&mut self, key: &Bytes, change: Change) -> Result<()> {
         ensure(change.as_ref().is_none_or(|entry| entry.value.len() <= MAX_VALUE_BYTES), Error::VALUE_TOO_LARGE)?;
         ensure(key.len() <= MAX_KEY_BYTES, Error::CORRUPT)?;
-        self.charge(1, size(key, &change))?;
+        // Only the last of several values for a key reaches the store.
+        let is_string = change.as_ref().is_some_and(|entry| entry.kind == Kind::Plain);
+        let is_rewrite = self.is_v2() && is_string && self.overlay.changes.contains_key(key);
+        self.charge(1, size(key, &change) / if is_rewrite { COPY_DISCOUNT } else { 1 })?;
         self.overlay.write(key, change);
         ensure(self.overlay.bytes <= self.budget.change_bytes, Error::CHANGES_TOO_LARGE)
     }

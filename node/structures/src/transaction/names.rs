@@ -40,6 +40,19 @@ impl Transaction<'_> {
         self.get_record(mapped.as_deref().unwrap_or(name))
     }
 
+    /// As [`get`](Self::get), for a command that examines few of the bytes. Reading the same key again is one step.
+    pub(crate) fn get_cached(&mut self, name: &Bytes) -> Result<Option<Entry>> {
+        self.charge(1, name.len())?;
+        let key = self.stored(name);
+        let cached = self.cached.as_ref().filter(|(cached, _)| *cached == key).map(|(_, entry)| entry);
+        if let Some(entry) = self.overlay.changes.get(&key).or(cached) {
+            return Ok(entry.clone());
+        }
+        let entry = self.get_record(&key)?;
+        self.cached = Some((key, entry.clone()));
+        Ok(entry)
+    }
+
     /// Reads a key for its existence, version, type or expiry. The value of a string may be missing.
     pub(crate) fn metadata(&mut self, name: &[u8]) -> Result<Option<Entry>> {
         let mapped = self.resolve(name)?;

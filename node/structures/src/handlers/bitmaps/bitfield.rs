@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{get_bit, load_bitmap, parse_offset, set_bit, update};
+use super::{get_bit, load_cached, parse_offset, set_bit, update};
 use crate::Reply;
 use crate::args::Args;
 use crate::error::{Error, Result, ensure};
@@ -122,7 +122,7 @@ pub(super) fn run(tx: &mut Transaction<'_>, mut args: Args<'_>, may_write: bool)
     tx.charge(operations.len(), 0)?;
     let writes = operations.iter().filter(|operation| !matches!(operation.action, Action::Get));
     let Some(end) = writes.map(|operation| operation.field.bits.end).max() else {
-        let bitmap = load_bitmap(tx, key)?;
+        let bitmap = load_cached(tx, key)?.value;
         return Ok(Reply::Array(operations.iter().map(|get| Reply::count(get.field.read(&bitmap))).collect()));
     };
     ensure(may_write, Error::new("ERR BITFIELD_RO only supports the GET subcommand"))?;

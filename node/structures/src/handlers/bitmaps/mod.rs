@@ -12,10 +12,10 @@ use super::strings::{load, load_or, plain};
 use crate::args::Args;
 use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
-use crate::limits::MAX_VALUE_BYTES;
+use crate::limits::{COPY_DISCOUNT, MAX_VALUE_BYTES};
 use crate::number::{index_range, parse_integer};
 use crate::transaction::Transaction;
-use crate::{Entry, Reply};
+use crate::{Entry, Kind, Reply};
 
 const ONE_RECORD: &str = "Rewrites the whole string, which holds at most 2^26 bits.";
 const INVALID_OFFSET: Error = Error::new("ERR bit offset is not an integer or out of range");
@@ -51,11 +51,18 @@ fn load_bitmap(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Bytes> {
     Ok(load_or(tx, key, "")?.value)
 }
 
+/// Loads a bitmap to access a few bits. A Bloom filter does so many times in one script or `MULTI` block.
+fn load_cached(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Entry> {
+    let entry = tx.get_cached(key)?.unwrap_or_else(|| plain(&Bytes::new()));
+    ensure(entry.kind == Kind::Plain, Error::WRONG_TYPE).map(|()| entry)
+}
+
 /// Pads the bitmap to at least `bits`, runs `edit` on it, and writes it if it changed.
 fn update<T>(tx: &mut Transaction<'_>, key: &Bytes, bits: usize, edit: impl FnOnce(&mut [u8]) -> T) -> Result<T> {
-    let entry = load_or(tx, key, "")?;
+    let entry = load_cached(tx, key)?;
     let len = bits.div_ceil(8).max(entry.value.len());
     ensure(len <= MAX_VALUE_BYTES, Error::VALUE_TOO_LARGE)?;
+    tx.charge(0, len / COPY_DISCOUNT)?;
     let mut bitmap = Vec::with_capacity(len);
     bitmap.extend_from_slice(&entry.value);
     bitmap.resize(len, 0);
@@ -68,7 +75,7 @@ fn update<T>(tx: &mut Transaction<'_>, key: &Bytes, bits: usize, edit: impl FnOn
 
 fn getbit(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, offset) = (args.bytes()?, parse_offset(args.bytes()?, 1)?);
-    Ok(Reply::count(get_bit(&load_bitmap(tx, key)?, offset)))
+    Ok(Reply::count(get_bit(&load_cached(tx, key)?.value, offset)))
 }
 
 fn setbit(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {

@@ -31,3 +31,14 @@ fn fields_wrap_saturate_or_fail() {
         assert_eq!(Database::default().call(&command), format!("*3 :0 {expected}"));
     }
 }
+
+#[test]
+fn one_program_can_access_many_bits_of_a_large_bitmap() {
+    let mut database = Database::default();
+    database.call("SETBIT b 8388607 1");
+    for (command, reply) in [("GETBIT b #", ":0"), ("SETBIT b # 1", ":0"), ("GETBIT b #", ":1")] {
+        let batch: Vec<_> = (0..500).map(|offset| command.replace('#', &offset.to_string())).collect();
+        assert_eq!(database.call(&batch.join("; ")), [reply; 500].join(" "));
+    }
+    assert_eq!(database.call("GETBIT b 0; GETBIT other 0; GETBIT b 0; DEL b; GETBIT b 0"), ":1 :0 :1 :1 :0");
+}
