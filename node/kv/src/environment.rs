@@ -63,6 +63,7 @@ pub trait Peers: Send + Sync {
 pub enum Feature {
     Operations,
     RequestCore,
+    RedisProgramsV2,
 }
 
 /// The state of this node.

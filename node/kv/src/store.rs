@@ -21,6 +21,9 @@ use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Reader, Replicas, Res
 
 /// How often an operation recalls stubs before it gives up. Only a concurrent archive run makes it need more than one.
 const MAX_RECALLS: usize = 3;
+/// A dynamic program finds its undeclared stubs one at a time.
+const MAX_DYNAMIC_RECALLS: usize = 1024;
+const V2_FEATURES: [Feature; 2] = [Feature::RequestCore, Feature::RedisProgramsV2];
 /// Bounds the heads of collections that a read of versions holds.
 const VERSIONS_PER_READ: usize = 64;
 /// The records of one reclaim, archive or recall operation.
@@ -252,6 +255,32 @@ impl Store {
         Ok(versions)
     }
 
+    /// For each missing key, a number that changes when the key is written. It also changes after a failover, a split or a merge, or
+    /// once the leader has evicted it. All are 0 until the cluster [runs version 2](Self::runs_v2_programs).
+    pub async fn watch_tokens(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
+        if !self.runs_v2_programs() {
+            return Ok(vec![0; keys.len()]);
+        }
+        let mut tokens = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(VERSIONS_PER_READ) {
+            tokens.extend(self.dispatcher.watch_tokens(keys).await?);
+        }
+        Ok(tokens)
+    }
+
+    /// Whether every node can run Redis programs of version 2.
+    pub fn runs_v2_programs(&self) -> bool {
+        V2_FEATURES.into_iter().all(|feature| self.dispatcher.has_feature(feature))
+    }
+
+    /// Waits for [`runs_v2_programs`](Self::runs_v2_programs) as long as a new cluster needs.
+    pub async fn require_v2_programs(&self) -> Result<()> {
+        for feature in V2_FEATURES {
+            self.dispatcher.await_feature(feature).await?;
+        }
+        Ok(())
+    }
+
     /// The attempts of cross-shard programs that a concurrent write has invalidated.
     pub fn conflicts(&self) -> u64 {
         self.coordinator.conflicts()
@@ -259,7 +288,9 @@ impl Store {
 
     /// Makes a call, and first recalls the stubs that it needs.
     async fn recalling(&self, call: &Call, isolation: Isolation) -> Result<Option<Outcome>> {
-        for _ in 0..=MAX_RECALLS {
+        let is_dynamic =
+            matches!(call, Call::Operation(wire::Operation { kind: Some(kind), .. }) if operation::is_dynamic(kind));
+        for _ in 0..=if is_dynamic { MAX_DYNAMIC_RECALLS } else { MAX_RECALLS } {
             match self.coordinator.run(call, isolation).await? {
                 Some(Outcome::Archived(stubs)) => {
                     let recalled = Box::pin(self.fetch_and_recall(stubs.records)).await;

@@ -167,6 +167,13 @@ pub fn yields(kind: &Kind) -> bool {
     matches!(kind, Kind::Prepare(prepare) if prepare.mode() == wire::PrepareMode::Yield)
 }
 
+/// Whether an operation is a program that may use undeclared keys. Only a leader can evaluate it: replicas might disagree.
+#[doc(hidden)]
+#[must_use]
+pub fn is_dynamic(kind: &Kind) -> bool {
+    matches!(kind, Kind::Program(program) if thermocline_structures::is_dynamic(&program.code))
+}
+
 /// The smallest range that has all keys. `None` without keys.
 pub fn hull<'a>(keys: impl Iterator<Item = &'a Bytes> + Clone) -> Option<KeyRange> {
     let (first, last) = (keys.clone().min()?, keys.max()?);

@@ -1,12 +1,24 @@
 //! Runs a Redis program on a shard's records: to evaluate a write, or to answer a query.
+//!
+//! A *dynamic* program, such as a script, may use keys that it has not declared. A run reports those, and stops at one of another shard.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use thermocline_engine::{EngineError, KeyRange, ScanOptions, Snapshot};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::{self, DetailedRecord, RecordType};
-use thermocline_structures::{Entry, Kind, Records};
+use thermocline_structures::{Entry, Kind, Output, Records, head_of, is_dynamic};
 
 use crate::operation::{Change, Outcome, detailed, is_expired, plain};
+
+/// Starts the reply that names a key of another shard. No reply of a program starts with it.
+const FOREIGN_KEY_TAG: u8 = 1;
+/// The memory of the undeclared keys that a program uses, counting [`KEY_OVERHEAD_BYTES`] for each.
+const MAX_UNDECLARED_BYTES: usize = 32 << 20;
+const KEY_OVERHEAD_BYTES: usize = 192;
+const TOO_MANY_KEYS: &str = "ERR the command uses more than 32 MiB of undeclared keys; nothing was written";
 
 /// Records as they are stored, including expired ones and stubs.
 pub trait RecordSource {
@@ -21,6 +33,14 @@ pub trait RecordSource {
     /// # Errors
     /// When storage fails.
     fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError>;
+
+    /// Announces that a script will keep the thread busy.
+    ///
+    /// # Errors
+    /// When the run has to start over on another thread.
+    fn before_long_work(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
 }
 
 impl RecordSource for Snapshot<'_> {
@@ -46,6 +66,8 @@ pub struct Ran {
     pub hidden_until_ms: u64,
     /// The work done, in the steps of [`thermocline_structures::Effects`].
     pub steps: usize,
+    /// The keys that it used without declaring them. Its result is valid only if no write to them came between.
+    pub undeclared: Vec<Bytes>,
 }
 
 /// Runs a program at `now_ms`, in the shard with this range.
@@ -58,15 +80,35 @@ pub fn run(
     now_ms: u64,
     source: &impl RecordSource,
 ) -> Result<Ran, EngineError> {
-    let mut view = View { source, range, now_ms, hidden_until_ms: 0, records_read: 0 };
-    let (outcome, changes, steps) = match thermocline_structures::run(&program.code, now_ms, &mut view) {
-        Ok(effects) => {
-            (Outcome::Reply(effects.reply), effects.changes.into_iter().map(change_of).collect(), effects.steps)
+    let keys = is_dynamic(&program.code).then(|| UsedKeys::new(&program.keys));
+    let mut view = View { source, range, now_ms, hidden_until_ms: 0, records_read: 0, keys };
+    let result = thermocline_structures::run(&program.code, now_ms, &mut view);
+    let View { hidden_until_ms, records_read, keys, .. } = view;
+    let result = result.and_then(|effects| {
+        let undeclared = keys.map(|keys| keys.into_undeclared(&effects.changes, range)).transpose()?;
+        Ok((effects, undeclared.unwrap_or_default()))
+    });
+    let outcome = match result {
+        Ok((effects, undeclared)) => {
+            let (outcome, steps) = (Outcome::Reply(effects.reply), effects.steps);
+            let changes = effects.changes.into_iter().map(change_of).collect();
+            return Ok(Ran { outcome, changes, hidden_until_ms, steps, undeclared });
         }
-        Err(Interruption::Stub) => (stubs_among(&program.keys, source)?, Vec::new(), view.records_read),
+        Err(Interruption::Stub(key)) if program.keys.contains(&key) => stubs_among(&program.keys, source)?,
+        Err(Interruption::Stub(key)) => stubs_among(&[key], source)?,
+        Err(Interruption::ForeignKey(key)) => Outcome::Reply([&[FOREIGN_KEY_TAG], &key[..]].concat().into()),
+        Err(Interruption::TooManyKeys) => Outcome::Reply(Output::refused(TOO_MANY_KEYS)),
         Err(Interruption::Storage(error)) => return Err(error),
     };
-    Ok(Ran { outcome, changes, hidden_until_ms: view.hidden_until_ms, steps })
+    Ok(Ran { outcome, changes: Vec::new(), hidden_until_ms, steps: records_read, undeclared: Vec::new() })
+}
+
+/// The key of another shard at which a dynamic program has stopped without effect.
+#[doc(hidden)]
+#[must_use]
+pub fn foreign_key(outcome: &Outcome) -> Option<Bytes> {
+    let Outcome::Reply(reply) = outcome else { return None };
+    (reply.first() == Some(&FOREIGN_KEY_TAG)).then(|| reply.slice(1..))
 }
 
 /// The outcome that lists all stubs among these keys, so that one recall is enough.
@@ -104,8 +146,51 @@ pub fn change_of((key, entry): (Bytes, Option<Entry>)) -> Change {
 }
 
 enum Interruption {
-    Stub,
+    Stub(Bytes),
+    ForeignKey(Bytes),
+    TooManyKeys,
     Storage(EngineError),
+}
+
+/// The keys that a dynamic program uses. The head of a collection stands for its elements.
+#[derive(Default)]
+struct UsedKeys<'a> {
+    declared: BTreeSet<&'a [u8]>,
+    undeclared: BTreeSet<Bytes>,
+    undeclared_bytes: usize,
+    /// A collection of another shard that the program has tried to lay out. [`Records::owns`] cannot interrupt it.
+    foreign: OnceCell<Bytes>,
+}
+
+impl<'a> UsedKeys<'a> {
+    fn new(declared: &'a [Bytes]) -> Self {
+        Self { declared: declared.iter().map(Bytes::as_ref).collect(), ..Self::default() }
+    }
+
+    fn note(&mut self, key: &[u8], shard: &KeyRange) -> Result<(), Interruption> {
+        let key = head_of(key).unwrap_or(key);
+        if self.declared.contains(key) || self.undeclared.contains(key) {
+            return Ok(());
+        }
+        if !shard.contains(key) {
+            return Err(Interruption::ForeignKey(Bytes::copy_from_slice(key)));
+        }
+        self.undeclared.insert(Bytes::copy_from_slice(key));
+        self.undeclared_bytes += key.len() + KEY_OVERHEAD_BYTES;
+        if self.undeclared_bytes > MAX_UNDECLARED_BYTES { Err(Interruption::TooManyKeys) } else { Ok(()) }
+    }
+
+    fn into_undeclared(
+        mut self,
+        changes: &[(Bytes, Option<Entry>)],
+        shard: &KeyRange,
+    ) -> Result<Vec<Bytes>, Interruption> {
+        if let Some(key) = self.foreign.take() {
+            return Err(Interruption::ForeignKey(key));
+        }
+        changes.iter().try_for_each(|(key, _)| self.note(key, shard))?;
+        Ok(self.undeclared.into_iter().collect())
+    }
 }
 
 /// The live records of one shard. The store also holds other shards, which differ from replica to replica.
@@ -114,14 +199,19 @@ struct View<'a, S> {
     range: &'a KeyRange,
     now_ms: u64,
     hidden_until_ms: u64,
-    /// Stands in for the steps of a program that a stub interrupts.
+    /// Stands in for the steps of a program that is interrupted.
     records_read: usize,
+    /// `None` unless the program is dynamic.
+    keys: Option<UsedKeys<'a>>,
 }
 
 impl<S: RecordSource> View<'_, S> {
     fn live(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Interruption> {
         self.records_read += 1;
-        if !self.owns(key) {
+        if let Some(keys) = &mut self.keys {
+            keys.note(key, self.range)?;
+        }
+        if !self.range.contains(key) {
             return Ok(None);
         }
         match self.source.record(key).map_err(Interruption::Storage)? {
@@ -139,7 +229,7 @@ impl<S: RecordSource> Records for View<'_, S> {
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Interruption> {
         match self.live(key)? {
-            Some(record) if record.r#type() == RecordType::Archived => Err(Interruption::Stub),
+            Some(record) if record.r#type() == RecordType::Archived => Err(Interruption::Stub(record.key)),
             found => Ok(found.map(entry_of)),
         }
     }
@@ -165,6 +255,15 @@ impl<S: RecordSource> Records for View<'_, S> {
     }
 
     fn owns(&self, key: &[u8]) -> bool {
+        if let Some(keys) = &self.keys
+            && let Some(head) = head_of(key).filter(|head| !self.range.contains(head))
+        {
+            keys.foreign.get_or_init(|| Bytes::copy_from_slice(head));
+        }
         self.range.contains(key)
+    }
+
+    fn before_long_work(&mut self) -> Result<(), Interruption> {
+        self.source.before_long_work().map_err(Interruption::Storage)
     }
 }

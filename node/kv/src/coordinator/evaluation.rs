@@ -1,31 +1,28 @@
 //! Reads the keys of programs from their shards, and evaluates the programs on this node.
 //!
 //! Strings and small collections are evaluated in place. A program that needs element records runs again on a thread, which blocks
-//! for each read.
+//! for each read. A script always runs there.
 
 use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1::{self as wire, Program};
 use thermocline_proto::v1::{Condition, DetailedRecord, RecordType};
 use thermocline_shard::operation::Outcome;
-use thermocline_structures::{needs_values, sets_expiry};
-use tokio::runtime::Handle;
+use thermocline_structures::{is_dynamic, needs_values, sets_expiry};
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 
-use super::view::{Elements, Evaluated, Heads, NoElements, unchanged};
+use super::source::ShardSource;
+use super::view::{Evaluated, Heads, NoSource, unchanged};
 use crate::byte_bound::HeldBytes;
 use crate::environment::Node;
 use crate::visibility::{Archive, is_stub};
-use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Result, deadlines, limits};
+use crate::{Dispatcher, ErrorKind, Result, deadlines, limits};
 
 /// Evaluations whose heads exceed this take turns, and leave the async worker.
 const LARGE_BYTES: usize = 1 << 20;
 const THREADS: usize = 16;
-/// The memory of an element besides its key and value.
-const ELEMENT_OVERHEAD_BYTES: usize = 64;
 
 /// Whether the caller's transaction has locked the keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,8 +35,8 @@ pub(super) struct ProgramReader {
     node: Arc<dyn Node>,
     dispatcher: Arc<Dispatcher>,
     archive: Archive,
-    threads: Semaphore,
-    /// By [`Locks`], because a read without locks may wait for those of an evaluation that needs its turn.
+    /// These two are by [`Locks`], because a read without locks may wait for those of an evaluation that needs its turn.
+    threads: [Semaphore; 2],
     large: [Mutex<()>; 2],
 }
 
@@ -53,7 +50,7 @@ pub(super) fn keys_of(programs: &[Program]) -> Vec<Bytes> {
 
 impl ProgramReader {
     pub(super) fn new(node: Arc<dyn Node>, dispatcher: Arc<Dispatcher>, archive: Archive) -> Self {
-        Self { node, dispatcher, archive, threads: Semaphore::new(THREADS), large: Default::default() }
+        Self { node, dispatcher, archive, threads: [THREADS; 2].map(Semaphore::new), large: Default::default() }
     }
 
     /// A deadline from a clock that is behind would make the leaders delete the record.
@@ -68,25 +65,39 @@ impl ProgramReader {
         Ok(())
     }
 
-    /// `None` if the program reads a record.
+    /// `None` if the program may read a record.
     pub(super) fn evaluate_blind(&self, program: &Program) -> Option<Evaluated> {
-        let evaluated = self.heads(Vec::new(), Vec::new()).evaluate(slice::from_ref(program), NoElements).ok()?;
+        if is_dynamic(&program.code) {
+            return None;
+        }
+        let evaluated = self.heads(Vec::new(), Vec::new()).evaluate(slice::from_ref(program), &mut NoSource).ok()?;
         // Where elements may go depends on the shard boundaries.
         let has_elements = evaluated.update.changes.iter().any(|change| change.r#type() == RecordType::Element);
         (!has_elements).then_some(evaluated)
     }
 
-    /// Without locks, the result is valid only if its conditions hold afterwards.
-    pub(super) async fn evaluate(&self, programs: &[Program], locks: Locks) -> Result<Evaluated> {
-        let keys = keys_of(programs);
+    /// Evaluates without locks. The result is valid only if its conditions hold afterwards.
+    pub(super) async fn evaluate(&self, programs: &[Program]) -> Result<Evaluated> {
+        self.evaluate_on(programs, keys_of(programs), Locks::None, None).await
+    }
+
+    /// Evaluates on `keys`, which are sorted and include the declared ones, at the current time unless one is pinned.
+    pub(super) async fn evaluate_on(
+        &self,
+        programs: &[Program],
+        keys: Vec<Bytes>,
+        locks: Locks,
+        pinned_ms: Option<u64>,
+    ) -> Result<Evaluated> {
         let options = wire::ReadKeys {
             omit_plain_values: !programs.iter().any(|program| needs_values(&program.code)),
             holds_locks: locks == Locks::Held,
             ..wire::ReadKeys::default()
         };
         let (records, _turn) = self.bounded(locks, |bytes| self.dispatcher.read_all(&keys, &options, bytes)).await?;
-        let heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
-        self.run(&heads, programs).await
+        let mut heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
+        heads.now_ms = pinned_ms.unwrap_or(heads.now_ms);
+        self.run(&heads, programs, locks).await
     }
 
     /// Runs a read-only program on the records of one moment. `None` if writers kept changing them.
@@ -96,10 +107,10 @@ impl ProgramReader {
         let read = |bytes| self.dispatcher.read_atomically(&keys, omits_values, bytes);
         let (Some(records), _turn) = self.bounded(Locks::None, read).await? else { return Ok(None) };
         let mut heads = self.heads(keys, records);
-        let mut evaluated = self.run(&heads, programs).await?;
+        let mut evaluated = self.run(&heads, programs, Locks::None).await?;
         if let [Outcome::Archived(_)] = evaluated.outcomes[..] {
             let _memory = Box::pin(self.fetch_stubs(&mut heads)).await?;
-            evaluated = self.run(&heads, programs).await?;
+            evaluated = self.run(&heads, programs, Locks::None).await?;
         }
         let is_valid = !evaluated.has_read_elements || Box::pin(self.still_hold(&evaluated.update.conditions)).await?;
         Ok(evaluated.outcomes.pop().filter(|_| is_valid))
@@ -151,10 +162,7 @@ impl ProgramReader {
     async fn boundaries(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
         let (router, mut boundaries) = (self.dispatcher.router(), Vec::new());
         for key in keys {
-            let end = match router.shard_of(key) {
-                Some(hint) => hint.end,
-                None => Box::pin(router.locate(&Context::unrouted(), key)).await?.end,
-            };
+            let end = router.shard_end(key).await?;
             boundaries.extend(end.starts_with(key).then_some(end));
         }
         Ok(boundaries)
@@ -172,52 +180,23 @@ impl ProgramReader {
         Ok(memory)
     }
 
-    async fn run(&self, heads: &Heads, programs: &[Program]) -> Result<Evaluated> {
+    async fn run(&self, heads: &Heads, programs: &[Program], locks: Locks) -> Result<Evaluated> {
         if heads.bytes() <= LARGE_BYTES
-            && let Ok(evaluated) = heads.evaluate(programs, NoElements)
+            && !programs.iter().any(|program| is_dynamic(&program.code))
+            && let Ok(evaluated) = heads.evaluate(programs, &mut NoSource)
         {
             return Ok(evaluated);
         }
-        let _thread = self.threads.acquire().await;
+        let _thread = self.threads[locks as usize].acquire().await;
         let (heads, programs) = (heads.clone(), programs.to_vec());
-        let memory = self.dispatcher.replicas().reader().pool().answer_bytes();
-        let elements = StoredElements { dispatcher: Arc::clone(&self.dispatcher), runtime: Handle::current(), memory };
-        let evaluated = tokio::task::spawn_blocking(move || heads.evaluate(&programs, elements)).await;
+        let mut source = ShardSource::new(Arc::clone(&self.dispatcher), locks, self.max_bytes());
+        let evaluate = move || {
+            let evaluated = heads.evaluate(&programs, &mut source)?;
+            source.finish().map(|()| evaluated)
+        };
+        let evaluated = tokio::task::spawn_blocking(evaluate).await;
         evaluated.map_err(|error| {
             ErrorKind::Internal.error(format!("cannot evaluate the command: {error}")).with_source(error)
         })?
-    }
-}
-
-/// Blocks its thread for each read.
-struct StoredElements {
-    dispatcher: Arc<Dispatcher>,
-    runtime: Handle,
-    memory: HeldBytes,
-}
-
-impl StoredElements {
-    fn count(&mut self, records: Vec<DetailedRecord>) -> Result<Vec<DetailedRecord>> {
-        let bytes = records.iter().map(|record| record.key.len() + record.value.len() + ELEMENT_OVERHEAD_BYTES).sum();
-        self.dispatcher.replicas().reader().pool().grow(&mut self.memory, bytes)?;
-        Ok(records)
-    }
-}
-
-impl Elements for StoredElements {
-    type Error = KvError;
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>> {
-        let call = Call::Get(wire::ReadKey { key: Bytes::copy_from_slice(key), read: None });
-        let Outcome::Page(page) = self.runtime.block_on(self.dispatcher.call(&call))? else {
-            return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
-        };
-        Ok(self.count(page.records)?.pop())
-    }
-
-    fn scan(&mut self, start: &[u8], end: &[u8], reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>> {
-        let Some(range) = KeyRange::new(start, end) else { return Ok(Vec::new()) };
-        let records = self.runtime.block_on(self.dispatcher.scan(range, reverse, limit, false))?;
-        self.count(records)
     }
 }

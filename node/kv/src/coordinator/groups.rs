@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thermocline_proto::replica::v1::Program;
-use thermocline_shard::operation::{Obstacle, Outcome, Update, blocked};
-use thermocline_shard::transaction::{Failure, LOCK_TIMEOUTS_MS};
+use thermocline_shard::operation::Outcome;
+use thermocline_shard::transaction::Failure;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::Coordinator;
-use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, timed_out, unended};
-use super::evaluation::{Locks, keys_of};
+use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, unended};
 use super::queue::Group;
 use super::view::Evaluated;
 use crate::byte_bound::HeldBytes;
@@ -29,6 +29,15 @@ pub(super) struct Job {
     reply: oneshot::Sender<Result<Outcome>>,
     /// While it is queued.
     memory: Option<HeldBytes>,
+}
+
+/// The result of an attempt without locks.
+enum Optimistic {
+    Done(Vec<Outcome>),
+    /// It had no effect.
+    Conflict {
+        undeclared: Vec<Bytes>,
+    },
 }
 
 impl Coordinator {
@@ -86,12 +95,13 @@ impl Coordinator {
         let programs = if self.has_request_core() { programs } else { &programs[..programs.len().min(1)] };
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while Instant::now() < deadline {
-            if let Some(outcomes) = self.run_optimistically(open, programs).await? {
-                return Ok(outcomes);
-            }
+            let undeclared = match self.run_optimistically(open, programs).await? {
+                Optimistic::Done(outcomes) => return Ok(outcomes),
+                Optimistic::Conflict { undeclared } => undeclared,
+            };
             self.count_conflict();
             if self.has_request_core() {
-                return Box::pin(self.run_under_locks(open, programs)).await;
+                return Box::pin(self.run_under_locks(open, programs, undeclared)).await;
             }
             open.transaction.clean_up(&*self.dispatcher).await;
             sleep(RETRY_PAUSE).await;
@@ -106,46 +116,29 @@ impl Coordinator {
         tokio::spawn(async move {
             let mut open = Open::new(None);
             let result = Box::pin(this.run_optimistically(&mut open, &[program])).await;
-            if matches!(result, Ok(None)) {
-                this.count_conflict();
-            }
+            let result = result.map(|attempt| match attempt {
+                Optimistic::Done(mut outcomes) => outcomes.pop(),
+                Optimistic::Conflict { .. } => {
+                    this.count_conflict();
+                    None
+                }
+            });
             this.close(open, || drop(reply.send(result)), || ()).await;
         });
-        Ok(replied.await.map_err(|_| unended())?.map_err(error_of)?.and_then(|mut outcomes| outcomes.pop()))
+        replied.await.map_err(|_| unended())?.map_err(error_of)
     }
 
-    /// `None`, without effect, after a conflict.
-    async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Option<Vec<Outcome>>> {
-        let Evaluated { outcomes, update, .. } =
-            self.reader.evaluate(programs, Locks::None).await.map_err(Failure::Refused)?;
-        if update.changes.is_empty() {
-            return Ok(self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?.then_some(outcomes));
-        }
-        match self.write(open, update).await? {
-            Outcome::ConditionFailed(_) => Ok(None),
-            outcome => committed(&outcome).map(|()| Some(outcomes)),
-        }
-    }
-
-    async fn run_under_locks(&self, open: &mut Open, programs: &[Program]) -> Attempted<Vec<Outcome>> {
-        for timeout_ms in LOCK_TIMEOUTS_MS {
-            let (keys, shards) = (keys_of(programs), &*self.dispatcher);
-            self.reserve(open, &Update::default(), &keys)?;
-            if let Some(obstacle) = open.transaction.lock(shards, keys.clone(), timeout_ms).await? {
-                committed(&obstacle)?;
+    async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Optimistic> {
+        let Evaluated { outcomes, update, undeclared, .. } =
+            self.reader.evaluate(programs).await.map_err(Failure::Refused)?;
+        let is_valid = if update.changes.is_empty() {
+            self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?
+        } else {
+            match self.write(open, update).await? {
+                Outcome::ConditionFailed(_) => false,
+                outcome => committed(&outcome).map(|()| true)?,
             }
-            let Evaluated { outcomes, mut update, .. } =
-                self.reader.evaluate(programs, Locks::Held).await.map_err(Failure::Refused)?;
-            update.conditions.clear();
-            self.reserve(open, &update, &keys)?;
-            let outcome = match open.transaction.stage(shards, keys, update.changes).await? {
-                Some(obstacle) => obstacle,
-                None => open.transaction.commit(shards).await?,
-            };
-            if outcome != blocked(Obstacle::Aborted) {
-                return committed(&outcome).map(|()| outcomes);
-            }
-        }
-        Err(Failure::Refused(timed_out()))
+        };
+        Ok(if is_valid { Optimistic::Done(outcomes) } else { Optimistic::Conflict { undeclared } })
     }
 }

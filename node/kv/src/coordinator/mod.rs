@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `programs` | Chooses how a program runs |
 //! | `blind` | Group commit of programs that read nothing |
-//! | `groups` | Programs that read and write: optimistically, then under locks |
-//! | `evaluation`, `view` | Reads the keys of programs, and computes their effects |
+//! | `groups` | Programs that read and write: their groups, and the optimistic attempt |
+//! | `locking` | The attempt under locks, after a conflict |
+//! | `evaluation`, `source`, `view` | Reads the keys of programs, and computes their effects |
 //! | `queue` | Orders and groups work by its keys |
 //! | `commit` | The memory and the task of a transaction |
 //!
@@ -16,8 +17,10 @@ mod blind;
 mod commit;
 mod evaluation;
 mod groups;
+mod locking;
 mod programs;
 mod queue;
+mod source;
 mod view;
 
 use std::sync::Arc;

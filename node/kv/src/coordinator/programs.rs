@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_proto::replica::v1::Program;
-use thermocline_shard::operation::{Kind, Operation, Outcome};
+use thermocline_shard::operation::{self, Kind, Operation, Outcome};
+use thermocline_shard::program::foreign_key;
 use thermocline_shard::transaction::{Failure, Shards};
+use thermocline_structures::is_dynamic;
 use tokio::time::Instant;
 
-use super::Coordinator;
 use super::view::Evaluated;
+use super::{Coordinator, error_of};
 use crate::environment::Feature;
 use crate::{Call, Context, ErrorKind, Result};
 
@@ -37,6 +39,9 @@ impl Coordinator {
         else {
             return Ok(Some(self.dispatcher.call(call).await?));
         };
+        if is_dynamic(&program.code) {
+            return Box::pin(self.run_dynamic(program.clone())).await.map(Some);
+        }
         if !self.seem_to_span_shards(&program.keys) {
             match self.dispatcher.call(call).await {
                 Err(Failure::SpansShards(_)) => {}
@@ -48,6 +53,34 @@ impl Coordinator {
         } else {
             Box::pin(self.write_across(program, isolation)).await
         }
+    }
+
+    /// Runs a program that may use undeclared keys. A pipeline of scripts is never declined: each might need its own transaction.
+    ///
+    /// The keys that an attempt finds are declared in the next, which so queues with the other programs that use them.
+    async fn run_dynamic(self: &Arc<Self>, mut program: Program) -> Result<Outcome> {
+        if program.keys.is_empty() {
+            self.reader.require_time(&program).await?;
+            let trial = self.reader.evaluate(std::slice::from_ref(&program)).await;
+            let Evaluated { mut outcomes, undeclared, .. } =
+                trial.map_err(|error| error_of(Failure::Refused(error)))?;
+            match outcomes.pop() {
+                Some(outcome) if undeclared.is_empty() => return Ok(outcome),
+                _ => program.keys = undeclared,
+            }
+        }
+        if !self.seem_to_span_shards(&program.keys) {
+            match self.dispatcher.execute(operation::new(Kind::Program(program.clone()), None)).await {
+                Ok(outcome) => match foreign_key(&outcome) {
+                    Some(key) => program.keys.push(key),
+                    None => return Ok(outcome),
+                },
+                Err(Failure::SpansShards(_)) => {}
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        // The scripts of a queue share its named keys, and those tend to sort after the keys with job ids.
+        Box::pin(self.run_at_leader(program.keys.iter().max(), &program)).await
     }
 
     fn seem_to_span_shards(&self, keys: &[Bytes]) -> bool {
@@ -92,10 +125,14 @@ impl Coordinator {
         }
     }
 
-    /// Queues a program at the leader of its smallest key, where it meets those of the other nodes. Any node would be correct.
     async fn run_at_anchor(self: &Arc<Self>, program: &Program) -> Result<Outcome> {
+        self.run_at_leader(program.keys.iter().min(), program).await
+    }
+
+    /// Queues a program at the leader of one of its keys, where it meets those of the other nodes. Any node would be correct.
+    async fn run_at_leader(self: &Arc<Self>, key: Option<&Bytes>, program: &Program) -> Result<Outcome> {
         let router = self.dispatcher.router();
-        let leader = program.keys.iter().min().and_then(|anchor| router.leader_of(anchor));
+        let leader = key.and_then(|key| router.leader_of(key));
         if let Some(peer) = leader.filter(|leader| *leader != router.topology().me() && self.has_request_core())
             && let Ok(_permit) = self.forwarded.try_acquire()
         {

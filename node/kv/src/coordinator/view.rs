@@ -1,6 +1,6 @@
 //! Evaluates programs one after the other, on heads that were read beforehand. It does no I/O of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::operation::{Change, Outcome, Update};
 use thermocline_shard::program::{change_of, entry_of};
-use thermocline_structures::{DeadlineRules, Entry, Records, head_of, only_deletes};
+use thermocline_structures::{DeadlineRules, Entry, Records, head_of, is_dynamic, only_deletes};
 
 use crate::visibility::is_stub;
 
@@ -39,13 +39,19 @@ pub(super) struct Evaluated {
     /// Their changes, with one step for each program, on the condition that the heads which they used are unchanged.
     pub(super) update: Update,
     pub(super) has_read_elements: bool,
+    /// The keys that dynamic programs read or wrote besides the heads. Sorted and distinct.
+    pub(super) undeclared: Vec<Bytes>,
+    pub(super) now_ms: u64,
 }
 
-/// The records that are not among the heads.
-pub(super) trait Elements {
+/// The records that were not read beforehand: elements, and undeclared keys.
+pub(super) trait Source {
     type Error;
 
-    fn get(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Self::Error>;
+    /// Reads an undeclared key. The caller keeps the record.
+    fn head(&mut self, key: &Bytes) -> Result<Option<DetailedRecord>, Self::Error>;
+
+    fn element(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Self::Error>;
 
     fn scan(
         &mut self,
@@ -54,15 +60,29 @@ pub(super) trait Elements {
         reverse: bool,
         limit: usize,
     ) -> Result<Vec<DetailedRecord>, Self::Error>;
+
+    /// The end of an undeclared key's shard. `None` if it is unknown, or if there is none.
+    fn shard_end(&self, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
+
+    /// Whether further scripts should be left to the next transaction. Steps do not measure their work.
+    fn is_late(&self) -> bool {
+        false
+    }
 }
 
 /// Fails every read.
-pub(super) struct NoElements;
+pub(super) struct NoSource;
 
-impl Elements for NoElements {
+impl Source for NoSource {
     type Error = ();
 
-    fn get(&mut self, _: &[u8]) -> Result<Option<DetailedRecord>, ()> {
+    fn head(&mut self, _: &Bytes) -> Result<Option<DetailedRecord>, ()> {
+        Err(())
+    }
+
+    fn element(&mut self, _: &[u8]) -> Result<Option<DetailedRecord>, ()> {
         Err(())
     }
 
@@ -82,13 +102,21 @@ impl Heads {
     }
 
     /// Each program sees the changes of those before it.
-    pub(super) fn evaluate<E: Elements>(&self, programs: &[Program], elements: E) -> Result<Evaluated, E::Error> {
+    pub(super) fn evaluate<E: Source>(&self, programs: &[Program], source: &mut E) -> Result<Evaluated, E::Error> {
         let used = vec![false; self.keys.len()];
-        let mut view = View { heads: self, elements, used, changes: BTreeMap::new(), has_read_elements: false };
+        let mut view = View {
+            heads: self,
+            source,
+            used,
+            discovered: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            has_read_elements: false,
+        };
         let (mut outcomes, mut bytes, mut steps, mut frees_space) = (Vec::new(), 0, 0, true);
-        let mut changes = Vec::new();
+        let (mut changes, mut undeclared) = (Vec::new(), BTreeSet::new());
         for (step, program) in (0..).zip(programs) {
-            if bytes > OUTPUT_BYTES || steps > STEPS {
+            let is_dynamic = is_dynamic(&program.code);
+            if bytes > OUTPUT_BYTES || steps > STEPS || (is_dynamic && step > 0 && view.source.is_late()) {
                 break;
             }
             let rewritten = self.deadline_rules.as_ref().map(|rules| rules.apply(program.code.clone()));
@@ -98,9 +126,9 @@ impl Heads {
                 &mut view,
             ) {
                 Ok(effects) => effects,
-                Err(Interruption::Elements(error)) => return Err(error),
-                Err(Interruption::Stub) => {
-                    outcomes.push(self.stubs_among(&program.keys));
+                Err(Interruption::Source(error)) => return Err(error),
+                Err(Interruption::Stub(stub)) => {
+                    outcomes.push(self.stubs_among(&program.keys, &stub));
                     continue;
                 }
             };
@@ -109,6 +137,9 @@ impl Heads {
             outcomes.push(Outcome::Reply(effects.reply));
             for (key, entry) in effects.changes {
                 bytes += key.len() + entry.as_ref().map_or(0, |entry| entry.value.len());
+                if is_dynamic && head_of(&key).is_none() && self.position(&key).is_none() {
+                    undeclared.insert(key.clone());
+                }
                 if outcomes.len() < programs.len() {
                     let uncommitted = entry.clone().map(|entry| Entry { version: UNCOMMITTED_VERSION, ..entry });
                     view.changes.insert(key.clone(), uncommitted);
@@ -118,20 +149,25 @@ impl Heads {
         }
         let used =
             self.keys.iter().zip(&self.records).zip(view.used).filter_map(|(head, is_used)| is_used.then_some(head));
-        let conditions =
-            used.map(|(key, record)| v1::Condition { key: key.clone(), expected: Some(unchanged(record.as_ref())) });
+        let conditions = used
+            .chain(&view.discovered)
+            .map(|(key, record)| v1::Condition { key: key.clone(), expected: Some(unchanged(record.as_ref())) });
         let changes = changes.into_iter().map(|change| Change { frees_space, ..change });
         let update = Update { conditions: conditions.collect(), changes: changes.collect() };
-        Ok(Evaluated { outcomes, update, has_read_elements: view.has_read_elements })
+        undeclared.extend(view.discovered.into_keys());
+        let (undeclared, has_read_elements) = (undeclared.into_iter().collect(), view.has_read_elements);
+        Ok(Evaluated { outcomes, update, has_read_elements, undeclared, now_ms: self.now_ms })
     }
 
     fn position(&self, key: &[u8]) -> Option<usize> {
         self.keys.binary_search_by(|other| other.as_ref().cmp(key)).ok()
     }
 
-    fn stubs_among(&self, keys: &[Bytes]) -> Outcome {
+    /// Lists the stub that a program has met, and those among its declared keys.
+    fn stubs_among(&self, keys: &[Bytes], met: &DetailedRecord) -> Outcome {
         let stubs =
             keys.iter().filter_map(|key| self.records[self.position(key)?].as_ref()).filter(|record| is_stub(record));
+        let stubs = stubs.filter(|stub| stub.key != met.key).chain([met]);
         let records =
             stubs.map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version });
         Outcome::Archived(RecordList { records: records.collect() })
@@ -139,37 +175,53 @@ impl Heads {
 }
 
 enum Interruption<E> {
-    Stub,
-    Elements(E),
+    Stub(DetailedRecord),
+    Source(E),
 }
 
 struct View<'a, E> {
     heads: &'a Heads,
-    elements: E,
+    source: &'a mut E,
     /// For each head. One that is only overwritten cannot conflict.
     used: Vec<bool>,
+    /// The undeclared keys that were read. Each is read once, so that one condition covers all its uses.
+    discovered: BTreeMap<Bytes, Option<DetailedRecord>>,
     changes: BTreeMap<Bytes, Option<Entry>>,
     has_read_elements: bool,
 }
 
-impl<E: Elements> View<'_, E> {
+impl<E: Source> View<'_, E> {
     fn read(&mut self, key: &[u8], needs_value: bool) -> Result<Option<Entry>, Interruption<E::Error>> {
         if let Some(change) = self.changes.get(key) {
             return Ok(change.clone());
         }
-        let Some(position) = self.heads.position(key) else {
+        let record = if let Some(position) = self.heads.position(key) {
+            self.used[position] = true;
+            self.heads.records[position].clone()
+        } else if head_of(key).is_some() {
             self.has_read_elements = true;
-            return Ok(self.elements.get(key).map_err(Interruption::Elements)?.map(entry_of));
+            self.source.element(key).map_err(Interruption::Source)?
+        } else {
+            self.discover(key).map_err(Interruption::Source)?
         };
-        self.used[position] = true;
-        match &self.heads.records[position] {
-            Some(record) if needs_value && is_stub(record) => Err(Interruption::Stub),
-            record => Ok(record.clone().map(entry_of)),
+        match record {
+            Some(record) if needs_value && is_stub(&record) => Err(Interruption::Stub(record)),
+            record => Ok(record.map(entry_of)),
         }
+    }
+
+    fn discover(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, E::Error> {
+        if let Some(record) = self.discovered.get(key) {
+            return Ok(record.clone());
+        }
+        let key = Bytes::copy_from_slice(key);
+        let record = self.source.head(&key)?;
+        self.discovered.insert(key, record.clone());
+        Ok(record)
     }
 }
 
-impl<E: Elements> Records for View<'_, E> {
+impl<E: Source> Records for View<'_, E> {
     type Error = Interruption<E::Error>;
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Entry>, Self::Error> {
@@ -193,11 +245,9 @@ impl<E: Elements> Records for View<'_, E> {
         self.has_read_elements = true;
         let changed = self.changes.range::<[u8], _>((Bound::Included(start), Bound::Excluded(end)));
         // Each change may hide one stored record.
-        let stored = self.elements.scan(start, end, reverse, limit.saturating_add(changed.clone().count()));
-        let stored = stored
-            .map_err(Interruption::Elements)?
-            .into_iter()
-            .filter(|record| !self.changes.contains_key(&record.key));
+        let stored = self.source.scan(start, end, reverse, limit.saturating_add(changed.clone().count()));
+        let stored =
+            stored.map_err(Interruption::Source)?.into_iter().filter(|record| !self.changes.contains_key(&record.key));
         let mut records: Vec<_> = stored.map(|record| (record.key.clone(), entry_of(record))).collect();
         records.extend(changed.filter_map(|(key, entry)| Some((key.clone(), entry.clone()?))));
         records.sort_by(|(left, _), (right, _)| if reverse { right.cmp(left) } else { left.cmp(right) });
@@ -207,9 +257,12 @@ impl<E: Elements> Records for View<'_, E> {
 
     /// An element must be in the shard of its head.
     fn owns(&self, key: &[u8]) -> bool {
-        let separates =
-            |boundary: &Bytes| head_of(key).is_some_and(|head| head < &boundary[..] && &boundary[..] <= key);
-        !self.heads.boundaries.iter().any(separates)
+        let Some(head) = head_of(key) else { return true };
+        let separates = |boundary: &Bytes| head < &boundary[..] && &boundary[..] <= key;
+        match self.heads.position(head) {
+            Some(_) => !self.heads.boundaries.iter().any(separates),
+            None => !self.source.shard_end(head).as_ref().is_some_and(separates),
+        }
     }
 }
 
@@ -238,7 +291,7 @@ mod tests {
         let programs =
             [("INCR a", Some(7)), ("INCR a", Some(7)), ("RENAME s a", None), ("INCR a", None), ("SET z 1", None)];
         let evaluated =
-            heads.evaluate(&programs.map(|(command, watched)| program(command, watched)), NoElements).unwrap();
+            heads.evaluate(&programs.map(|(command, watched)| program(command, watched)), &mut NoSource).unwrap();
 
         let reply = |text: &'static str| Outcome::Reply(text.into());
         let recall = Outcome::Archived(RecordList {

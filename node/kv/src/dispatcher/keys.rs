@@ -39,6 +39,8 @@ pub struct Found {
     pub staleness_ms: u64,
     is_stable: bool,
     revision: Option<Revision>,
+    /// The page's stamp for the key.
+    stamp: Option<u64>,
 }
 
 /// A state that a key never returns to. Absence alone is none: the key may be created and deleted again.
@@ -119,6 +121,14 @@ impl Dispatcher {
         let mut round = Round::new(self, &context, keys);
         round.template = wire::ReadKeys { any_order: true, ..options.clone() };
         Ok(round.complete(max_bytes).await?.into_iter().map(|found| found.record).collect())
+    }
+
+    /// The keys' watch tokens at their leaders.
+    pub(crate) async fn watch_tokens(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
+        let context = Context::unrouted();
+        let mut round = Round::new(self, &context, keys);
+        (round.template.watch, round.template.omit_plain_values) = (true, true);
+        Ok(round.complete(usize::MAX).await?.into_iter().map(|found| found.stamp.unwrap_or(0)).collect())
     }
 
     /// Reads all keys at one moment. `None` if writers kept changing them. Fails if the values exceed `max_bytes`.
@@ -225,6 +235,7 @@ impl<'a> Round<'a> {
         let needs_leader = self.template.read.is_none_or(|read| read.consistency() <= v1::Consistency::Leader);
         let by_node = needs_leader
             && !self.template.holds_locks
+            && !self.template.watch
             && self.context.is_unrouted()
             && node.require(Feature::RequestCore).is_ok();
         let mut parts = Vec::<Part>::new();
@@ -257,11 +268,13 @@ impl<'a> Round<'a> {
         let mut bytes = 0;
         for (index, (position, record)) in positions.iter().zip(page.records).enumerate() {
             bytes += record.value.len();
-            let is_stable = mark.zip(page.stamps.get(index)).is_some_and(|(mark, stamp)| *stamp <= mark.stamp);
-            let revision = Revision::of(&record, page.mark, page.stamps.get(index).copied());
+            let stamp = page.stamps.get(index).copied();
+            let is_stable = mark.zip(stamp).is_some_and(|(mark, stamp)| stamp <= mark.stamp);
+            let revision = Revision::of(&record, page.mark, stamp);
             let record =
                 (record.version != 0).then(|| v1::DetailedRecord { key: self.keys[*position].clone(), ..record });
-            self.results[*position] = Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable, revision }));
+            self.results[*position] =
+                Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable, revision, stamp }));
         }
         bytes
     }
@@ -296,7 +309,7 @@ mod tests {
 
     fn found(version: u64, is_stable: bool) -> Found {
         let record = Some(v1::DetailedRecord { version, ..v1::DetailedRecord::default() });
-        Found { record, staleness_ms: 0, is_stable, revision: Some(Revision::Version(version)) }
+        Found { record, staleness_ms: 0, is_stable, revision: Some(Revision::Version(version)), stamp: None }
     }
 
     #[test]
@@ -326,7 +339,8 @@ mod tests {
             Revision::of(&record, Some(WriteMark { incarnation, stamp: 0 }), Some(stamp))
         };
         let held = |before, after| {
-            let again = Found { record: None, staleness_ms: 0, is_stable: false, revision: missing(after) };
+            let again =
+                Found { record: None, staleness_ms: 0, is_stable: false, revision: missing(after), stamp: None };
             is_snapshot(&[found(1, true), again], &[None, missing(before)])
         };
         assert!(held((1, 5, 0), (1, 5, 0)));

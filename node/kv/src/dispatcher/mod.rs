@@ -132,6 +132,10 @@ impl Dispatcher {
         Ok(records)
     }
 
+    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
+        self.node.require(feature).is_ok()
+    }
+
     /// Waits for as long as a new cluster takes to enable a feature.
     pub(crate) async fn await_feature(&self, feature: Feature) -> Result<()> {
         for _ in 0..NEGOTIATION_POLLS {

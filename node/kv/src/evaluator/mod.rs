@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use thermocline_engine::Engine;
 use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader};
 use thermocline_shard::host::{Resident, SubmitError, WriteError};
-use thermocline_shard::operation::{Operation, Outcome};
+use thermocline_shard::operation::{Operation, Outcome, is_dynamic};
 use tokio::time::Instant;
 
 use crate::environment::{Feature, Node};
@@ -62,6 +62,9 @@ impl Evaluator {
     ) -> Result<Outcome, EvaluationError> {
         if self.enabled.is_completed() || self.node.require(Feature::RequestCore).is_ok() {
             self.enabled.call_once(|| self.node.evaluate_with(Arc::new(self.reader.clone())));
+        } else if operation.kind.as_ref().is_some_and(is_dynamic) {
+            let message = "the shard's leader has not enabled the feature request-core yet";
+            return Err(ErrorKind::Unavailable.error(message).without_effect().into());
         } else if let Some(kind) = &operation.kind {
             Box::pin(screening::screen(&self.reader, resident, kind, deadline)).await?;
         }

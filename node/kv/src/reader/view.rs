@@ -186,6 +186,10 @@ impl RecordSource for View<'_> {
         let records: Vec<_> = found.into_iter().map(|(key, record)| detailed(key, record)).collect();
         self.count(&records).map(|()| records)
     }
+
+    fn before_long_work(&self) -> Result<(), EngineError> {
+        if self.reach == 0 { Err(self.interrupt(Interruption::Needs(0))) } else { Ok(()) }
+    }
 }
 
 fn footprint<'a>(records: impl IntoIterator<Item = &'a DetailedRecord>) -> usize {

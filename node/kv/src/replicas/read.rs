@@ -97,6 +97,9 @@ impl Replicas {
                     return Err(self.router.changed(range.start()));
                 }
                 let hidden_until_ms = (0..page.records.len()).filter_map(|index| hide(&mut page, index, now_ms)).max();
+                if many.watch {
+                    page.stamps = self.watch_tokens(permit, &many.keys, &page.records);
+                }
                 Ok((Outcome::Page(page), hidden_until_ms.unwrap_or(0)))
             }
             Call::Query(query) => {
@@ -118,6 +121,16 @@ impl Replicas {
             }
             _ => Err(ErrorKind::Invalid.error("the call is not a read")),
         }
+    }
+
+    /// The incarnation sets the tokens apart from those of other nodes, and of earlier runs.
+    fn watch_tokens(&self, permit: &Permit, keys: &[Bytes], records: &[DetailedRecord]) -> Vec<u64> {
+        let (ledger, incarnation) = (permit.resident.ledger(), self.node.incarnation());
+        let was_hidden = |record: &DetailedRecord| record.version == 0 && record.expires_at_ms != 0;
+        keys.iter()
+            .zip(records)
+            .map(|(key, record)| ledger.watch_token(key, was_hidden(record)) ^ incarnation)
+            .collect()
     }
 
     /// Prefetches the keys that this node leads. It returns no record, so it needs no permit.

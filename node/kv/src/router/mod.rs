@@ -64,6 +64,14 @@ impl Router {
         Some(ShardHint { end: route.end, leader })
     }
 
+    /// The exclusive end of a key's shard, which may be outdated. Empty: no upper bound.
+    pub async fn shard_end(&self, key: &[u8]) -> Result<Bytes> {
+        match self.shard_of(key) {
+            Some(hint) => Ok(hint.end),
+            None => Ok(Box::pin(self.locate(&Context::unrouted(), key)).await?.end),
+        }
+    }
+
     /// The node that probably leads a key's shard.
     pub(crate) fn leader_of(&self, key: &[u8]) -> Option<NodeId> {
         match self.topology.resident(key) {

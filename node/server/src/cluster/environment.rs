@@ -81,6 +81,7 @@ impl Node for LocalNode {
         let feature = match feature {
             environment::Feature::Operations => Feature::Operations,
             environment::Feature::RequestCore => Feature::RequestCore,
+            environment::Feature::RedisProgramsV2 => Feature::RedisProgramsV2,
         };
         self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))
     }

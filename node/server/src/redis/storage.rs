@@ -5,18 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt;
-use thermocline_kv::{Context, ErrorKind, Isolation, KvError, Store};
+use thermocline_kv::{ErrorKind, Isolation, KvError, Store};
 use thermocline_proto::replica::v1::Program;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
 use thermocline_redis::{Failure, Pending, ReadObserver, Scan, Storage, Versions};
 use thermocline_shard::program::{change_of, entry_of};
-use thermocline_structures::{Entry, Kind};
+use thermocline_structures::{Entry, Kind, is_dynamic};
 use tokio::time::{Instant, sleep};
 
 use crate::prefetch::Chains;
 
-const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) struct ClusterStorage {
@@ -28,6 +30,8 @@ impl ClusterStorage {
     fn execute(&self, program: Program, read_only: bool, isolation: Isolation) -> Pending<'_, Option<Bytes>> {
         if read_only {
             Box::pin(retry_overload(move || self.store.query(program.clone(), isolation)).map_err(failed_read))
+        } else if is_dynamic(&program.code) {
+            Box::pin(retry(script_timeout, move || self.store.run(program.clone(), isolation)).map_err(failed_write))
         } else {
             Box::pin(retry_overload(move || self.store.run(program.clone(), isolation)).map_err(failed_write))
         }
@@ -112,27 +116,55 @@ impl Storage for ClusterStorage {
     }
 
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
-        Box::pin(async move {
-            let router = self.store.dispatcher().router();
-            match router.shard_of(key) {
-                Some(hint) => Ok(hint.end),
-                None => Ok(Box::pin(router.locate(&Context::unrouted(), key)).await.map_err(failed_read)?.end),
-            }
-        })
+        Box::pin(self.store.dispatcher().router().shard_end(key).map_err(failed_read))
+    }
+
+    fn runs_v2_programs(&self) -> bool {
+        self.store.runs_v2_programs()
+    }
+
+    fn require_v2_programs(&self) -> Pending<'_, ()> {
+        Box::pin(self.store.require_v2_programs().map_err(|error| Failure::Unavailable(error.to_string())))
+    }
+
+    fn delete_range(&self, start: Bytes, end: Bytes) -> Pending<'_, ()> {
+        Box::pin(async move { self.store.delete_range(&start, &end).await.map(drop).map_err(failed_write) })
+    }
+
+    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
+        Box::pin(async move { retry_overload(|| self.store.watch_tokens(&keys)).await.map_err(failed_read) })
     }
 }
 
 /// Repeats a call that was refused before it began. gRPC clients do that themselves, but most Redis clients do not.
+fn retry_overload<T, F: Future<Output = Result<T, KvError>>>(call: impl Fn() -> F) -> impl Future<Output = F::Output> {
+    retry(overload_timeout, call)
+}
+
 /// Full tiers stay full for long, and waiting would delay the commands behind it that free space.
-async fn retry_overload<T, F: Future<Output = Result<T, KvError>>>(call: impl Fn() -> F) -> Result<T, KvError> {
-    let (mut first_refusal, mut backoff) = (None, Duration::from_millis(5));
+fn overload_timeout(error: &KvError) -> Duration {
+    match error.kind() {
+        ErrorKind::Overloaded => OVERLOAD_TIMEOUT,
+        ErrorKind::UnderReserve => RESERVE_TIMEOUT,
+        _ => Duration::ZERO,
+    }
+}
+
+/// Job queues take any error of a script for a failed job, so a script is repeated whenever that is safe.
+fn script_timeout(error: &KvError) -> Duration {
+    if error.had_no_effect() { FAILOVER_TIMEOUT } else { overload_timeout(error) }
+}
+
+/// Repeats a call until the timeout of its latest error has passed since its first.
+async fn retry<T, F: Future<Output = Result<T, KvError>>>(
+    timeout: fn(&KvError) -> Duration,
+    call: impl Fn() -> F,
+) -> Result<T, KvError> {
+    let (mut first_failure, mut backoff) = (None, Duration::from_millis(5));
     loop {
-        let refusal = match call().await {
-            Err(error) if matches!(error.kind(), ErrorKind::Overloaded | ErrorKind::UnderReserve) => error,
+        match call().await {
+            Err(error) if first_failure.get_or_insert_with(Instant::now).elapsed() < timeout(&error) => {}
             result => return result,
-        };
-        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= OVERLOAD_TIMEOUT {
-            return Err(refusal);
         }
         sleep(backoff).await;
         backoff = MAX_BACKOFF.min(backoff * 2);
@@ -177,6 +209,14 @@ mod tests {
         assert_eq!(failed_write(lost.clone().without_effect()), retryable);
         assert_eq!(failed_write(lost), Failure::Final("the outcome of the write is unknown: no leader".to_owned()));
         assert_eq!(failed_write(ErrorKind::ArchiveUnavailable.error("down")), Failure::Archive("down".to_owned()));
+    }
+
+    #[test]
+    fn a_script_is_repeated_only_if_it_had_no_effect() {
+        let lost = ErrorKind::Unavailable.error("no leader");
+        assert_eq!(script_timeout(&lost), Duration::ZERO);
+        assert_eq!(script_timeout(&ErrorKind::TiersFull.error("full")), Duration::ZERO);
+        assert_eq!(script_timeout(&lost.without_effect()), FAILOVER_TIMEOUT);
     }
 
     #[test]

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use thermocline_redis::{Denied, Gate, Permission};
 use thermocline_security::{Access, Login};
+use thermocline_structures::Grant;
 use tokio_util::sync::CancellationToken;
 
 use super::grants::Subject;
@@ -32,6 +34,13 @@ impl RedisGate {
         let Some(caller) = applied.grants.get(subject.clone(), self.peer.uses_tls) else { return false };
         self.login = Some((subject, caller));
         true
+    }
+
+    /// The caller with the permissions that were added since the login. A grant keeps its token only while its password stays the same.
+    fn current_caller(&self) -> Option<Arc<Caller>> {
+        let (subject, caller) = self.login.as_ref()?;
+        let current = self.security.applied.load().grants.get(subject.clone(), self.peer.uses_tls);
+        current.filter(|current| current.revoked == caller.revoked)
     }
 
     const fn lacks_tls(&self, applied: &Applied) -> bool {
@@ -80,15 +89,26 @@ impl Gate for RedisGate {
     }
 
     fn allows(&self, permission: Permission<'_>) -> bool {
-        let Some((subject, caller)) = &self.login else { return false };
+        let Some((_, caller)) = &self.login else { return false };
         let has = |caller: &Caller| match permission {
             Permission::Read(prefix) => caller.rights.allows(Access::Read, prefix),
             Permission::Write(prefix) => caller.rights.allows(Access::ReadWrite, prefix),
             Permission::Admin => caller.rights.admin,
         };
-        // Permissions that were added since the login count too. A grant keeps its token only while its password stays the same.
-        let current = || self.security.applied.load().grants.get(subject.clone(), self.peer.uses_tls);
-        has(caller) || current().is_some_and(|current| current.revoked == caller.revoked && has(&current))
+        has(caller) || self.current_caller().is_some_and(|current| has(&current))
+    }
+
+    fn grants(&self) -> Vec<Grant> {
+        let Some((_, at_login)) = &self.login else { return Vec::new() };
+        // Losing a permission revokes the login, so the current rights include the earlier ones.
+        let caller = self.current_caller().unwrap_or_else(|| Arc::clone(at_login));
+        if caller.rights.admin {
+            return vec![Grant { prefix: Bytes::new(), writes: true }];
+        }
+        let permissions = caller.rights.permissions.iter();
+        permissions
+            .map(|one| Grant { prefix: one.prefix.clone().into(), writes: one.access >= Access::ReadWrite })
+            .collect()
     }
 
     fn revoked(&self) -> Option<&CancellationToken> {

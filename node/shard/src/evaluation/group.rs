@@ -2,24 +2,27 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use prost::Message;
 use thermocline_engine::{EngineError, KeyRange};
 use thermocline_proto::MAX_VALUE_BYTES;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
+use thermocline_structures::Output;
 
 use super::{Cause, Evaluation, Overlay, conditions, evaluate};
-use crate::operation::{Kind, Operation, Outcome, expires_at, has_session, unevaluated};
-use crate::program::RecordSource;
+use crate::operation::{Kind, Operation, Outcome, expires_at, has_session, is_dynamic, unevaluated};
+use crate::program::{RecordSource, foreign_key};
 
 /// The effects of a group share one log entry. It ends at this many operations, bytes of effects and replies, or program steps.
 pub(crate) const GROUP_OPERATIONS: usize = 512;
 const GROUP_BYTES: usize = 1 << 20;
 const GROUP_STEPS: usize = 100_000;
 /// Each replica holds several copies of an entry, also when it replays its log, and the smallest node has room for two of the largest
-/// values. A program with a larger effect is logged unevaluated.
+/// values. A program with a larger effect is logged unevaluated, or refused if it is dynamic.
 const MAX_EFFECT_BYTES: usize = 2 * MAX_VALUE_BYTES - GROUP_BYTES;
+const EFFECT_TOO_LARGE: &str = "ERR a script or a SORT with patterns may write at most 15 MiB; nothing was written";
 /// The memory of a change besides its encoding.
 const CHANGE_BYTES: usize = size_of::<wire::Change>();
 /// Stands for the version of a change that is not in the log yet. No record has it, so it fails every `WATCH`.
@@ -41,16 +44,27 @@ pub(crate) struct Evaluated {
     pub(crate) reply: Option<Outcome>,
     /// The memory of both.
     pub(crate) bytes: usize,
+    /// The keys that the operation used without declaring them. It needs their latches too.
+    pub(crate) undeclared: Vec<Bytes>,
+}
+
+impl Evaluated {
+    /// Whether the operation has stopped at a key of another shard. Its effect is empty, and must not be proposed.
+    pub(crate) fn spans_shards(&self) -> bool {
+        self.reply.as_ref().and_then(foreign_key).is_some()
+    }
 }
 
 impl Context<'_> {
     /// Evaluates the first operation, and as many of the next as can share its entry. Prepares and background operations must be alone.
+    /// Steps do not measure the work of a script, so the group also ends after one once it `is_late`.
     pub(crate) fn evaluate(
         &self,
         operations: &[Operation],
         stored: &impl RecordSource,
+        is_late: impl Fn() -> bool,
     ) -> Result<Vec<Evaluated>, EngineError> {
-        let (mut overlay, mut bytes, mut steps) = (Overlay::default(), 0, 0);
+        let (mut overlay, mut bytes, mut steps, mut follows) = (Overlay::default(), 0, 0, false);
         let mut all = Vec::<Evaluated>::with_capacity(operations.len());
         for operation in operations {
             let kind = operation.kind.as_ref();
@@ -74,21 +88,26 @@ impl Context<'_> {
             let source = Expiries { records, now_ms: self.now_ms, next_ms: Cell::new(None) };
             let evaluation = evaluate(kind, self.range, self.now_ms, &source)?;
             steps += evaluation.steps;
-            let evaluated = self.effect_of(operation, evaluation, source.next_ms.get(), !all.is_empty());
+            let evaluated = self.effect_of(operation, evaluation, source.next_ms.get(), follows);
+            follows |= !evaluated.spans_shards();
             bytes += evaluated.bytes;
             all.push(evaluated);
+            if is_dynamic(kind) && is_late() {
+                break;
+            }
         }
         Ok(all)
     }
 
     /// The effect of an operation that turns out to read nothing, such as a plain `SET`.
     pub(crate) fn evaluate_blind(&self, operation: &Operation) -> Option<Evaluated> {
-        let evaluation = evaluate(operation.kind.as_ref()?, self.range, self.now_ms, &NoRecords).ok()?;
+        let kind = operation.kind.as_ref().filter(|kind| !is_dynamic(kind))?;
+        let evaluation = evaluate(kind, self.range, self.now_ms, &NoRecords).ok()?;
         Some(self.effect_of(operation, evaluation, None, false))
     }
 
     fn effect_of(&self, of: &Operation, evaluation: Evaluation, until_ms: Option<u64>, follows: bool) -> Evaluated {
-        let Evaluation { mut kind, kept_versions, reply, .. } = evaluation;
+        let Evaluation { mut kind, kept_versions, reply, undeclared, .. } = evaluation;
         let mut bytes = 0;
         if let Kind::Update(update) = &mut kind {
             bytes += update.changes.len() * CHANGE_BYTES;
@@ -102,11 +121,15 @@ impl Context<'_> {
         let guard = wire::Guard { term: self.term, from_ms: self.now_ms, until_ms: until_ms.unwrap_or(0), follows };
         let effect = wire::Effect { operation, guard: Some(guard), kept_versions };
         bytes += effect.encoded_len();
+        if bytes > MAX_EFFECT_BYTES && of.kind.as_ref().is_some_and(is_dynamic) {
+            let refusal = Evaluation::replying(Outcome::Reply(Output::refused(EFFECT_TOO_LARGE)));
+            return self.effect_of(of, refusal, None, follows);
+        }
         if bytes > MAX_EFFECT_BYTES && matches!(of.kind, Some(Kind::Program(_))) {
             // Its size still ends the group, and reserves the memory that apply needs.
-            return Evaluated { effect: unevaluated(of.clone()), reply: None, bytes };
+            return Evaluated { effect: unevaluated(of.clone()), reply: None, bytes, undeclared };
         }
-        Evaluated { bytes: bytes + reply.as_ref().map_or(0, Outcome::encoded_len), effect, reply }
+        Evaluated { bytes: bytes + reply.as_ref().map_or(0, Outcome::encoded_len), effect, reply, undeclared }
     }
 }
 
@@ -128,6 +151,10 @@ impl<S: RecordSource> RecordSource for Expiries<S> {
     /// Only elements are scanned, and they do not expire.
     fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
         self.records.records(range, reverse, limit)
+    }
+
+    fn before_long_work(&self) -> Result<(), EngineError> {
+        self.records.before_long_work()
     }
 }
 

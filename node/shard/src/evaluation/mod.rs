@@ -32,11 +32,13 @@ pub(crate) struct Evaluation {
     pub(crate) reply: Option<Outcome>,
     /// The work of a program.
     pub(crate) steps: usize,
+    /// The keys that a program used without declaring them.
+    pub(crate) undeclared: Vec<Bytes>,
 }
 
 impl Evaluation {
     const fn of(kind: Kind) -> Self {
-        Self { kind, kept_versions: Vec::new(), reply: None, steps: 0 }
+        Self { kind, kept_versions: Vec::new(), reply: None, steps: 0, undeclared: Vec::new() }
     }
 
     const fn changing(changes: Vec<Change>) -> Self {
@@ -160,9 +162,10 @@ impl<S: RecordSource> Shard<'_, S> {
     }
 
     fn run(&self, program: &wire::Program) -> Result<Evaluation, EngineError> {
-        let program::Ran { outcome, changes, steps, .. } = program::run(program, self.range, self.now_ms, self.source)?;
+        let program::Ran { outcome, changes, steps, undeclared, .. } =
+            program::run(program, self.range, self.now_ms, self.source)?;
         Ok(if are_storable(&changes, self.range) {
-            Evaluation { reply: Some(outcome), steps, ..Evaluation::changing(changes) }
+            Evaluation { reply: Some(outcome), steps, undeclared, ..Evaluation::changing(changes) }
         } else {
             Evaluation { steps, ..Evaluation::replying(blocked(Obstacle::Invalid)) }
         })

@@ -102,4 +102,8 @@ impl<S: RecordSource> RecordSource for Overlaid<'_, S> {
         records.truncate(limit);
         Ok(records)
     }
+
+    fn before_long_work(&self) -> Result<(), EngineError> {
+        self.store.before_long_work()
+    }
 }

@@ -19,6 +19,8 @@ use crate::program::RecordSource;
 const MEMORY_BYTES: u32 = 8 << 20;
 /// A group that grows by less is not counted, so that ordinary commands never wait for large ones.
 const UNCOUNTED_BYTES: usize = 16 << 10;
+/// A group leaves its further scripts to the next one after this time.
+const GROUP_TIME_MS: u64 = 250;
 
 /// The error of a [`RecordReader`]. The caller of the operation gets it unchanged.
 pub type ReadFailure = Box<dyn std::error::Error + Send + Sync>;
@@ -75,7 +77,7 @@ impl Group {
     /// The first error of `source`.
     pub fn evaluate(&self, source: &impl RecordSource) -> Result<Attempt, EngineError> {
         let context = Context { range: &self.range, term: self.term, now_ms: (self.now)() };
-        let evaluated = context.evaluate(&self.operations, source)?;
+        let evaluated = context.evaluate(&self.operations, source, || (self.now)() > context.now_ms + GROUP_TIME_MS)?;
         let pairs = evaluated.iter().zip(&self.operations);
         let growth: usize = pairs.map(|(result, operation)| result.bytes.saturating_sub(operation.encoded_len())).sum();
         let needed = u32::try_from(growth).unwrap_or(u32::MAX).min(MEMORY_BYTES);

@@ -4,18 +4,21 @@
 //! updates it after each store write, so a lock that is gone from it has its changes in the store.
 
 mod state;
+mod watches;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use thermocline_engine::KeyRange;
+use thermocline_engine::{KeyRange, RecordChange};
 use thermocline_proto::replica::v1 as wire;
 use tokio::sync::Notify;
 
 pub(crate) use self::state::{LedgerState, is_ledger_record};
+use self::watches::Watches;
 use crate::operation::{Kind, Outcome};
 
 /// The entries whose outcomes wait for their proposer. A proposer has fewer in flight.
@@ -46,6 +49,9 @@ pub struct Ledger {
     /// The range is here too: a split takes locks away before the shard's view changes.
     published: RwLock<(LedgerState, Option<KeyRange>)>,
     changed: Notify,
+    /// Incremented under the write lock of `published`.
+    lock_changes: AtomicU64,
+    watches: Mutex<Watches>,
     outcomes: Mutex<VecDeque<(u64, Vec<Outcome>)>>,
 }
 
@@ -140,6 +146,29 @@ impl Ledger {
         self.published.read().0.lock_of(key).is_some()
     }
 
+    /// The number of store writes that have taken or released a lock.
+    pub(crate) fn lock_changes(&self) -> u64 {
+        self.lock_changes.load(Ordering::Relaxed)
+    }
+
+    /// A number that is unique in this process, and changes at the latest when the key is written. `is_expired` says whether the key
+    /// still has an expired record.
+    #[doc(hidden)]
+    pub fn watch_token(&self, key: &[u8], is_expired: bool) -> u64 {
+        self.watches.lock().token(key, is_expired)
+    }
+
+    /// Must precede the replies to these changes, and the release of their locks.
+    pub(crate) fn invalidate_watches(&self, changes: &[RecordChange]) {
+        let mut watches = self.watches.lock();
+        changes.iter().for_each(|change| watches.note_write(&change.key, change.value.is_none()));
+    }
+
+    /// To be called when records arrive without a list of changes.
+    pub(crate) fn clear_watches(&self) {
+        *self.watches.lock() = Watches::default();
+    }
+
     async fn wait_until(&self, holds: impl Fn(&LedgerState) -> bool) {
         loop {
             let changed = self.changed.notified();
@@ -153,8 +182,10 @@ impl Ledger {
     pub(crate) fn publish(&self, state: &mut LedgerState, range: Option<&KeyRange>) {
         let mut published = self.published.write();
         let has_changed = state.copy_changes_to(&mut published.0);
+        self.lock_changes.fetch_add(has_changed.into(), Ordering::Relaxed);
         if published.1.as_ref() != range {
             published.1 = range.cloned();
+            self.clear_watches();
         }
         drop(published);
         if has_changed {

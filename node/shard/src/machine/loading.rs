@@ -34,6 +34,7 @@ impl<S: ShardStore> Machine<S> {
             }
             self.store.load(load, version).map_err(|source| MachineError::Store { replica, source })?;
         }
+        self.published.clear_watches();
         self.record_gap(index);
         answer(Answer::Written { version })
     }

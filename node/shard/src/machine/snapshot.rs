@@ -135,6 +135,7 @@ impl<S: ShardStore> Machine<S> {
         self.descriptor.clone_from(&snapshot.descriptor);
         self.sessions = sessions;
         self.ledger.replace(ledger);
+        self.published.clear_watches();
         self.publish_ledger();
         self.jobs.clone_from(&snapshot.jobs);
         self.awaits_snapshot = false;

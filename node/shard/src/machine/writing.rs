@@ -66,6 +66,7 @@ impl<S: ShardStore> Machine<S> {
         if let Some((recorder, (position, frame))) = self.recording.recorder.as_mut().zip(spooled) {
             recorder.publish(position, frame);
         }
+        self.published.invalidate_watches(&overlay.changes);
         // Last: a transaction is acknowledged while it holds its locks, so a watch that finds them gone must find its frame.
         self.publish_ledger();
         Ok(())

@@ -122,7 +122,20 @@ impl Transaction {
         self.prepare_all(shards, Part::new(Update::default(), keys), PrepareMode::Queue).await
     }
 
-    /// Stages changes to the keys of [`lock`](Self::lock) and to their elements. `keys` must be the same as there.
+    /// Locks further keys after [`lock`](Self::lock), if the conditions on them hold. They are out of key order, so the outcome is
+    /// [`Obstacle::Locked`] if one stays in use. After an obstacle some of them may be locked.
+    ///
+    /// `keys` must not include the anchor: locking it again would let an aborted transaction commit.
+    pub async fn extend<S: Shards>(
+        &mut self,
+        shards: &S,
+        keys: Vec<Bytes>,
+        conditions: Vec<v1::Condition>,
+    ) -> Prepared<S> {
+        self.prepare_all(shards, Part::new(Update { conditions, changes: Vec::new() }, keys), PrepareMode::Yield).await
+    }
+
+    /// Stages changes to the locked keys and to their elements. `keys` must be all locked keys.
     pub async fn stage<S: Shards>(&mut self, shards: &S, keys: Vec<Bytes>, changes: Vec<Change>) -> Prepared<S> {
         let (whole, locked) = (Part::new(Update { conditions: Vec::new(), changes }, keys), self.decision.spans.len());
         let obstacle = self.prepare_all(shards, whole, PrepareMode::Stage).await?;
@@ -139,7 +152,7 @@ impl Transaction {
             self.decision.spans.extend(parts.iter().filter(|part| !part.has_changes()).filter_map(Part::span));
             parts.retain(Part::has_changes);
         }
-        let mut is_in_order = mode != PrepareMode::Stage;
+        let mut is_in_order = mode != PrepareMode::Stage && self.decision.transaction.is_none();
         while !parts.is_empty() {
             is_in_order &= mode == PrepareMode::Queue || self.decision.transaction.is_none() || parts.len() == 1;
             let (count, mode) = if is_in_order { (1, PrepareMode::Queue) } else { (CONCURRENCY, mode) };

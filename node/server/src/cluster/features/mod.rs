@@ -23,12 +23,21 @@ pub enum Feature {
     RequestCore,
     /// Followers grant leader leases, and honour them after a restart.
     Leases,
+    /// Redis programs of version 2: scripts, streams, further databases, and the records that they store.
+    RedisProgramsV2,
 }
 
 impl Feature {
     /// The features that this build supports.
-    pub const SUPPORTED: &[Self] =
-        &[Self::PlacementHints, Self::Restore, Self::Operations, Self::ClockReset, Self::RequestCore, Self::Leases];
+    pub const SUPPORTED: &[Self] = &[
+        Self::PlacementHints,
+        Self::Restore,
+        Self::Operations,
+        Self::ClockReset,
+        Self::RequestCore,
+        Self::Leases,
+        Self::RedisProgramsV2,
+    ];
 
     /// The feature's name on the wire, on disk and in metrics.
     #[must_use]
@@ -40,6 +49,7 @@ impl Feature {
             Self::ClockReset => "clock-reset",
             Self::RequestCore => "request-core",
             Self::Leases => "leases",
+            Self::RedisProgramsV2 => "redis-programs-v2",
         }
     }
 }

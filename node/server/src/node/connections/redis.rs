@@ -19,11 +19,10 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 /// On a secured node, the connection uses TLS if the client starts a handshake.
 pub async fn serve(frontend: Arc<Frontend>, security: Option<Arc<Security>>, mut connection: Connection) {
     connection.keep_alive(KEEPALIVE);
-    let address = connection
-        .connect_info()
-        .remote_addr()
-        .map(|remote| SocketAddr::new(remote.ip().to_canonical(), remote.port()));
-    let link = Box::new(Tracked { address, activity: Arc::clone(&connection.activity), request: None });
+    let (info, canonical) =
+        (connection.connect_info(), |one: SocketAddr| SocketAddr::new(one.ip().to_canonical(), one.port()));
+    let (address, local_address) = (info.remote_addr().map(canonical), info.local_addr().map(canonical));
+    let link = Box::new(Tracked { address, local_address, activity: Arc::clone(&connection.activity), request: None });
     let Some(security) = security else { return frontend.serve(Box::new(connection), link, None).await };
     let mut peer = Peer::plaintext(Port::Client, address.map(|address| address.ip()));
     let stream: Box<dyn Stream> = match connection.peek().await {
@@ -39,6 +38,7 @@ pub async fn serve(frontend: Arc<Frontend>, security: Option<Arc<Security>>, mut
 
 struct Tracked {
     address: Option<SocketAddr>,
+    local_address: Option<SocketAddr>,
     activity: Arc<Activity>,
     request: Option<OpenRequest>,
 }
@@ -46,6 +46,10 @@ struct Tracked {
 impl Link for Tracked {
     fn address(&self) -> String {
         self.address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    fn local_address(&self) -> Option<SocketAddr> {
+        self.local_address
     }
 
     fn shutdown(&self) -> CancellationToken {

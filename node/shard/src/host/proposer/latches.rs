@@ -31,7 +31,7 @@ pub(super) enum Claim {
 }
 
 pub(super) trait Claimant {
-    /// Must not change while the request waits or holds its latches.
+    /// Must not change while the request waits or holds its latches, except in [`Latches::extend`].
     fn claim(&self) -> &Claim;
 
     /// Ascends in the order of arrival.
@@ -96,6 +96,23 @@ impl<T: Claimant> Latches<T> {
         if self.wanted.conflicts(claim) {
             self.recheck();
         }
+    }
+
+    /// Whether a group of holders could also have `claim` at once: nobody else holds its keys, and no earlier request waits for them.
+    pub(super) fn is_free_for(&mut self, group: &[T], claim: &Claim) -> bool {
+        group.iter().for_each(|member| self.held.remove(member.claim()));
+        let is_held = self.held.conflicts(claim);
+        group.iter().for_each(|member| self.held.add(member.claim()));
+        let (first, mut earlier) = (group.first().map_or(0, T::ticket), Table::default());
+        self.waiting.iter().take_while(|waiter| waiter.ticket() < first).for_each(|waiter| earlier.add(waiter.claim()));
+        !is_held && !earlier.conflicts(claim)
+    }
+
+    /// Lets a holder add keys to its claim. They must be [free for](Self::is_free_for) its group.
+    pub(super) fn extend(&mut self, holder: &mut T, add_keys: impl FnOnce(&mut T)) {
+        self.held.remove(holder.claim());
+        add_keys(holder);
+        self.held.add(holder.claim());
     }
 
     /// To be called when the readiness of a waiter may have changed.

@@ -15,6 +15,9 @@ use crate::evaluation::{Evaluated, read_keys};
 use crate::machine::Answer;
 use crate::operation::{Kind, Operation, Outcome, YIELD_AFTER, answer_of, keys_of, locked_by, range_of, yields};
 
+/// After this many reruns a program leaves its group, whose other members may be changing which keys it uses.
+const RERUNS_IN_GROUP: u8 = 2;
+
 /// Who waits for a request.
 pub(super) enum Caller {
     /// One of several plain writes.
@@ -47,6 +50,10 @@ pub(super) struct Request {
     pub(super) must_read: bool,
     /// How often apply has refused its effect as stale.
     pub(super) refusals: u8,
+    /// How often its effect was dropped because it lacked the latches of undeclared keys.
+    pub(super) reruns: u8,
+    /// The time of its reruns, so that keys which depend on the time or on random numbers stay the same.
+    pub(super) pinned_ms: Option<u64>,
     /// When the proposer received it.
     pub(super) arrived: Option<Instant>,
 }
@@ -54,7 +61,18 @@ pub(super) struct Request {
 impl Request {
     pub(super) fn new(operation: Operation, caller: Caller) -> Self {
         let claim = claim_of(operation.kind.as_ref());
-        Self { operation, caller, claim, ticket: 0, evaluated: None, must_read: false, refusals: 0, arrived: None }
+        Self {
+            operation,
+            caller,
+            claim,
+            ticket: 0,
+            evaluated: None,
+            must_read: false,
+            refusals: 0,
+            reruns: 0,
+            pinned_ms: None,
+            arrived: None,
+        }
     }
 
     pub(super) fn for_range(range: &KeyRange, granted: oneshot::Sender<RangeLatch>) -> Self {
@@ -67,6 +85,34 @@ impl Request {
             && *mode != Mode::Alone
         {
             *mode = to;
+        }
+    }
+
+    /// The keys that its evaluation used beyond its claim.
+    pub(super) fn undeclared(&self) -> &[Bytes] {
+        self.evaluated.as_ref().map_or(&[], |evaluated| &evaluated.undeclared)
+    }
+
+    /// Adds the undeclared keys to its program and its claim.
+    pub(super) fn declare_keys(&mut self) {
+        if let (Some(evaluated), Some(Kind::Program(program)), Claim::Keys(claimed, _)) =
+            (&mut self.evaluated, &mut self.operation.kind, &mut self.claim)
+        {
+            claimed.extend_from_slice(&evaluated.undeclared);
+            program.keys.append(&mut evaluated.undeclared);
+        }
+    }
+
+    /// Makes its next evaluation hold the keys that the last one lacked. It must neither hold nor await its latches.
+    pub(super) fn prepare_rerun(&mut self) {
+        self.declare_keys();
+        self.reruns += 1;
+        if self.reruns >= RERUNS_IN_GROUP {
+            self.restrict(Mode::Alone);
+        }
+        // Only once it has run alone: a later request must not get a time from before its arrival.
+        if self.reruns > RERUNS_IN_GROUP {
+            self.pinned_ms = self.evaluated.as_ref().and_then(|evaluated| Some(evaluated.effect.guard?.from_ms));
         }
     }
 

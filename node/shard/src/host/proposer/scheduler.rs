@@ -3,6 +3,9 @@
 //! An effect is right if no write that its evaluation missed is applied before it. Latches exclude the writes of this proposer until
 //! their outcome is known. A *fence* excludes those of earlier terms and those with an unknown outcome. Apply refuses the effect if
 //! another leader, a split or a merge came between.
+//!
+//! A script may read keys whose latches it lacks. It takes them afterwards if nothing can have written to them meanwhile. Otherwise it
+//! returns to its place in the queue with the larger claim, so no request waits while it holds a latch.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,7 +20,7 @@ use super::latches::{Claim, Latches, Mode, Readiness};
 use super::outbox::{Outbox, Proposal};
 use super::request::{Caller, RangeLatch, Request};
 use super::{QUEUE, SubmitError, WriteError};
-use crate::evaluation::{self, Context, Effects, Evaluator, GROUP_OPERATIONS, ReadFailure};
+use crate::evaluation::{self, Context, Effects, Evaluated, Evaluator, GROUP_OPERATIONS, ReadFailure};
 use crate::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
 use crate::raft::ShardView;
 use crate::{Replica, offload};
@@ -26,10 +29,19 @@ use crate::{Replica, offload};
 const LOCK_WAIT: Duration = Duration::from_secs(2);
 /// A request whose effect was stale this often is refused in the same way.
 const MAX_REFUSALS: u8 = 8;
+/// So is a program that has found further keys in this many reruns.
+const MAX_RERUNS: u8 = 16;
+
+/// Changes before any write gives up its latches or locks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct WriteCount {
+    ended_entries: u64,
+    lock_changes: u64,
+}
 
 /// The end of something that the scheduler has started.
 pub(super) enum Event {
-    Evaluated(Vec<Request>, Result<Effects, ReadFailure>),
+    Evaluated(Vec<Request>, WriteCount, Result<Effects, ReadFailure>),
     Fenced(Result<u64, WriteError>),
     Unlatched { claim: Claim, is_applied: bool },
 }
@@ -52,6 +64,7 @@ pub(super) struct Scheduler<'a, R> {
     latches: Latches<Request>,
     fence: Fence,
     tickets: u64,
+    ended_entries: u64,
     /// The number of requests that are being evaluated.
     evaluating: usize,
     /// No waiter yields before this time.
@@ -69,6 +82,7 @@ impl<'a, R: Replica> Scheduler<'a, R> {
             latches: Latches::new(),
             fence: Fence::Missing,
             tickets: 0,
+            ended_entries: 0,
             evaluating: 0,
             next_yield: None,
             running: FuturesUnordered::new(),
@@ -122,7 +136,7 @@ impl<'a, R: Replica> Scheduler<'a, R> {
         self.next_yield.filter(|_| self.latches.waiting() > 0)
     }
 
-    fn evaluate_blind(&self, operation: &Operation) -> Option<evaluation::Evaluated> {
+    fn evaluate_blind(&self, operation: &Operation) -> Option<Evaluated> {
         let (Fence::Applied(term), Some(Kind::Program(program))) = (self.fence, &operation.kind) else { return None };
         let view = self.view();
         let range = operation::range_for(operation, view.descriptor.as_ref(), &view.jobs).ok()?;
@@ -196,17 +210,22 @@ impl<'a, R: Replica> Scheduler<'a, R> {
             evaluation::skip_locked(kind, |key| ledger.is_locked(key));
         }
         let clock_ms = ledger.clock_ms().max(members.iter().any(Request::starts_clock).into());
-        let now = Arc::new(move || if clock_ms == 0 { 0 } else { clock_ms.max(wall()) });
+        let (pinned_ms, writes) = (members.first().and_then(|request| request.pinned_ms), self.write_count());
+        let now = Arc::new(move || if clock_ms == 0 { 0 } else { pinned_ms.unwrap_or_else(|| clock_ms.max(wall())) });
         self.evaluating += members.len();
         self.running.push(Box::pin(async move {
             let effects = evaluator.evaluate(operations, range, term, now).await;
-            Event::Evaluated(members, effects)
+            Event::Evaluated(members, writes, effects)
         }));
+    }
+
+    fn write_count(&self) -> WriteCount {
+        WriteCount { ended_entries: self.ended_entries, lock_changes: self.entries.ledger.lock_changes() }
     }
 
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
-            Event::Evaluated(group, effects) => self.on_evaluated(group, effects),
+            Event::Evaluated(group, writes, effects) => self.on_evaluated(group, writes, effects),
             Event::Fenced(term) => {
                 self.fence = match term {
                     Ok(term) if self.fence == Fence::Proposed => Fence::Applied(term),
@@ -218,6 +237,7 @@ impl<'a, R: Replica> Scheduler<'a, R> {
                 }
             }
             Event::Unlatched { claim, is_applied } => {
+                self.ended_entries += 1;
                 if !is_applied {
                     self.require_fence();
                 }
@@ -226,13 +246,17 @@ impl<'a, R: Replica> Scheduler<'a, R> {
         }
     }
 
-    fn on_evaluated(&mut self, mut group: Vec<Request>, effects: Result<Effects, ReadFailure>) {
+    fn on_evaluated(&mut self, mut group: Vec<Request>, writes: WriteCount, effects: Result<Effects, ReadFailure>) {
         self.evaluating -= group.len();
         match effects {
             Ok(Effects { evaluated, memory }) => {
                 group.drain(evaluated.len()..).for_each(|request| self.requeue(request));
                 group.iter_mut().zip(evaluated).for_each(|(request, evaluated)| request.evaluated = Some(evaluated));
-                self.outbox.push(Proposal::new(group, memory));
+                self.return_cross_shard(&mut group);
+                self.latch_undeclared(&mut group, writes);
+                if !group.is_empty() {
+                    self.outbox.push(Proposal::new(group, memory));
+                }
             }
             Err(failure) if group.len() == 1 => self.finish(group.remove(0), Err(SubmitError::Read(failure))),
             // The failure may concern only one of them.
@@ -244,7 +268,41 @@ impl<'a, R: Replica> Scheduler<'a, R> {
         }
     }
 
+    /// Answers the programs that need a coordinator.
+    fn return_cross_shard(&mut self, group: &mut Vec<Request>) {
+        for mut request in group.extract_if(.., |one| one.evaluated.as_ref().is_some_and(Evaluated::spans_shards)) {
+            let reply = request.evaluated.take().and_then(|evaluated| evaluated.reply);
+            self.finish(request, Ok(reply.unwrap_or(const { blocked(Obstacle::Invalid) })));
+        }
+    }
+
+    /// Latches the undeclared keys of an evaluated group, or else requeues its members from the first that has some. `writes` is from
+    /// before the evaluation.
+    fn latch_undeclared(&mut self, group: &mut Vec<Request>, writes: WriteCount) {
+        let Some(first) = group.iter().position(|request| !request.undeclared().is_empty()) else { return };
+        let keys: Vec<_> = group.iter().flat_map(Request::undeclared).cloned().collect();
+        // The locks before the count: a transaction may finish at any time.
+        let is_valid = !keys.iter().any(|key| self.entries.ledger.is_locked(key))
+            && self.write_count() == writes
+            && self.latches.is_free_for(group, &Claim::Keys(keys, Mode::Grouped));
+        if is_valid {
+            return group[first..].iter_mut().for_each(|request| self.latches.extend(request, Request::declare_keys));
+        }
+        for mut request in group.drain(first..) {
+            self.latches.release(&request.claim);
+            if !request.undeclared().is_empty() {
+                request.prepare_rerun();
+            }
+            if request.reruns > MAX_RERUNS {
+                request.reply(Ok(blocked(Obstacle::Locked)))
+            } else {
+                self.enqueue(request)
+            }
+        }
+    }
+
     pub(super) fn on_proposed(&mut self, (requests, outcomes): Proposed) {
+        self.ended_entries += 1;
         // Those may have released locks.
         if !requests.iter().all(Request::has_latches) {
             self.latches.recheck();
@@ -265,6 +323,7 @@ impl<'a, R: Replica> Scheduler<'a, R> {
                         self.require_fence();
                     }
                     request.refusals += 1;
+                    request.pinned_ms = None;
                     self.requeue(request);
                 }
                 evaluated => {
@@ -326,6 +385,8 @@ fn readiness<R>(request: &Request, entries: &Entries<R>, now: Instant) -> Readin
     let is_locked = |key: &bytes::Bytes| entries.ledger.is_locked(key);
     match kind {
         Kind::Prepare(prepare) if operation::locked_by(prepare).any(is_locked) => Readiness::Overtakes,
+        // It extends the locks of its transaction.
+        Kind::Prepare(prepare) if operation::yields(kind) && !prepare.lock_keys.is_empty() => Readiness::Overtakes,
         _ => Readiness::Ready,
     }
 }

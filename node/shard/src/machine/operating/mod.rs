@@ -86,6 +86,7 @@ impl<S: ShardStore> Machine<S> {
             let outcome = match kind_of(&effect) {
                 _ if is_stale => blocked(Obstacle::Locked),
                 Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
+                Some(kind) if operation::is_dynamic(kind) => blocked(Obstacle::Invalid),
                 Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
                 _ => match self.operate_one(effect, self.version(index, number), batch, &mut progress) {
                     Ok(outcome) => outcome,

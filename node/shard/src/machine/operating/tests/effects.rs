@@ -69,7 +69,7 @@ impl Shard<WriteOnly> {
         let group: Vec<_> =
             kinds.into_iter().map(|kind| Operation { epoch: 1, ..operation::new(kind, request) }).collect();
         let context = Context { range: &KeyRange::all(), term: 1, now_ms: self.wall_ms };
-        context.evaluate(&group, &Stored(&*self.machine.store().0)).unwrap()
+        context.evaluate(&group, &Stored(&*self.machine.store().0), || false).unwrap()
     }
 
     fn commit(&mut self, evaluated: Vec<Evaluated>) -> Vec<Outcome> {

@@ -1,0 +1,113 @@
+//! Reads the records that a program asks for while it runs. Each read blocks the evaluation's thread.
+
+use std::cell::OnceCell;
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thermocline_engine::KeyRange;
+use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::v1::DetailedRecord;
+use thermocline_shard::operation::Outcome;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::evaluation::Locks;
+use super::view::Source;
+use crate::byte_bound::HeldBytes;
+use crate::{Call, Dispatcher, ErrorKind, KvError, Result, limits};
+
+/// The memory of a record besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+/// The same for an undeclared key, which also gets a condition.
+const HEAD_OVERHEAD_BYTES: usize = 256;
+/// A group leaves its further scripts to the next transaction after this time, well before its locks time out.
+const GROUP_TIME: Duration = Duration::from_millis(500);
+
+pub(super) struct ShardSource {
+    dispatcher: Arc<Dispatcher>,
+    runtime: Handle,
+    locks: Locks,
+    started: Instant,
+    memory: HeldBytes,
+    head_bytes: usize,
+    max_head_bytes: usize,
+    /// The first failure of [`Source::shard_end`], which cannot interrupt a program.
+    routing_error: OnceCell<KvError>,
+}
+
+impl ShardSource {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>, locks: Locks, max_head_bytes: usize) -> Self {
+        Self {
+            memory: dispatcher.replicas().reader().pool().answer_bytes(),
+            dispatcher,
+            runtime: Handle::current(),
+            locks,
+            started: Instant::now(),
+            head_bytes: 0,
+            max_head_bytes,
+            routing_error: OnceCell::new(),
+        }
+    }
+
+    /// Fails if the evaluation went on without a shard boundary that it needed.
+    pub(super) fn finish(self) -> Result<()> {
+        self.routing_error.into_inner().map_or(Ok(()), Err)
+    }
+
+    fn hold(&mut self, bytes: usize) -> Result<()> {
+        Ok(self.dispatcher.replicas().reader().pool().grow(&mut self.memory, bytes)?)
+    }
+
+    fn count(&mut self, records: Vec<DetailedRecord>) -> Result<Vec<DetailedRecord>> {
+        self.hold(records.iter().map(|record| record.key.len() + record.value.len() + RECORD_OVERHEAD_BYTES).sum())?;
+        Ok(records)
+    }
+}
+
+impl Source for ShardSource {
+    type Error = KvError;
+
+    /// A transaction with locks must not wait for another one here. The record's condition reveals a write that the read has missed.
+    fn head(&mut self, key: &Bytes) -> Result<Option<DetailedRecord>> {
+        let options = wire::ReadKeys { holds_locks: self.locks == Locks::Held, ..wire::ReadKeys::default() };
+        let read = self.dispatcher.read_all(slice::from_ref(key), &options, usize::MAX);
+        let record = self.runtime.block_on(read)?.pop().flatten();
+        let bytes = key.len() + record.as_ref().map_or(0, |record| record.value.len()) + HEAD_OVERHEAD_BYTES;
+        self.head_bytes += bytes;
+        limits::at_most(
+            "a command across shards",
+            "bytes of undeclared records",
+            self.head_bytes,
+            self.max_head_bytes,
+        )?;
+        self.hold(bytes).map(|()| record)
+    }
+
+    fn element(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>> {
+        let call = Call::Get(wire::ReadKey { key: Bytes::copy_from_slice(key), read: None });
+        let Outcome::Page(page) = self.runtime.block_on(self.dispatcher.call(&call))? else {
+            return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
+        };
+        Ok(self.count(page.records)?.pop())
+    }
+
+    fn scan(&mut self, start: &[u8], end: &[u8], reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>> {
+        let Some(range) = KeyRange::new(start, end) else { return Ok(Vec::new()) };
+        let records = self.runtime.block_on(self.dispatcher.scan(range, reverse, limit, false))?;
+        self.count(records)
+    }
+
+    fn shard_end(&self, key: &[u8]) -> Option<Bytes> {
+        if self.routing_error.get().is_some() {
+            return None;
+        }
+        let end = self.runtime.block_on(self.dispatcher.router().shard_end(key));
+        end.map_err(|error| self.routing_error.set(error)).ok().filter(|end| !end.is_empty())
+    }
+
+    fn is_late(&self) -> bool {
+        self.started.elapsed() >= GROUP_TIME
+    }
+}
