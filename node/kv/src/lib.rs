@@ -41,6 +41,8 @@ mod router;
 mod spill;
 mod status;
 mod store;
+#[cfg(test)]
+mod tests;
 pub mod throttle;
 pub mod value_sizes;
 pub mod visibility;

@@ -1,5 +1,7 @@
 //! Leaders that evaluate writes under latches.
 
+mod scripts;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
