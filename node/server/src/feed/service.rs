@@ -86,9 +86,16 @@ impl Watch for WatchService {
         let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!("the node is serving its limit of {} watches", self.max_watches))
         })?;
-        // An edge may have cached a marker.
+        // An edge may have cached a marker or a mapped key.
         let wants_markers = is_edge || thermocline_proto::device_marker::is_marker_range(&request.start, &request.end);
-        let call = Call { received, interval, wants_snapshots: request.snapshot, wants_markers, _permit: permit };
+        let call = Call {
+            received,
+            interval,
+            wants_snapshots: request.snapshot,
+            wants_markers,
+            wants_mapped_keys: is_edge,
+            _permit: permit,
+        };
         let state = (Watcher::new(self.clone(), call, plan), self.stop.clone());
         let responses = stream::try_unfold(state, |(mut watcher, stop)| async move {
             let next = stop.run_until_cancelled(watcher.next()).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thermocline_proto::replica::v1::FeedStep;
 use thermocline_proto::{device_marker, v1};
 use thermocline_shard::feed::Span;
+use thermocline_structures::keys;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -24,6 +25,8 @@ pub(super) struct Call {
     pub(super) interval: Duration,
     pub(super) wants_snapshots: bool,
     pub(super) wants_markers: bool,
+    /// The keys of the Redis port that are not their own names.
+    pub(super) wants_mapped_keys: bool,
     pub(super) _permit: OwnedSemaphorePermit,
 }
 
@@ -94,6 +97,9 @@ impl Watcher {
             // A range delete may start at a marker and reach beyond them.
             events.retain(|event| !event.end.is_empty() || !device_marker::is_marker(&event.key));
         }
+        if !self.call.wants_mapped_keys {
+            events.retain(|event| !affects_only_mapped_keys(event));
+        }
         Ok((snapshot.is_some() || !events.is_empty()).then(|| self.respond(events, snapshot)))
     }
 
@@ -122,4 +128,8 @@ pub(super) fn resync(missing: &Span) -> Status {
         "the change feed does not reach back to this watch's position for the keys from \"{}\"; resync with a snapshot",
         printable(&missing.start)
     ))
+}
+
+fn affects_only_mapped_keys(event: &v1::WatchEvent) -> bool {
+    event.key.starts_with(keys::PREFIX) && (event.end.is_empty() || event.end.starts_with(keys::PREFIX))
 }

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_engine::{Cancel, EngineError, Scan, ScanOptions, Snapshot};
+use thermocline_engine::{Cancel, EngineError, KeyRange, Scan, ScanOptions, Snapshot};
 use thermocline_kv::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
 use thermocline_proto::{device_marker, v1};
+use thermocline_structures::keys::PREFIX as MAPPED_KEYS;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::Status;
@@ -213,6 +214,14 @@ impl Reader {
                 end = if is_limited && self.has_skipped { ChunkEnd::Reseek } else { ChunkEnd::Last };
                 break;
             };
+            if key.starts_with(MAPPED_KEYS) {
+                // The other Redis databases can be large, so the scan seeks past them once it has sent the records before them.
+                if records.is_empty() {
+                    self.position.pass(&KeyRange::prefix(MAPPED_KEYS), 0);
+                }
+                end = if self.position.is_done() { ChunkEnd::Last } else { ChunkEnd::Reseek };
+                break;
+            }
             let is_hidden = hides_markers && device_marker::is_marker(&key);
             match if is_hidden { Visibility::Hidden } else { filter.judge(found.value.attributes()) } {
                 Visibility::Hidden => {

@@ -13,7 +13,7 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
 use thermocline_structures::portable::{self, Element, Head, Type};
-use thermocline_structures::{Program, Protocol};
+use thermocline_structures::{Program, Protocol, keys};
 use tonic::Status;
 
 use super::COLLECTION_TYPES;
@@ -39,6 +39,10 @@ impl Importer<'_> {
     pub(super) async fn import(&self, request: v1::ImportRequest, is_bulk: bool) -> Result<u64, Status> {
         let v1::ImportRequest { header, mut records } = request;
         check(&records)?;
+        if records.iter().any(|record| record.r#type() == v1::ValueType::Stream || record.key.starts_with(keys::PREFIX))
+        {
+            self.store.require_v2_programs().await?;
+        }
         if let Some(part) = records.pop_if(|record| record.offset > 0) {
             return self.extend(part).await;
         }

@@ -26,11 +26,12 @@ use crate::metrics::Rpc;
 use crate::security::keys::authorized;
 use crate::service::{Rejection, deadline, status};
 
-const COLLECTION_TYPES: [(Type, v1::ValueType); 4] = [
+const COLLECTION_TYPES: [(Type, v1::ValueType); 5] = [
     (Type::Hash, v1::ValueType::Hash),
     (Type::Set, v1::ValueType::Set),
     (Type::SortedSet, v1::ValueType::SortedSet),
     (Type::List, v1::ValueType::List),
+    (Type::Stream, v1::ValueType::Stream),
 ];
 
 pub(crate) struct TransferService {
