@@ -1,4 +1,4 @@
-//! `thermoctl import --from`.
+//! `thermoctl import` from a Redis server and from an RDB file.
 
 use std::process::Command;
 
@@ -14,6 +14,9 @@ use super::sharded_cluster;
 use super::valkey::Valkey;
 
 const TTL_MS: i64 = 100_000_000;
+const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+const STREAM_READS: [&str; 4] =
+    ["XRANGE events - +", "XINFO GROUPS events", "XPENDING events workers", "XADD events 5000-0 a 1"];
 
 /// Runs `command`, and checks its exit code and parts of its output.
 #[track_caller]
@@ -42,6 +45,88 @@ fn fill(source: &mut Connection) -> Result<Vec<Bytes>> {
     Ok(keys)
 }
 
+/// Writes a stream that takes several requests. Its last entry and one of its pending entries are deleted.
+fn fill_stream(source: &mut Connection) -> Result<()> {
+    let mut writes: Vec<_> = (1..=5000).map(|n| command(&format!("XADD events {n} f{} {n}", n % 3))).collect();
+    let group = [
+        "XGROUP CREATE events workers 0",
+        "XREADGROUP GROUP workers ada COUNT 300 STREAMS events >",
+        "XDEL events 7 5000",
+    ];
+    writes.extend(group.map(command));
+    assert!(source.pipeline(&writes)?.iter().all(|reply| reply.tag != '-'));
+    Ok(())
+}
+
+#[test]
+fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
+    let (cluster, directory) = (sharded_cluster()?, tempfile::tempdir()?);
+    let mut ours = Connection::open(cluster.redis("main-1")?)?;
+    let path = |name: &str| directory.path().join(name);
+    let saved = include_bytes!("../../../../fuzz/seeds/rdb/redis-7.4");
+
+    std::fs::write(path("dump.rdb"), &saved[..saved.len() - 1])?;
+    expect(cluster.thermoctl(&["import"]).arg(path("dump.rdb")), 6, &["truncated", "nothing was written"]);
+    assert_eq!(ours.call("EXISTS text")?.text, b"0");
+    std::fs::write(path("dump.rdb"), saved)?;
+    expect(cluster.thermoctl(&["import"]).arg(path("dump.rdb")), 6, &[r#""records": 19,"#, "database 3 loses the TTL"]);
+
+    // A scan passes over the other databases, also when its limit ends among them.
+    ours.pipeline(&[vec!["SET".into(), Bytes::from_static(b"\xff\xfe\xff\xff\xff"), "last".into()]])?;
+    for (options, keys) in [(&[][..], 17), (&["--reverse"], 17), (&["--reverse", "--limit", "2"], 2)] {
+        let listed = expect(cluster.thermoctl(&["scan", "--keys-only"]).args(options), 0, &["zset"]);
+        assert_eq!((listed.lines().count(), listed.matches("keyBase64").count()), (keys, 1), "{listed}");
+    }
+    ours.pipeline(&[vec!["DEL".into(), Bytes::from_static(b"\xff\xfe\xff\xff\xff")]])?;
+    expect(cluster.thermoctl(&["export"]).arg(path("all.csv")), 6, &["cannot hold database 3", "cannot hold a stream"]);
+
+    expect(cluster.thermoctl(&["export"]).arg(path("all.jsonl")), 0, &[]);
+    let stream = ours.call("XINFO STREAM stream FULL")?;
+    ours.pipeline(&["FLUSHALL", "FUNCTION FLUSH"].map(command))?;
+    expect(cluster.thermoctl(&["import", "--prefix", "p:"]).arg(path("all.jsonl")), 0, &[]);
+    assert_eq!(ours.call("XINFO STREAM p:stream FULL")?, stream);
+    for (line, reply) in [
+        ("XLEN p:stream", "2"),
+        ("PEXPIRETIME p:text", "4102444800000"),
+        ("FCALL one 0", "1"),
+        ("SELECT 3", "OK"),
+        ("GET p:text", "other"),
+    ] {
+        assert_eq!(ours.call(line)?.text, reply.as_bytes(), "{line}");
+    }
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "needs Valkey: make test-valkey"]
+fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
+    let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
+    let mut pair = Pair { valkey: valkey.connect()?, ours: Connection::open(cluster.redis("main-1")?)? };
+    pair.compare(&[command("SELECT 15")])?;
+    let (mut keys, long) = (fill(&mut pair.valkey)?, "long".repeat(1250));
+    fill_stream(&mut pair.valkey)?;
+    pair.valkey.pipeline(&[&format!("COPY events {long}"), "SET  x", "SAVE"].map(command))?;
+    keys.extend(["events".into(), long.into(), Bytes::new()]);
+    let file = format!("{}/dump.rdb", str::from_utf8(&pair.valkey.call("CONFIG GET dir")?.items[1].text)?);
+    expect(&mut cluster.thermoctl(&["import", &file]), 0, &[r#""records": 50,"#]);
+    pair.compare(&["DBSIZE", "KEYS long*"].map(command))?;
+    pair.compare(&STREAM_READS.map(command))?;
+
+    for key in &keys {
+        pair.compare_key(key)?;
+        // Each server restores the payload of the other.
+        let dump = [vec!["DUMP".into(), key.clone()]];
+        let payloads = [pair.ours.pipeline(&dump)?.remove(0).text, pair.valkey.pipeline(&dump)?.remove(0).text];
+        for (server, payload) in [&mut pair.valkey, &mut pair.ours].into_iter().zip(payloads) {
+            let restore = vec!["RESTORE".into(), key.clone(), "0".into(), payload.into(), "REPLACE".into()];
+            assert_eq!(server.pipeline(&[restore])?[0].text, b"OK");
+        }
+        pair.compare_key(key)?;
+    }
+    pair.compare(&STREAM_READS.map(command))?;
+    cluster.finish()
+}
+
 #[test]
 #[ignore = "needs Valkey: make test-valkey"]
 fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()> {
@@ -53,14 +138,18 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     let import = || cluster.thermoctl(&["import", "--from", &url, "--batch", "5", "--concurrency", "2"]);
     expect(&mut import(), 0, &[r#""records": 47,"#, r#""skipped": 0,"#]);
 
-    let extras = ["XADD events * a 1", "SETRANGE huge 8388608 x", "SET  x", "SELECT 3", "SET k v", "SELECT 0"];
+    let extras =
+        ["SETRANGE huge 8388608 x", "HSETEX fields EX 9999 FIELDS 1 a 1", "SET  x", "SELECT 3", "SET k v", "SELECT 0"];
     pair.valkey.pipeline(&extras.map(command))?;
-    expect(
-        &mut import(),
-        6,
-        &[r#""records": 47,"#, r#""skipped": 3,"#, "type stream", "exceeds 8 MiB", "empty key", "database 3"],
-    );
-    assert_eq!(pair.ours.call("EXISTS events huge k")?.text, b"0");
+    fill_stream(&mut pair.valkey)?;
+    pair.valkey.pipeline(&[vec!["FUNCTION".into(), "LOAD".into(), LIBRARY.into()]])?;
+    expect(&mut import(), 6, &[r#""records": 51,"#, r#""skipped": 1,"#, "exceeds 8 MiB", "loses the TTL of 1"]);
+    assert_eq!(pair.ours.call("EXISTS huge k")?.text, b"0");
+    pair.compare(&["GET ", "HGETALL fields", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
+    pair.compare(&STREAM_READS.map(command))?;
+
+    expect(&mut cluster.thermoctl(&["import", "--from", &format!("{url}/3")]), 0, &["database 0 also has keys"]);
+    assert_eq!(pair.ours.call("EXISTS k")?.text, b"0");
 
     for (index, key) in keys.iter().enumerate() {
         if index % 2 == 0 {
