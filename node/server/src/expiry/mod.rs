@@ -1,7 +1,8 @@
 //! The sweeper: each shard's leader deletes expired records and orphaned collection elements, without client reads.
 //!
 //! Reads hide such records anyway, so a sweep only frees space. [`schedule`] picks a [`segment`], [`survey`] reads it, and the
-//! deletes go through the shard's log, which checks each version and expiry again.
+//! deletes go through the shard's log, which checks each version and expiry again. While Redis keyspace notifications report
+//! expiry, a segment is swept as soon as one of its records expires, and the sweep publishes the events.
 
 mod schedule;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, WriteObserver};
 use thermocline_kv::KvError;
 use thermocline_kv::Store;
+use thermocline_redis::Frontend;
 use thermocline_shard::host::{Consistency, ReadError, Resident};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -48,18 +50,24 @@ enum SweepError {
 struct Sweeper {
     cluster: Arc<Cluster>,
     store: Arc<Store>,
+    redis: Option<Arc<Frontend>>,
     schedule: Arc<Schedule>,
     metrics: ExpiryMetrics,
 }
 
 /// Sweeps the shards that this node leads, until the future is dropped.
-pub(crate) async fn run(cluster: Arc<Cluster>, store: Arc<Store>, metrics: ExpiryMetrics) {
+pub(crate) async fn run(
+    cluster: Arc<Cluster>,
+    store: Arc<Store>,
+    redis: Option<Arc<Frontend>>,
+    metrics: ExpiryMetrics,
+) {
     let schedule = Arc::new(Schedule::new());
     if let Err(error) = cluster.host.store().observe_writes(Arc::<Schedule>::clone(&schedule)) {
         tracing::error!(%error, "cannot start the expiry sweeper; expired records keep their space");
         return;
     }
-    let sweeper = Sweeper { cluster, store, schedule, metrics };
+    let sweeper = Sweeper { cluster, store, redis, schedule, metrics };
     let mut clocks = BTreeMap::new();
     loop {
         sleep(INTERVAL).await;
@@ -82,11 +90,22 @@ pub(crate) async fn run(cluster: Arc<Cluster>, store: Arc<Store>, metrics: Expir
 }
 
 impl Sweeper {
+    fn now_ms(&self, resident: &Resident<Engine>) -> u64 {
+        self.cluster.host.now_millis().max(resident.ledger().clock_ms())
+    }
+
     /// Sweeps the due segments once, in key order.
     async fn sweep_shard(&self, resident: &Arc<Resident<Engine>>, shard: &KeyRange) {
+        // The setting is checked last, because an idle cluster should not read it.
+        if resident.replica().leads()
+            && self.schedule.has_expired(shard, self.now_ms(resident))
+            && self.redis.as_ref().is_some_and(Frontend::reports_expiry)
+        {
+            self.schedule.expedite(shard);
+        }
         let mut rest = shard.clone();
         while resident.replica().leads() {
-            let now_ms = self.cluster.host.now_millis().max(resident.ledger().clock_ms());
+            let now_ms = self.now_ms(resident);
             let Some(range) = self.schedule.claim(&rest, now_ms) else { return };
             let (segment, unread) = match self.sweep(resident, shard, &range, now_ms).await {
                 Ok(swept) => swept,
@@ -122,11 +141,14 @@ impl Sweeper {
             // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
             orphans = self.read(resident, shard, move |engine| still_orphans(engine, orphans)).await?;
         }
-        for (garbage, counter) in [(expired, &self.metrics.expired), (orphans, &self.metrics.orphaned)] {
-            let count = garbage.len() as u64;
-            Box::pin(self.store.reclaim(garbage)).await?;
-            counter.inc_by(count);
+        let (keys, orphaned): (Vec<_>, _) = (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len());
+        Box::pin(self.store.reclaim(expired)).await?;
+        self.metrics.expired.inc_by(keys.len() as u64);
+        if let Some(redis) = self.redis.as_ref().filter(|_| !keys.is_empty()) {
+            Box::pin(redis.expired(keys)).await;
         }
+        Box::pin(self.store.reclaim(orphans)).await?;
+        self.metrics.orphaned.inc_by(orphaned as u64);
         Ok((segment, unread))
     }
 

@@ -60,6 +60,16 @@ impl Schedule {
         Some(claimed)
     }
 
+    /// Whether a record in the range may have expired since its segment's last sweep.
+    pub(super) fn has_expired(&self, within: &KeyRange, now_ms: u64) -> bool {
+        self.state.lock().overlapping(within).any(|(_, segment)| segment.first_expiry_ms <= now_ms)
+    }
+
+    /// Makes each segment in the range due at its first expiry, however little a sweep gains.
+    pub(super) fn expedite(&self, within: &KeyRange) {
+        self.state.lock().overlapping(within).for_each(|(_, segment)| segment.sweep_by(segment.first_expiry_ms));
+    }
+
     /// Stores the result of a sweep of `shard` from `start` on. It stopped early if there is an `unread` key.
     pub(super) fn finish(&self, shard: &KeyRange, start: &[u8], unread: Option<&[u8]>, mut swept: Segment) {
         let segments = &mut self.state.lock().segments;
@@ -95,6 +105,11 @@ impl WriteObserver for Schedule {
             return;
         }
         let mut state = self.state.lock();
+        if attributes.expires_at_ms != 0
+            && let Some(segment) = state.containing(key)
+        {
+            segment.note_expiry(attributes.expires_at_ms);
+        }
         // New elements may replace an older generation.
         let garbage_at_ms = if is_element { state.now_ms.max(1) } else { attributes.expires_at_ms };
         if state.heads.contains(&hash(key)) {

@@ -63,3 +63,16 @@ fn an_overwritten_collection_and_an_installed_range_are_due_at_once() {
     schedule.replaced(&range("x", "y"));
     assert_eq!([0, 0, 0].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), Some(range("p", "")), None]);
 }
+
+#[test]
+fn an_expedited_segment_is_due_at_its_first_expiry() {
+    let schedule = swept();
+    schedule.written(b"h", expiring(5000));
+    for deadline in [5000, 9000] {
+        assert_eq!([deadline - 1, deadline].map(|now| schedule.has_expired(&ALL, now)), [false, true]);
+        assert_eq!(schedule.claim(&ALL, deadline), None);
+        schedule.expedite(&ALL);
+        assert_eq!([deadline; 2].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), None]);
+        schedule.finish(&ALL, b"g", None, Segment::of(SWEEP_WEIGHT, vec![(9000, 1)]));
+    }
+}

@@ -17,28 +17,35 @@ pub(super) struct Segment {
     /// The writes since then that may become garbage, and the earliest time at which one does.
     writes: u64,
     earliest_ms: u64,
+    /// No record expires before this time.
+    pub(super) first_expiry_ms: u64,
 }
 
 impl Segment {
     pub(super) const UNKNOWN: Self = Self::due_at(0);
 
     pub(super) const fn due_at(deadline_ms: u64) -> Self {
-        Self { weight: 0, deadline_ms, writes: 0, earliest_ms: NEVER }
+        Self { weight: 0, deadline_ms, writes: 0, earliest_ms: NEVER, first_expiry_ms: NEVER }
     }
 
     /// Summarises live records. `expiring` has the expiry and the weight of those that expire.
     pub(super) fn of(weight: u64, mut expiring: Vec<(u64, u64)>) -> Self {
         expiring.sort_unstable();
+        let first_expiry_ms = expiring.first().map_or(NEVER, |(expires_at_ms, _)| *expires_at_ms);
         let deadlines = expiring.into_iter().scan(0, |garbage, (expires_at_ms, more)| {
             *garbage += more;
             Some(expires_at_ms.saturating_add(delay_ms(weight, *garbage)))
         });
-        Self { weight, ..Self::due_at(deadlines.min().unwrap_or(NEVER)) }
+        Self { weight, first_expiry_ms, ..Self::due_at(deadlines.min().unwrap_or(NEVER)) }
     }
 
     pub(super) fn note_write(&mut self, garbage_at_ms: u64) {
         self.writes += 1;
         self.earliest_ms = self.earliest_ms.min(garbage_at_ms);
+    }
+
+    pub(super) fn note_expiry(&mut self, expires_at_ms: u64) {
+        self.first_expiry_ms = self.first_expiry_ms.min(expires_at_ms);
     }
 
     pub(super) fn sweep_by(&mut self, deadline_ms: u64) {
@@ -49,6 +56,7 @@ impl Segment {
         self.weight += other.weight;
         self.writes += other.writes;
         self.earliest_ms = self.earliest_ms.min(other.earliest_ms);
+        self.note_expiry(other.first_expiry_ms);
         self.sweep_by(other.deadline_ms);
     }
 

@@ -113,7 +113,7 @@ impl Node {
         let admin = AdminServer::new(admin.with_checkpoint_directory(checkpoint_directory));
         let replicated = facade.cluster.clone().zip(store.clone());
         if let Some((cluster, store)) = replicated.clone() {
-            let sweeping = crate::expiry::run(cluster, store, facade.metrics.resources.expiry.clone());
+            let sweeping = crate::expiry::run(cluster, store, redis.clone(), facade.metrics.resources.expiry.clone());
             self.background.spawn(self.accepting.clone().run_until_cancelled_owned(sweeping).map(drop));
         }
         let clocks = replicated
