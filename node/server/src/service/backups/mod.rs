@@ -152,7 +152,7 @@ impl Backups for BackupsService {
         let version_floor = versions::requested_floor(request.metadata())?;
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
-        let state = restore::begin(&self.cluster, request.state.unwrap_or_default()).await?;
+        let state = restore::begin(&self.cluster, &self.store, request.state.unwrap_or_default()).await?;
         if let Some(version_floor) = version_floor {
             self.raise_versions(version_floor).await?;
         }

@@ -1,16 +1,21 @@
 //! The state of the cluster's restore. It is a record of the meta shard, so any caller can resume the restore.
 
+use bytes::Bytes;
+use thermocline_kv::Store;
 use thermocline_proto::v1::condition::Expected;
-use thermocline_proto::v1::{RestoreState, ScanRequest};
+use thermocline_proto::v1::{RecordType, RestoreState, ScanRequest};
+use thermocline_structures::rdb::Libraries;
+use thermocline_structures::{elements_end, head_of, keys};
 use tonic::Status;
 
 use super::unavailable;
 use crate::cluster::{Cluster, Feature};
 
-pub(super) async fn begin(cluster: &Cluster, wanted: RestoreState) -> Result<RestoreState, Status> {
+pub(super) async fn begin(cluster: &Cluster, records: &Store, wanted: RestoreState) -> Result<RestoreState, Status> {
     cluster.book.require(Feature::Restore).map_err(unavailable)?;
     let (stored, unchanged) = cluster.directory.restore_state().await.map_err(unavailable)?;
-    let state = starting_state(stored, wanted, has_records(cluster).await?).map_err(Status::failed_precondition)?;
+    let has_data = has_records(cluster).await? || Box::pin(has_mapped_records(records)).await?;
+    let state = starting_state(stored, wanted, has_data).map_err(Status::failed_precondition)?;
     store(cluster, state, unchanged).await
 }
 
@@ -54,6 +59,21 @@ async fn has_records(cluster: &Cluster) -> Result<bool, Status> {
         }
     }
     Ok(false)
+}
+
+/// Whether there are Redis keys or function libraries that `Kv.Scan` hides. Cached scripts and settings do not count.
+async fn has_mapped_records(store: &Store) -> Result<bool, Status> {
+    if !store.runs_v2_programs() {
+        return Ok(false);
+    }
+    let (mut start, end) = (Bytes::from_static(keys::PREFIX), keys::system(b""));
+    while let Some(record) = store.scan(&start, &end, false, 1, true).await?.pop() {
+        match head_of(&record.key).filter(|_| record.r#type() == RecordType::Element) {
+            Some(deleted) => start = elements_end(deleted),
+            None => return Ok(true),
+        }
+    }
+    Ok(store.get(Libraries::key()).await?.is_some())
 }
 
 #[cfg(test)]

@@ -98,6 +98,23 @@ fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
 }
 
 #[test]
+fn a_restore_sees_the_keys_of_every_database() -> Result<()> {
+    let (cluster, directory) = (Cluster::start(Spec::default().redis())?, tempfile::tempdir()?);
+    let (mut ours, url) =
+        (Connection::open(cluster.redis("main-1")?)?, format!("file://{}", directory.path().display()));
+    ours.call("SELECT 3")?;
+    ours.call(&format!("XADD events 1 large {}", "x".repeat(10_000)))?;
+    cluster.run(&["backup", &url])?;
+    assert!(format!("{:#}", cluster.run(&["restore", &url]).unwrap_err()).contains("not empty"));
+
+    // Neither the elements of a deleted key nor a cached script are data.
+    ours.pipeline(&["DEL events", "SCRIPT LOAD return"].map(command))?;
+    cluster.run(&["restore", &url])?;
+    assert_eq!(ours.call("XRANGE events - +")?.items.len(), 1);
+    cluster.finish()
+}
+
+#[test]
 #[ignore = "needs Valkey: make test-valkey"]
 fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
