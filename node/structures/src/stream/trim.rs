@@ -43,7 +43,10 @@ impl Stream {
             Threshold::MinId(id) if id > self.metadata.last_id => self.len().min(limit),
             Threshold::MinId(id) => self.visit(tx, 0..=id - 1, false, limit, |_, _, _| Ok(()))?,
         };
-        let count = if excess == self.len() { excess } else { excess - excess % batch };
+        // Batches count from the first entry ever added, so an exact trim leaves a partial one at the front.
+        let gone = self.metadata.entries_added.saturating_sub(self.metadata.length) as usize;
+        let partial = gone.saturating_add(excess) % batch;
+        let count = if excess == self.len() { excess } else { excess.saturating_sub(partial) };
         if count > 0 {
             self.remove_oldest(tx, count)?;
         }

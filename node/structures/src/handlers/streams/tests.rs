@@ -48,7 +48,8 @@ fn ranges_skip_deleted_and_trimmed_entries() {
 fn an_approximate_trim_removes_whole_batches() {
     let mut database = Database::default();
     database.call(&["XADD x * f v"; 450].join("; "));
-    assert_eq!(database.call("XTRIM x MAXLEN ~ 351; XTRIM x MAXLEN ~ 9 LIMIT 150; XTRIM x MAXLEN ~ 9"), ":0 :100 :300");
+    assert_eq!(database.call("XTRIM x MAXLEN ~ 351; XTRIM x MAXLEN ~ 9 LIMIT 150"), ":0 :100");
+    assert_eq!(database.call("XTRIM x MAXLEN 280; XTRIM x MAXLEN ~ 9"), ":70 :230");
     database.call(&vec![format!("XADD large MAXLEN ~ 2 * f {}", "v".repeat(100_000)); 5].join("; "));
     assert_eq!(database.call("XLEN large"), ":2");
 }
