@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use thermocline_engine::MAX_TIERS;
 use thiserror::Error;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
@@ -95,6 +95,7 @@ struct Inner {
 #[derive(Debug)]
 struct Queue {
     permits: Arc<Semaphore>,
+    script_turns: Arc<Semaphore>,
     depth: Arc<QueueDepth>,
     waiting: AtomicUsize,
     workers: Arc<Workers>,
@@ -144,6 +145,7 @@ impl AdmissionPool {
                         QueueDepth::adaptive(limits.running)
                     }),
                     permits: Arc::new(Semaphore::new(limits.running)),
+                    script_turns: Arc::new(Semaphore::new(limits.running.div_ceil(2))),
                     waiting: AtomicUsize::new(0),
                     workers: Arc::default(),
                 }),
@@ -187,6 +189,11 @@ impl AdmissionPool {
         };
         let task = self.spawn(tier, self.inner.limits.waiting, deadline, call).await?;
         until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT))
+    }
+
+    /// Waits until scripts use less than half of a tier's threads. The queues of the shards bound the waiters.
+    pub(crate) async fn script_turn(&self, tier: usize) -> Result<OwnedSemaphorePermit, AdmissionError> {
+        Arc::clone(&self.inner.queues[tier.min(MAX_TIERS - 1)].script_turns).acquire_owned().await.map_err(lost)
     }
 
     /// Runs a step of a stream that [`open_stream`](Self::open_stream) has admitted. The limit on open streams bounds the queue,

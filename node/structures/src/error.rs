@@ -10,6 +10,7 @@ use crate::limits::{BYTES_PER_STEP, Budget};
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 const CHANGES_EXCEEDED: &str = "ERR changes exceed the limit";
+const TIME_EXCEEDED: &str = "ERR the scripts before this command have used up the time limit";
 const WORK_EXCEEDED: &str = "ERR request exceeds the work limit";
 const REPLY_EXCEEDED: &str = "ERR reply exceeds the limit of 64 MiB; read in smaller parts";
 pub(crate) const VALUE_EXCEEDED: &str = "ERR value exceeds the limit of 8 MiB";
@@ -56,6 +57,7 @@ impl Error {
         Self::limit("ERR a collection under this key is limited to 65536 elements, because it must stay one record");
     pub(crate) const CHANGES_TOO_LARGE: Self = Self::Limit(Limit::Changes);
     pub(crate) const TOO_MUCH_WORK: Self = Self::Limit(Limit::Work);
+    pub(crate) const OUT_OF_TIME: Self = Self::limit(TIME_EXCEEDED);
     pub(crate) const TOO_MUCH_MEMORY: Self = Self::Limit(Limit::Memory);
 
     pub(crate) const fn new(text: &'static str) -> Self {
@@ -121,7 +123,7 @@ pub fn wrong_type() -> Reply {
 /// own. Internal to Thermocline's crates.
 pub fn exceeds_budget(reply: &[u8]) -> bool {
     let [b'-', text @ .., b'\r', b'\n'] = reply else { return false };
-    [REPLY_EXCEEDED, CHANGES_EXCEEDED, WORK_EXCEEDED, MESSAGES_EXCEEDED]
+    [REPLY_EXCEEDED, CHANGES_EXCEEDED, WORK_EXCEEDED, MESSAGES_EXCEEDED, TIME_EXCEEDED]
         .iter()
         .any(|start| text.starts_with(start.as_bytes()))
 }

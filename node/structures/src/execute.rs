@@ -1,5 +1,7 @@
 //! Runs a program and collects its replies and changes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::args::Args;
@@ -8,6 +10,9 @@ use crate::limits::MAX_REPLY_BYTES;
 use crate::program::{Decoded, Step, decode};
 use crate::transaction::Transaction;
 use crate::{Command, Effects, Entry, Output, Records, Reply, lookup};
+
+/// Once the scripts of a pipeline have run this long, its further commands fail. The front end sends them again, behind other clients.
+const PIPELINE_TIME: Duration = Duration::from_secs(1);
 
 /// Runs the code of a [`Program`](crate::Program) at the wall time `now_ms`. The caller applies the changes.
 ///
@@ -51,6 +56,9 @@ fn run_steps(program: &Decoded, tx: &mut Transaction<'_>) -> error::Result<Vec<u
     }
     for step in &program.steps {
         match step {
+            Step::Command(_) | Step::Reply(_) if tx.script_time >= PIPELINE_TIME && !tx.context.options.atomic => {
+                append_error(tx, Error::OUT_OF_TIME, &mut out)?;
+            }
             Step::Command(words) => tx
                 .command(|tx| dispatch(tx, resolve(words)?, words).and_then(|reply| append(tx, &reply, &mut out)))
                 .or_else(|error| append_error(tx, error, &mut out))?,
@@ -151,5 +159,39 @@ impl<R: Records> Records for Erased<'_, R> {
 
     fn before_long_work(&mut self) -> error::Result<()> {
         self.records.before_long_work().map_err(|error| self.fail(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Memory, Options, Program, Protocol, exceeds_budget};
+
+    /// Runs two scripts and a `SET`, of which the first script reaches `limit`.
+    fn run_until(limit: Duration, atomic: bool) -> (Output, usize) {
+        let mut program =
+            Program::with_options(Protocol::Resp2, 1, 0, &Options { atomic, scale: 1, ..Options::default() });
+        let script = ["EVAL", "return redis.call('INCR', 'a')", "0"];
+        [script, script, ["SET", "b", "1"]].iter().for_each(|words| program.push(&words.map(Bytes::from)));
+        let program = decode(&program.encode()).unwrap();
+        let mut records = Erased { records: &mut Memory::default(), error: None };
+        let mut tx = Transaction::new(&mut records, &program.context, 1);
+        tx.script_time = limit.saturating_sub(Duration::from_nanos(1));
+        let effects = run_program(&program, tx);
+        (Output::decode(effects.reply), effects.changes.len())
+    }
+
+    #[test]
+    fn a_pipeline_of_slow_scripts_leaves_its_further_commands_to_the_next_program() {
+        let (output, changes) = run_until(PIPELINE_TIME, false);
+        let repeated: Vec<_> = output.replies.split_inclusive(|byte| *byte == b'\n').map(exceeds_budget).collect();
+        assert_eq!((repeated, changes), (vec![false, true, true], 1));
+    }
+
+    #[test]
+    fn a_block_of_slow_scripts_is_discarded() {
+        let (output, changes) = run_until(Duration::from_secs(5), true);
+        assert!(output.refusal.unwrap().contains("time limit"));
+        assert_eq!(changes, 0);
     }
 }

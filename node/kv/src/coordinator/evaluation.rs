@@ -35,8 +35,9 @@ pub(super) struct ProgramReader {
     node: Arc<dyn Node>,
     dispatcher: Arc<Dispatcher>,
     archive: Archive,
-    /// These two are by [`Locks`], because a read without locks may wait for those of an evaluation that needs its turn.
-    threads: [Semaphore; 2],
+    /// These are by [`Locks`], because a read without locks may wait for those of an evaluation that needs its turn.
+    threads: [Arc<Semaphore>; 2],
+    script_threads: [Arc<Semaphore>; 2],
     large: [Mutex<()>; 2],
 }
 
@@ -50,7 +51,8 @@ pub(super) fn keys_of(programs: &[Program]) -> Vec<Bytes> {
 
 impl ProgramReader {
     pub(super) fn new(node: Arc<dyn Node>, dispatcher: Arc<Dispatcher>, archive: Archive) -> Self {
-        Self { node, dispatcher, archive, threads: [THREADS; 2].map(Semaphore::new), large: Default::default() }
+        let threads = || [THREADS; 2].map(Semaphore::new).map(Arc::new);
+        Self { node, dispatcher, archive, threads: threads(), script_threads: threads(), large: Default::default() }
     }
 
     /// A deadline from a clock that is behind would make the leaders delete the record.
@@ -181,16 +183,20 @@ impl ProgramReader {
     }
 
     async fn run(&self, heads: &Heads, programs: &[Program], locks: Locks) -> Result<Evaluated> {
+        let has_scripts = programs.iter().any(|program| is_dynamic(&program.code));
         if heads.bytes() <= LARGE_BYTES
-            && !programs.iter().any(|program| is_dynamic(&program.code))
+            && !has_scripts
             && let Ok(evaluated) = heads.evaluate(programs, &mut NoSource)
         {
             return Ok(evaluated);
         }
-        let _thread = self.threads[locks as usize].acquire().await;
+        let threads = if has_scripts { &self.script_threads } else { &self.threads };
+        let permit = Arc::clone(&threads[locks as usize]).acquire_owned().await;
         let (heads, programs) = (heads.clone(), programs.to_vec());
         let mut source = ShardSource::new(Arc::clone(&self.dispatcher), locks, self.max_bytes());
         let evaluate = move || {
+            // The thread outlives a caller that goes away.
+            let _permit = permit;
             let evaluated = heads.evaluate(&programs, &mut source)?;
             source.finish().map(|()| evaluated)
         };

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1::Program;
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::transaction::Failure;
+use thermocline_structures::is_dynamic;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -37,6 +38,7 @@ enum Optimistic {
     /// It had no effect.
     Conflict {
         undeclared: Vec<Bytes>,
+        evaluation_time: Duration,
     },
 }
 
@@ -95,13 +97,13 @@ impl Coordinator {
         let programs = if self.has_request_core() { programs } else { &programs[..programs.len().min(1)] };
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while Instant::now() < deadline {
-            let undeclared = match self.run_optimistically(open, programs).await? {
+            let (undeclared, evaluation_time) = match self.run_optimistically(open, programs).await? {
                 Optimistic::Done(outcomes) => return Ok(outcomes),
-                Optimistic::Conflict { undeclared } => undeclared,
+                Optimistic::Conflict { undeclared, evaluation_time } => (undeclared, evaluation_time),
             };
             self.count_conflict();
             if self.has_request_core() {
-                return Box::pin(self.run_under_locks(open, programs, undeclared)).await;
+                return Box::pin(self.run_under_locks(open, programs, undeclared, evaluation_time)).await;
             }
             open.transaction.clean_up(&*self.dispatcher).await;
             sleep(RETRY_PAUSE).await;
@@ -129,8 +131,12 @@ impl Coordinator {
     }
 
     async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Optimistic> {
+        let started = Instant::now();
         let Evaluated { outcomes, update, undeclared, .. } =
             self.reader.evaluate(programs).await.map_err(Failure::Refused)?;
+        // Other programs are slow only while they wait for locks or devices.
+        let has_scripts = programs.iter().any(|program| is_dynamic(&program.code));
+        let evaluation_time = if has_scripts { started.elapsed() } else { Duration::ZERO };
         let is_valid = if update.changes.is_empty() {
             self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?
         } else {
@@ -139,6 +145,6 @@ impl Coordinator {
                 outcome => committed(&outcome).map(|()| true)?,
             }
         };
-        Ok(if is_valid { Optimistic::Done(outcomes) } else { Optimistic::Conflict { undeclared } })
+        Ok(if is_valid { Optimistic::Done(outcomes) } else { Optimistic::Conflict { undeclared, evaluation_time } })
     }
 }

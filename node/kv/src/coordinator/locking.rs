@@ -33,9 +33,10 @@ impl Coordinator {
         open: &mut Open,
         programs: &[Program],
         undeclared: Vec<Bytes>,
+        evaluation_time: Duration,
     ) -> Attempted<Vec<Outcome>> {
         let mut keys: BTreeSet<Bytes> = keys_of(programs).into_iter().chain(undeclared).collect();
-        let (deadline, mut timeouts_ms) = (Instant::now() + RESTART_TIMEOUT, &LOCK_TIMEOUTS_MS[..]);
+        let (deadline, mut timeouts_ms) = (Instant::now() + RESTART_TIMEOUT, lock_timeouts_ms(evaluation_time));
         while let [timeout_ms, longer @ ..] = timeouts_ms {
             let (outcome, replies) = match self.lock_and_evaluate(open, programs, &mut keys, *timeout_ms).await? {
                 Ok(Evaluated { outcomes, update, .. }) => (self.stage_and_commit(open, &keys, update).await?, outcomes),
@@ -100,6 +101,23 @@ impl Coordinator {
     }
 }
 
+/// Skips the timeouts that two evaluations would outlast. The longest is never the first: a dead coordinator blocks keys that long.
+fn lock_timeouts_ms(evaluation_time: Duration) -> &'static [u64] {
+    let too_short = LOCK_TIMEOUTS_MS.partition_point(|ms| Duration::from_millis(*ms) < 2 * evaluation_time);
+    &LOCK_TIMEOUTS_MS[too_short.min(LOCK_TIMEOUTS_MS.len() - 2)..]
+}
+
 fn listed(keys: &BTreeSet<Bytes>) -> Vec<Bytes> {
     keys.iter().cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_scripts_start_with_a_lock_timeout_that_they_can_meet() {
+        let first = [0, 2, 5, 100].map(|seconds| lock_timeouts_ms(Duration::from_secs(seconds))[0]);
+        assert_eq!(first, [2_000, 5_000, 15_000, 15_000]);
+    }
 }

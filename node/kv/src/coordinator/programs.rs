@@ -76,6 +76,8 @@ impl Coordinator {
                     None => return Ok(outcome),
                 },
                 Err(Failure::SpansShards(_)) => {}
+                // A leader admits a script before it runs. A coordinator submits its changes, which may need no space.
+                Err(Failure::Refused(error) | Failure::Unknown(error)) if error.kind() == ErrorKind::TiersFull => {}
                 Err(failure) => return Err(failure.into()),
             }
         }

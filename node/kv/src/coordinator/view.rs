@@ -9,7 +9,7 @@ use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::operation::{Change, Outcome, Update};
 use thermocline_shard::program::{change_of, entry_of};
-use thermocline_structures::{DeadlineRules, Entry, Records, head_of, is_dynamic, only_deletes};
+use thermocline_structures::{DeadlineRules, Entry, Kind, Records, head_of, is_dynamic, only_deletes};
 
 use crate::visibility::is_stub;
 
@@ -132,7 +132,9 @@ impl Heads {
                     continue;
                 }
             };
-            frees_space = frees_space && (effects.changes.is_empty() || only_deletes(&program.code));
+            let only_shrinks =
+                is_dynamic && effects.changes.iter().all(|(key, entry)| view.needs_no_space(key, entry.as_ref()));
+            frees_space = frees_space && (effects.changes.is_empty() || only_shrinks || only_deletes(&program.code));
             (bytes, steps) = (bytes + effects.reply.len(), steps + effects.steps);
             outcomes.push(Outcome::Reply(effects.reply));
             for (key, entry) in effects.changes {
@@ -210,6 +212,14 @@ impl<E: Source> View<'_, E> {
         }
     }
 
+    /// Whether a change is a deletion, only sets an expiry, or rewrites the head of a collection without growing it.
+    fn needs_no_space(&self, key: &[u8], entry: Option<&Entry>) -> bool {
+        let Some(entry) = entry else { return true };
+        let declared = self.heads.position(key).map(|position| &self.heads.records[position]);
+        let Some(Some(stored)) = declared.or_else(|| self.discovered.get(key)) else { return false };
+        entry.value == stored.value || (entry.kind == Kind::Collection && entry.value.len() <= stored.value.len())
+    }
+
     fn discover(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, E::Error> {
         if let Some(record) = self.discovered.get(key) {
             return Ok(record.clone());
@@ -268,7 +278,7 @@ impl<E: Source> Records for View<'_, E> {
 
 #[cfg(test)]
 mod tests {
-    use thermocline_structures::Protocol;
+    use thermocline_structures::{Options, Protocol};
 
     use super::*;
 
@@ -280,6 +290,28 @@ mod tests {
         }
         let (keys, code) = program.into_parts();
         Program { keys, code }
+    }
+
+    #[test]
+    fn scripts_that_release_a_lock_or_drain_a_queue_need_no_space() {
+        let mut heads = Heads { keys: vec!["k".into()], records: vec![None], ..Heads::default() };
+        for (words, frees_space) in [
+            ("'RPUSH', 'k', 1, 2", false),
+            ("'LPOP', 'k'", true),
+            ("'RPUSH', 'k', 3", false),
+            ("'SET', 'k', 1", false),
+            ("'EXPIRE', 'k', 9", true),
+            ("'DEL', 'k'", true),
+        ] {
+            let options = Options { scale: 1, ..Options::default() };
+            let mut program = thermocline_structures::Program::with_options(Protocol::Resp2, 1, 0, &options);
+            program.push(&["EVAL".into(), format!("redis.call({words})").into(), "0".into()]);
+            let (keys, code) = program.into_parts();
+            let change = heads.evaluate(&[Program { keys, code }], &mut NoSource).unwrap().update.changes.remove(0);
+            assert_eq!(change.frees_space, frees_space, "{words}");
+            heads.records[0] =
+                change.value.map(|value| DetailedRecord { value, r#type: change.r#type, ..DetailedRecord::default() });
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use thermocline_shard::operation::{Operation, Outcome, is_dynamic};
 use tokio::time::Instant;
 
 use crate::environment::{Feature, Node};
-use crate::reader::ReadPlan;
+use crate::reader::{ReadPlan, Workload};
 use crate::{ErrorKind, KvError, Reader};
 
 /// A group gives up its latches once it has waited this long for a device.
@@ -77,7 +77,9 @@ impl RecordReader for Reader {
         Box::pin(async move {
             let keys = group.keys();
             let plan = ReadPlan { keys: &keys, heats: group.heats(), deadline: None };
-            let read = tokio::time::timeout(READ_TIMEOUT, self.run(plan, move |view| group.evaluate(view))).await;
+            let workload = if group.has_scripts() { Workload::Scripts } else { Workload::Commands };
+            let read = self.run_as(workload, plan, move |view| group.evaluate(view));
+            let read = tokio::time::timeout(READ_TIMEOUT, read).await;
             let late = "the records that the write depends on were not read in time; nothing was written";
             Ok(read.map_err(|_| ErrorKind::Unavailable.error(late).without_effect())??)
         })

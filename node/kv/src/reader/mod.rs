@@ -46,6 +46,13 @@ pub struct ReadPlan<'a> {
     pub deadline: Option<Instant>,
 }
 
+/// What a read computes. Scripts may run for seconds, so they never hold all that commands need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Workload {
+    Commands,
+    Scripts,
+}
+
 /// The engine behind the queues of its tiers. Cheap to clone.
 #[derive(Clone)]
 pub struct Reader {
@@ -196,7 +203,16 @@ impl Reader {
         T: Send + 'static,
         F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
     {
-        let mut reads = ReadSet::new(&self.engine, plan.heats);
+        self.run_as(Workload::Commands, plan, read).await
+    }
+
+    /// As [`run`](Self::run), within the limits of a workload.
+    pub(crate) async fn run_as<T, F>(&self, workload: Workload, plan: ReadPlan<'_>, read: F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
+    {
+        let mut reads = ReadSet::new(&self.engine, plan.heats, workload);
         match reads.attempt(&self.engine, 0, &read)? {
             Probe::Ready(result) => Ok(result),
             Probe::Needs(tier) => Box::pin(self.run_queued(plan, tier, reads, read)).await,
@@ -244,10 +260,17 @@ impl Reader {
             if has_fetched {
                 probed = reads.attempt(&self.engine, 0, &read);
             } else {
-                // The time of a range read or a large read says little about the device.
-                let ticket = if missed.is_some() { self.ticket(tier) } else { Ticket::default() };
+                let turn = match reads.workload {
+                    Workload::Commands => None,
+                    Workload::Scripts => Some(self.pool.script_turn(tier).await?),
+                };
+                // The time of a range read, a large read or a script says little about the device.
+                let ticket = if missed.is_some() && turn.is_none() { self.ticket(tier) } else { Ticket::default() };
                 let (engine, bytes) = (self.engine.clone(), reads.bytes());
-                let attempt = move || (ticket.measure(|| reads.attempt(&engine, tier + 1, &read)), reads, read);
+                let attempt = move || {
+                    let _turn = turn;
+                    (ticket.measure(|| reads.attempt(&engine, tier + 1, &read)), reads, read)
+                };
                 (probed, reads, read) = self.pool.run_on(tier, bytes, plan.deadline, attempt).await?;
                 if missed.is_some() && matches!(probed, Ok(Probe::Ready(_))) {
                     self.note_local_read(tier, reads.bytes());

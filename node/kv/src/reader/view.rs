@@ -14,6 +14,8 @@ use thermocline_proto::v1::DetailedRecord;
 use thermocline_shard::operation::detailed;
 use thermocline_shard::program::RecordSource;
 
+use super::Workload;
+
 /// The memory of a record besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 /// A read of more than this leaves the async worker.
@@ -21,14 +23,15 @@ const IN_PLACE_BYTES: usize = 256 << 10;
 /// A read of more than this waits for [`LARGE_READ`].
 const LARGE_BYTES: usize = 1 << 20;
 
-/// Large reads run one at a time in a process, because each can use tens of MiB.
-static LARGE_READ: Mutex<()> = Mutex::new(());
+/// The large reads of a [`Workload`] run one at a time in a process, because each can use tens of MiB.
+static LARGE_READ: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
 /// The records that the attempts of one read have found.
 pub(super) struct ReadSet {
     /// The engine's write stamp before the first of them.
     began: u64,
     heats: bool,
+    pub(super) workload: Workload,
     records: BTreeMap<Bytes, Option<DetailedRecord>>,
     needs_snapshot: bool,
     /// The key whose device the last attempt needed, unless it was reading a snapshot.
@@ -43,8 +46,15 @@ enum Interruption {
 }
 
 impl ReadSet {
-    pub(super) fn new(engine: &Engine, heats: bool) -> Self {
-        Self { began: engine.write_stamp(), heats, records: BTreeMap::new(), needs_snapshot: false, missed: None }
+    pub(super) fn new(engine: &Engine, heats: bool, workload: Workload) -> Self {
+        Self {
+            began: engine.write_stamp(),
+            heats,
+            workload,
+            records: BTreeMap::new(),
+            needs_snapshot: false,
+            missed: None,
+        }
     }
 
     pub(super) const fn take_missed(&mut self) -> Option<Bytes> {
@@ -148,7 +158,7 @@ impl<'a> View<'a> {
             return Err(self.interrupt(Interruption::Needs(0)));
         }
         if bytes > LARGE_BYTES {
-            self.turn.get_or_init(|| LARGE_READ.lock());
+            self.turn.get_or_init(|| LARGE_READ[self.reads.borrow().workload as usize].lock());
         }
         Ok(())
     }

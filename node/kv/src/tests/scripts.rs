@@ -1,9 +1,15 @@
 //! Scripts whose undeclared keys are in any shard.
 
+use std::sync::Arc;
+
+use futures::FutureExt;
 use futures::future::join_all;
+use thermocline_shard::program::RecordSource;
+use tokio::sync::RwLock;
 
 use super::{Cluster, call};
 use crate::environment::Topology;
+use crate::reader::{ReadPlan, Workload};
 
 const CLIENTS: usize = 24;
 const ROUNDS: usize = 10;
@@ -85,5 +91,22 @@ async fn a_script_with_too_large_an_effect_writes_nothing() {
     let (store, fill) = (cluster.store(), "for i = 1, 4 do redis.call('SETRANGE', i, 4000000, 'x') end");
     assert!(call(&store, &["EVAL", fill, "1", "1"]).await.contains("at most 15 MiB"));
     assert_eq!(call(&store, &["EXISTS", "1", "2", "3", "4"]).await, ":0");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn scripts_that_do_not_end_leave_threads_to_commands() {
+    let cluster = Cluster::start(&[]).await;
+    let (store, gate) = (cluster.store(), Arc::new(RwLock::new(())));
+    let (reader, closed) = (store.dispatcher().replicas().reader(), gate.write().await);
+    let plan = ReadPlan { keys: &[], heats: false, deadline: None };
+    let mut scripts = join_all((0..CLIENTS).map(|_| {
+        let gate = Arc::clone(&gate);
+        reader.run_as(Workload::Scripts, plan, move |view| view.before_long_work().map(|()| drop(gate.blocking_read())))
+    }));
+    assert!((&mut scripts).now_or_never().is_none());
+    reader.run(plan, |view| view.before_long_work()).await.unwrap();
+    drop(closed);
+    assert!(scripts.await.iter().all(Result::is_ok));
     cluster.stop().await;
 }

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{Context, Evaluated, is_background, read_keys};
 use crate::host::WallClock;
 use crate::machine::ShardStore;
-use crate::operation::Operation;
+use crate::operation::{Operation, is_dynamic};
 use crate::program::RecordSource;
 
 /// A short command can produce megabytes. A node's effects and replies may exceed their commands by this much. A larger one is alone.
@@ -69,6 +69,13 @@ impl Group {
     #[must_use]
     pub fn heats(&self) -> bool {
         !self.operations.iter().flat_map(|one| &one.kind).all(is_background)
+    }
+
+    /// Whether it has a script, which may keep a thread busy for seconds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_scripts(&self) -> bool {
+        self.operations.iter().flat_map(|one| &one.kind).any(is_dynamic)
     }
 
     /// Evaluates it. Dropping the result undoes the call.

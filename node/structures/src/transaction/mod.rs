@@ -6,6 +6,7 @@ mod names;
 mod overlay;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -34,6 +35,8 @@ pub(crate) struct Transaction<'a> {
     cached: Option<(Bytes, Option<Entry>)>,
     pub budget: Budget,
     pub steps: usize,
+    /// How long its scripts have run.
+    pub script_time: Duration,
     /// The memory that the current command holds.
     held_bytes: usize,
     ready: BTreeSet<Bytes>,
@@ -64,6 +67,7 @@ impl<'a> Transaction<'a> {
             cached: None,
             budget: if context.is_v2 { Budget::v2(context.options.scale) } else { Budget::V1 },
             steps: 0,
+            script_time: Duration::ZERO,
             held_bytes: 0,
             ready: BTreeSet::new(),
             messages: Vec::new(),

@@ -7,6 +7,8 @@ mod listing;
 mod tests;
 mod values;
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use thermocline_lua::{self as lua, Failure, Invocation};
 
@@ -36,6 +38,8 @@ const START_STEPS: usize = 32;
 const LONG_BATCH_STEPS: usize = 4096;
 /// The work of a script that exceeded a limit. It ends the leader's group, so that other requests get their turn.
 const LIMIT_STEPS: usize = 100_000;
+/// A `MULTI` block is discarded if it starts another script after its scripts have run this long.
+const BLOCK_TIME: Duration = Duration::from_secs(5);
 
 const fn script(command: Command) -> Command {
     command.movable(CountedAt(2)).keys_at(0, 0).dynamic_if(|_| true).differs("As `EVAL`.")
@@ -79,15 +83,18 @@ fn split_keys(mut args: Args<'_>, not_integer: Error) -> Result<(&[Bytes], &[Byt
 fn run(tx: &mut Transaction<'_>, invocation: &Invocation<'_>, read_only: bool) -> Result<Reply> {
     // Every replica may run other programs, and they would disagree on the time limit.
     ensure(tx.context.is_dynamic, Error::new("ERR scripts need a dynamic program"))?;
+    ensure(tx.script_time < BLOCK_TIME, Error::OUT_OF_TIME)?;
     tx.charge(START_STEPS, 0)?;
     if tx.steps > LONG_BATCH_STEPS {
         tx.before_long_work()?;
     }
+    let started = Instant::now();
     // A script's SELECT ends with it.
     let (result, cause) = tx.in_database(tx.database, |tx| {
         let mut host = Host::new(tx, read_only);
         (lua::run(invocation, &mut host), host.into_cause())
     });
+    tx.script_time += started.elapsed();
     cause.map_or(Ok(()), Err)?;
     result.map(values::to_reply).map_err(|failure: Failure| {
         tx.steps = tx.steps.saturating_add(LIMIT_STEPS);
