@@ -38,7 +38,8 @@ pub(crate) struct Limits {
 
 impl Limits {
     pub(crate) const DEFAULT: Self = Self {
-        time: Duration::from_secs(5),
+        // Below redis-py's default socket timeout of 5 s, so that it sees the error.
+        time: Duration::from_secs(4),
         load_time: Duration::from_millis(500),
         memory: 64 << 20,
         heavy_runs: 4,
