@@ -17,15 +17,31 @@ pub(crate) struct Output {
     pub(crate) is_muted: bool,
     buffer: Vec<u8>,
     sent: usize,
+    tally: Tally,
     memory: Reservation,
     statistics: Arc<Statistics>,
+}
+
+/// The replies since the last [`Output::take_failures`].
+#[derive(Default)]
+struct Tally {
+    replies: usize,
+    failures: Vec<usize>,
 }
 
 impl Output {
     pub(crate) fn new(pool: &Arc<Pool>, statistics: Arc<Statistics>) -> Self {
         // A buffer that is almost full must still have room for a small reply.
         let memory = pool.reservation(2 * ALLOWANCE);
-        Self { protocol: Protocol::default(), is_muted: false, buffer: Vec::new(), sent: 0, memory, statistics }
+        Self {
+            protocol: Protocol::default(),
+            is_muted: false,
+            buffer: Vec::new(),
+            sent: 0,
+            tally: Tally::default(),
+            memory,
+            statistics,
+        }
     }
 
     /// Whether further commands must wait until the client has read its replies.
@@ -54,8 +70,10 @@ impl Output {
     pub(crate) fn push(&mut self, reply: &Reply) {
         let start = self.buffer.len();
         reply.encode(self.protocol, &mut self.buffer);
-        if let Reply::Error(text) = reply {
-            self.statistics.count_error(text.as_bytes());
+        match reply {
+            Reply::Push(_) => {}
+            Reply::Error(text) => self.count(Some(text.as_bytes())),
+            _ => self.count(None),
         }
         if self.is_muted && !matches!(reply, Reply::Push(_)) {
             return self.buffer.truncate(start);
@@ -65,6 +83,7 @@ impl Output {
         if !self.memory.try_resize(self.buffer.len()) && may_drop {
             self.buffer.truncate(start);
             self.buffer.shrink_to_fit();
+            self.tally.replies -= 1;
             self.push_error(Error::REPLY_DROPPED);
         }
     }
@@ -83,9 +102,7 @@ impl Output {
 
     /// Appends an encoded reply for which there is room.
     pub(crate) fn push_encoded(&mut self, reply: &[u8]) {
-        if let [b'-', text @ ..] = reply {
-            self.statistics.count_error(text);
-        }
+        self.count(reply.strip_prefix(b"-"));
         if !self.is_muted {
             self.buffer.extend_from_slice(reply);
         }
@@ -100,6 +117,19 @@ impl Output {
         } else {
             self.push_error(Error::REPLY_DROPPED);
         }
+    }
+
+    fn count(&mut self, error: Option<&[u8]>) {
+        if let Some(text) = error {
+            self.statistics.count_error(text);
+            self.tally.failures.push(self.tally.replies);
+        }
+        self.tally.replies += 1;
+    }
+
+    /// The ascending positions of the errors among the replies since the last call.
+    pub(crate) fn take_failures(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.tally).failures
     }
 
     pub(crate) fn unsent(&self) -> &[u8] {

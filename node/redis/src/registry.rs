@@ -47,6 +47,10 @@ impl Registry {
         *self.0.lock() = Cache::default();
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().sources.len()
+    }
+
     fn get(&self, key: &Bytes) -> Option<Bytes> {
         self.0.lock().sources.get(key).cloned()
     }

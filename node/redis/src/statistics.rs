@@ -1,11 +1,17 @@
 //! The counters behind `INFO` and the node's metrics.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::table;
 
-/// The error codes that are counted separately. Any other counts as the first.
+/// The error codes that the metrics count separately. Any other counts as the first.
 const ERROR_CODES: [&str; 8] = ["ERR", "EXECABORT", "NOAUTH", "NOPERM", "OOM", "TRYAGAIN", "WRONGPASS", "WRONGTYPE"];
+/// Scripts can invent error codes. `INFO` counts those beyond these limits as `ERR`.
+const MAX_CODES: usize = 128;
+const MAX_CODE_BYTES: usize = 32;
 
 /// A monotonic counter.
 #[derive(Debug, Default)]
@@ -36,6 +42,9 @@ impl Counter {
 pub(crate) struct CommandStatistics {
     pub(crate) calls: Counter,
     pub(crate) micros: Counter,
+    /// Refused before they ran, and so not among the calls.
+    pub(crate) rejected: Counter,
+    pub(crate) failed: Counter,
 }
 
 /// The counters of one node since its start.
@@ -58,6 +67,7 @@ pub struct Statistics {
     /// In the order of the command table.
     pub(crate) commands: Vec<CommandStatistics>,
     errors: [Counter; ERROR_CODES.len()],
+    errors_since_reset: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Statistics {
@@ -70,20 +80,32 @@ impl Statistics {
         ERROR_CODES.into_iter().zip(self.errors.iter().map(Counter::get))
     }
 
-    pub(crate) fn errors_since_reset(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        ERROR_CODES.into_iter().zip(self.errors.iter().map(Counter::since_reset))
+    pub(crate) fn errors_since_reset(&self) -> BTreeMap<String, u64> {
+        self.errors_since_reset.lock().clone()
     }
 
     pub(crate) fn reset(&self) {
-        let Self { slow_clients, received_bytes, sent_bytes, connections, hits, misses, commands, errors, .. } = self;
+        let Self { slow_clients, received_bytes, sent_bytes, connections, hits, misses, commands, .. } = self;
         let totals = [slow_clients, received_bytes, sent_bytes, connections, hits, misses];
-        for counter in commands.iter().flat_map(|command| [&command.calls, &command.micros]).chain(errors).chain(totals)
-        {
+        let by_command =
+            commands.iter().flat_map(|command| [&command.calls, &command.micros, &command.rejected, &command.failed]);
+        self.errors_since_reset.lock().clear();
+        for counter in by_command.chain(totals) {
             counter.baseline.store(counter.get(), Ordering::Relaxed);
         }
     }
 
     pub(crate) fn count_error(&self, text: &[u8]) {
         self.errors[ERROR_CODES.iter().position(|code| text.starts_with(code.as_bytes())).unwrap_or(0)].add(1);
+        let mut counts = self.errors_since_reset.lock();
+        let code = error_code(text).filter(|code| counts.len() < MAX_CODES || counts.contains_key(*code));
+        *counts.entry(code.unwrap_or("ERR").to_owned()).or_default() += 1;
     }
+}
+
+/// The first word of an error, if it can be part of a field name in `INFO`.
+fn error_code(text: &[u8]) -> Option<&str> {
+    let code = &text[..text.iter().take(MAX_CODE_BYTES + 1).position(|byte| *byte == b' ')?];
+    let is_name = !code.is_empty() && code.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    str::from_utf8(code).ok().filter(|_| is_name)
 }

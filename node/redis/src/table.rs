@@ -130,7 +130,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
         ("dbsize", 1, Action::Standalone(Standalone::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
         ("flushall", -1, Action::Standalone(Standalone::FlushAll), "As `FLUSHDB`."),
         ("flushdb", -1, Action::Standalone(Standalone::FlushDb), "In database 0, it also deletes the keys of gRPC clients. Not atomic: it deletes range by range."),
-        ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag. Hits and misses count only `GET` outside transactions."),
+        ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag. Hits and misses count only `GET` outside transactions. Command statistics leave out the calls of scripts."),
         ("role", 1, Action::Local(Local::Role), "Every node is a master without replicas."),
         ("swapdb", 3, Action::Local(Local::SwapDb), "Fails for two different databases."),
         ("time", 1, Action::Local(Local::Time), "Has millisecond resolution."),
@@ -181,10 +181,17 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn new(words: Vec<Bytes>) -> Result<Self> {
+        Self::with_spec(Self::spec_of(&words)?, words)
+    }
+
+    pub(crate) fn spec_of(words: &[Bytes]) -> Result<&'static Spec> {
         let name = words.first().ok_or(Error::SYNTAX)?;
         let unknown =
             || format!("ERR unknown command '{}'; COMMAND LIST shows those that Thermocline supports", excerpt(name));
-        let spec = lookup(name).ok_or_else(unknown)?;
+        Ok(lookup(name).ok_or_else(unknown)?)
+    }
+
+    pub(crate) fn with_spec(spec: &'static Spec, words: Vec<Bytes>) -> Result<Self> {
         let required = spec.arity.unsigned_abs() as usize;
         if words.len() < required || (words.len() > required && spec.arity > 0) {
             return Err(Error::arity(spec.name));

@@ -140,6 +140,11 @@ impl Waiters {
         self.0.lock().keys.keys().cloned().collect()
     }
 
+    /// The number of keys that are awaited with a matching interest.
+    pub(crate) fn count_keys(&self, matches: fn(&Interest) -> bool) -> usize {
+        self.0.lock().keys.values().filter(|awaited| awaited.queues.keys().any(matches)).count()
+    }
+
     /// The number of blocked clients.
     pub(crate) fn clients(&self) -> usize {
         self.0.lock().slots.values().filter(|slot| slot.is_blocked()).count()

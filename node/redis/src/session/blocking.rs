@@ -94,7 +94,13 @@ impl Session {
     /// Continues the parked command if it is due.
     pub(super) async fn resume(&mut self) {
         let is_over = self.is_over();
-        let Some(mut parked) = self.parked.take_if(|parked| parked.is_due && !is_over) else { return };
+        let Some(parked) = self.parked.take_if(|parked| parked.is_due && !is_over) else { return };
+        let index = parked.call.spec.index;
+        self.answer_or_park(parked).await;
+        self.frontend.statistics.commands[index].failed.add(self.output.take_failures().len());
+    }
+
+    async fn answer_or_park(&mut self, mut parked: Parked) {
         match parked.waiter.begin_attempt() {
             Err(Unblock::Error) => return self.output.push_error(UNBLOCKED),
             Err(Unblock::Timeout) => return self.output.push(&Reply::NullArray),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{REDIS_VERSION, Session, keyword};
 use crate::key_counts::Counts;
+use crate::waiters::Interest;
 use crate::{Frontend, Permission, Topic, table};
 
 /// The time to wait for current key counts, unless the client names their section.
@@ -84,6 +85,11 @@ fn clients(frontend: &Frontend) -> String {
         ("maxclients", &frontend.host.status().max_clients),
         ("blocked_clients", &frontend.waiters.clients()),
         ("pubsub_clients", &clients.iter().filter(|client| client.is_subscriber()).count()),
+        ("total_blocking_keys", &frontend.waiters.count_keys(|_| true)),
+        (
+            "total_blocking_keys_on_nokey",
+            &frontend.waiters.count_keys(|interest| matches!(interest, Interest::Group(_))),
+        ),
     ])
 }
 
@@ -96,6 +102,7 @@ fn memory(frontend: &Frontend) -> String {
         ("maxmemory", &status.memory_limit_bytes),
         ("maxmemory_policy", &"noeviction"),
         ("mem_clients_normal", &frontend.pool.used()),
+        ("number_of_cached_scripts", &frontend.registry.count()),
     ])
 }
 
@@ -127,21 +134,24 @@ fn stats(frontend: &Frontend) -> String {
         ("pubsub_channels", &channels),
         ("pubsub_patterns", &patterns),
         ("pubsubshard_channels", &shard_channels),
-        ("total_error_replies", &statistics.errors_since_reset().map(|(_, count)| count).sum::<u64>()),
+        ("total_error_replies", &statistics.errors_since_reset().values().sum::<u64>()),
     ])
 }
 
 fn commands(frontend: &Frontend) -> String {
-    let used =
-        table::all().iter().zip(&frontend.statistics.commands).filter(|(_, counters)| counters.calls.since_reset() > 0);
+    let used = table::all().iter().zip(&frontend.statistics.commands).filter(|(_, counters)| {
+        [&counters.calls, &counters.rejected, &counters.failed].iter().any(|count| count.since_reset() > 0)
+    });
     used.map(|(spec, counters)| {
         let (name, calls, micros) = (spec.name, counters.calls.since_reset(), counters.micros.since_reset());
-        format!("cmdstat_{name}:calls={calls},usec={micros},usec_per_call={:.2}\r\n", micros as f64 / calls as f64)
+        let (rejected, failed) = (counters.rejected.since_reset(), counters.failed.since_reset());
+        let time = format!("usec={micros},usec_per_call={:.2}", micros as f64 / calls.max(1) as f64);
+        format!("cmdstat_{name}:calls={calls},{time},rejected_calls={rejected},failed_calls={failed}\r\n")
     })
     .collect()
 }
 
 fn errors(frontend: &Frontend) -> String {
-    let seen = frontend.statistics.errors_since_reset().filter(|(_, count)| *count > 0);
+    let seen = frontend.statistics.errors_since_reset().into_iter();
     seen.map(|(code, count)| format!("errorstat_{code}:count={count}\r\n")).collect()
 }

@@ -94,7 +94,10 @@ impl Session {
     }
 
     pub(crate) fn enqueue(&mut self, request: Request) {
-        self.queue.push_back(request.and_then(Call::new));
+        self.queue.push_back(request.and_then(|words| {
+            let spec = Call::spec_of(&words)?;
+            Call::with_spec(spec, words).inspect_err(|_| self.frontend.statistics.commands[spec.index].rejected.add(1))
+        }));
     }
 
     pub(crate) fn has_queue(&self) -> bool {
@@ -121,8 +124,12 @@ impl Session {
             self.deliver_messages().await;
             let Some(next) = self.queue.pop_front() else { continue };
             self.apply_reply_mode();
-            match next.and_then(|call| self.admit(&call).map(|()| call)) {
-                Ok(call) => self.dispatch(call).await,
+            self.output.take_failures();
+            match next {
+                Ok(call) => match self.admit(&call) {
+                    Ok(()) => self.dispatch(call).await,
+                    Err(error) => self.reject(call.spec, error),
+                },
                 Err(error) => self.refuse(error),
             }
         }
@@ -131,6 +138,11 @@ impl Session {
 
     fn can_run(&self) -> bool {
         !self.output.is_full() && !self.has_quit && !self.is_over() && !self.is_parked()
+    }
+
+    fn reject(&mut self, spec: &Spec, error: Error) {
+        self.frontend.statistics.commands[spec.index].rejected.add(1);
+        self.refuse(error);
     }
 
     fn refuse(&mut self, error: Error) {
@@ -146,7 +158,7 @@ impl Session {
         {
             // Some clients ignore a failed `SELECT`, and would go on in database 0.
             self.has_quit = matches!(spec.action, Action::Local(Local::Select));
-            return self.refuse(failure.into());
+            return self.reject(spec, failure.into());
         }
         let reply = match spec.action {
             Action::Control(command) => Box::pin(self.control(command, call.args())).await,
@@ -239,12 +251,17 @@ impl Session {
         self.client.details.lock().uses_resp3 = protocol == Protocol::Resp3;
     }
 
-    /// Counts commands that ran together.
-    fn record(&self, kind: &'static str, commands: impl ExactSizeIterator<Item = &'static Spec>, started: Instant) {
+    /// Counts commands that ran together, after their replies.
+    fn record(&mut self, kind: &'static str, commands: impl ExactSizeIterator<Item = &'static Spec>, started: Instant) {
         let took = started.elapsed();
         self.frontend.host.observe(kind, commands.len(), took);
+        let failures = self.output.take_failures();
+        let commands = commands.enumerate().map(|(position, spec)| {
+            self.frontend.statistics.commands[spec.index].failed.add(failures.binary_search(&position).is_ok().into());
+            spec.index
+        });
         // All connections share the counters, so a run of one command adds to them once.
-        let mut commands = commands.map(|spec| spec.index).peekable();
+        let mut commands = commands.peekable();
         while let Some(index) = commands.next() {
             let calls = 1 + std::iter::from_fn(|| commands.next_if_eq(&index)).count();
             let statistics = &self.frontend.statistics.commands[index];

@@ -96,9 +96,10 @@ impl Session {
     }
 
     pub(super) async fn queue_in_transaction(&mut self, call: Call) {
+        let spec = call.spec;
         match self.transaction.push(call).await {
             Ok(()) => self.output.push(&Reply::Status("QUEUED")),
-            Err(error) => self.refuse(error),
+            Err(error) => self.reject(spec, error),
         }
     }
 
@@ -164,6 +165,8 @@ impl Session {
             return Ok(Some(Reply::NullArray));
         }
         self.output.push_encoded(format!("*{}\r\n", transaction.calls.len()).as_bytes());
+        // The header is not the reply of a command.
+        self.output.take_failures();
         for call in &transaction.calls {
             if let Action::Local(command) = call.spec.action {
                 let reply = self.local(command, call).await;

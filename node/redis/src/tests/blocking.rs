@@ -149,3 +149,16 @@ async fn an_admin_sees_and_unblocks_a_client() {
         assert_eq!(reply(&mut client).await, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn info_counts_awaited_keys_and_the_failure_of_a_blocked_command() {
+    let (frontend, _) = start_v2();
+    let mut client = Client::of(&frontend);
+    client.call("XGROUP CREATE s g $ MKSTREAM").await;
+    let _pop = blocked(&frontend, "BLPOP a 0").await;
+    let mut reader = blocked(&frontend, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
+    assert!(client.call("INFO clients").await.contains("total_blocking_keys:2 total_blocking_keys_on_nokey:1"));
+    client.call("XGROUP DESTROY s g").await;
+    reader.receive().await;
+    assert!(client.call("INFO all").await.contains("failed_calls=1  # Errorstats errorstat_NOGROUP:count=1"));
+}

@@ -56,3 +56,22 @@ async fn client_reply_drops_the_replies_of_commands_that_still_run() {
     client.send("CLIENT REPLY OFF; INCR a; GET a; NOSUCH; CLIENT REPLY ON; CLIENT REPLY SKIP; INCR a; INCR a").await;
     assert_eq!([client.receive().await.unwrap(), client.receive().await.unwrap()], ["+OK", ":3"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn errors_are_attributed_to_their_commands_in_pipelines_and_transactions() {
+    let mut client = Client::of(&start_v2().0);
+    client.call("GET; SET a x; INCR a; SET a y; MULTI; INCR a; SET a z; EXEC").await;
+    let info = client.call("INFO commandstats").await;
+    for (name, rejected, failed) in [("get", 1, 0), ("set", 0, 0), ("incr", 0, 2), ("exec", 0, 0)] {
+        let line = info.split(' ').find(|line| line.starts_with(&format!("cmdstat_{name}:"))).unwrap();
+        assert!(line.ends_with(&format!("rejected_calls={rejected},failed_calls={failed}")), "{line}");
+    }
+}
+
+#[test]
+fn the_number_of_error_codes_is_bounded() {
+    let statistics = crate::Statistics::new();
+    (0..200).chain([0]).for_each(|code| statistics.count_error(format!("E{code} text").as_bytes()));
+    let counts = statistics.errors_since_reset();
+    assert_eq!((counts.len(), counts["E0"], counts["ERR"]), (129, 2, 72));
+}
