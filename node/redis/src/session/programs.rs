@@ -34,8 +34,16 @@ fn is_dynamic(call: &Call) -> bool {
     call.is_script() || matches!(call.spec.action, Action::Data(command) if command.is_dynamic(&call.words))
 }
 
+/// The error of a `MOVE` out of database 0 that names no other database. It needs no program.
+fn invalid_move(call: &Call) -> Option<Error> {
+    const SAME_DATABASE: Error = Error::fixed("ERR source and destination objects are the same");
+    let ("move", [_, destination]) = (call.spec.name, call.args()) else { return None };
+    database(destination).map_or_else(Some, |database| (database == 0).then_some(SAME_DATABASE))
+}
+
 fn needs_v2(call: &Call) -> bool {
     match call.spec.action {
+        Action::Data(_) if invalid_move(call).is_some() => false,
         Action::Data(command) => {
             command.needs_v2()
                 || is_dynamic(call)
@@ -63,7 +71,7 @@ impl Session {
     }
 
     pub(super) async fn pipelined_program(&mut self, calls: &[Call]) -> Result<Program> {
-        let (seed, scripts) = (self.random.random(), self.scripts_of(calls).await?);
+        let (seed, scripts) = (self.random.random(), self.resolve(calls).await?);
         assemble(self.empty_program(calls, seed, &self.options(calls, Unit::Commands)), calls, &scripts, Unit::Commands)
     }
 
@@ -90,7 +98,7 @@ impl Session {
 
     /// Repeats the program until its scripts have no further question. All runs share a seed, so they ask the same ones.
     async fn run_answering(&self, calls: &[Call], unit: Unit<'_>, seed: u64) -> Result<Output> {
-        let (scripts, mut options, mut memory) = (self.scripts_of(calls).await?, self.options(calls, unit), None);
+        let (scripts, mut options, mut memory) = (self.resolve(calls).await?, self.options(calls, unit), None);
         loop {
             let program = assemble(self.empty_program(calls, seed, &options), calls, &scripts, unit)?;
             let output = self.frontend.run(program).await?;
@@ -117,11 +125,14 @@ impl Session {
         }
     }
 
-    async fn scripts_of(&self, calls: &[Call]) -> Result<Resolved> {
+    async fn resolve(&self, calls: &[Call]) -> Result<Resolved> {
         if calls.iter().any(Call::is_script) {
             Box::pin(self.resolve_scripts(calls)).await
-        } else {
+        } else if self.frontend.storage.runs_v2_programs() {
             Ok(Resolved::new())
+        } else {
+            let refusal = |(position, call)| Some((position, Err(invalid_move(call)?)));
+            Ok(calls.iter().enumerate().filter_map(refusal).collect())
         }
     }
 

@@ -76,3 +76,13 @@ async fn before_the_upgrade_new_commands_are_refused_and_a_select_closes_the_con
     assert_eq!([client.receive().await, client.receive().await], [Some("-TRYAGAIN upgrading".to_owned()), None]);
     assert_eq!(Client::of(&frontend).call("GET a").await, "2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_move_has_the_same_reply_before_and_after_the_upgrade() {
+    for (frontend, _) in [start(), start_v2()] {
+        let mut client = Client::of(&frontend);
+        client.refused("MOVE a 0", "-ERR source and destination objects are the same").await;
+        client.call("MULTI; MOVE a 16; INCR a").await;
+        assert_eq!(client.call("EXEC").await, "*2 -ERR DB index is out of range :1");
+    }
+}
