@@ -14,12 +14,21 @@ use crate::error::{Error, Result, excerpt};
 pub(crate) enum Action {
     /// Runs in a program.
     Data(&'static Command),
-    /// Touches no key. In a transaction, it runs after the commit.
+    /// Reads a whole database. In a transaction, the program merges its own changes into the result.
+    Listing(Listing),
+    /// Names no key. In a transaction, it runs after the commit.
     Local(Local),
     /// Is not allowed in a transaction.
     Standalone(Standalone),
     /// Runs at once, even in a transaction.
     Control(Control),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Listing {
+    DbSize,
+    Keys,
+    RandomKey,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +46,7 @@ pub(crate) enum Local {
     Role,
     /// Tunes the redirections of Redis Cluster, of which there are none.
     Routing,
+    Scan,
     Script,
     Select,
     SwapDb,
@@ -48,13 +58,9 @@ pub(crate) enum Local {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standalone {
     Auth,
-    DbSize,
     FlushAll,
     FlushDb,
     Hello,
-    Keys,
-    RandomKey,
-    Scan,
     Subscribe(Topic),
     Unsubscribe(Topic),
 }
@@ -104,9 +110,9 @@ const GROUPS: [(&str, &[Row]); 7] = [
         ("select", 2, Action::Local(Local::Select), ""),
     ]),
     ("generic", &[
-        ("keys", 2, Action::Standalone(Standalone::Keys), "Not a snapshot. Reads only the keys with the pattern's literal prefix."),
-        ("randomkey", 1, Action::Standalone(Standalone::RandomKey), "Not uniform with more than 128 records."),
-        ("scan", -2, Action::Standalone(Standalone::Scan), "Returns each key once, and ordinary keys in order. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
+        ("keys", 2, Action::Listing(Listing::Keys), "Not a snapshot. Reads only the keys with the pattern's literal prefix."),
+        ("randomkey", 1, Action::Listing(Listing::RandomKey), "Not uniform with more than 128 records."),
+        ("scan", -2, Action::Local(Local::Scan), "Returns each key once, and ordinary keys in order. `COUNT` is capped at 1000. A cursor works on every node while the node that issued it runs and remembers it; then it is an error."),
         ("wait", 3, Action::Local(Local::Wait), "Returns 0 at once. A write is already synced on a quorum before its reply."),
     ]),
     ("pubsub", &[
@@ -127,7 +133,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
     ("server", &[
         ("command", -1, Action::Local(Local::Command), "Only `COUNT`, `INFO`, `LIST` and `GETKEYS`, without ACL categories and key specifications."),
         ("config", -2, Action::Local(Local::Config), "Only `GET`, `SET` and `RESETSTAT`, for [a few parameters](redis.md#configuration)."),
-        ("dbsize", 1, Action::Standalone(Standalone::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
+        ("dbsize", 1, Action::Listing(Listing::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
         ("flushall", -1, Action::Standalone(Standalone::FlushAll), "As `FLUSHDB`."),
         ("flushdb", -1, Action::Standalone(Standalone::FlushDb), "In database 0, it also deletes the keys of gRPC clients. Not atomic: it deletes range by range."),
         ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag. Hits and misses count only `GET` outside transactions. Command statistics leave out the calls of scripts."),
@@ -137,7 +143,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
     ]),
     ("transactions", &[
         ("discard", 1, Action::Control(Control::Discard), ""),
-        ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH`, run after the others have committed. The commands share the size limits of one command."),
+        ("exec", 1, Action::Control(Control::Exec), "Commands without keys, such as `PUBLISH` and `SCAN`, run after the others have committed. `KEYS`, `DBSIZE` and `RANDOMKEY` run in order, but are not isolated from other clients; a block may have 64 distinct ones. The commands share the size limits of one command."),
         ("multi", 1, Action::Control(Control::Multi), ""),
         ("unwatch", 1, Action::Local(Local::Unwatch), ""),
         ("watch", -2, Action::Control(Control::Watch), "A failover or a split counts as a change of a missing key. See [consistency](redis.md#consistency)."),

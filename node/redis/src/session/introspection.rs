@@ -5,7 +5,7 @@ use thermocline_structures::Reply;
 
 use super::{bulks, count, keyword};
 use crate::error::{Error, Result};
-use crate::table::{self, Action, Call, Control, Spec, Standalone};
+use crate::table::{self, Action, Call, Control, Local, Spec, Standalone};
 
 /// Bounds the reply of `COMMAND INFO`, which is many times the size of the request.
 const MAX_DESCRIBED: usize = 1024;
@@ -36,8 +36,8 @@ fn describe(spec: &Spec) -> Reply {
         _ if spec.group == "pubsub" => (&["pubsub"], [0; 3]),
         Action::Standalone(Standalone::FlushAll | Standalone::FlushDb) => (&["write", "no_multi"], [0; 3]),
         Action::Standalone(Standalone::Auth | Standalone::Hello) => (&["no_auth", "no_multi"], [0; 3]),
-        Action::Standalone(_) => (&["readonly", "no_multi"], [0; 3]),
-        Action::Local(_) | Action::Control(_) => (&[], [0; 3]),
+        Action::Listing(_) | Action::Local(Local::Scan) => (&["readonly"], [0; 3]),
+        Action::Local(_) | Action::Standalone(_) | Action::Control(_) => (&[], [0; 3]),
     };
     let mut fields =
         vec![Reply::bulk(spec.name), count(spec.arity), Reply::Set(flags.iter().copied().map(Reply::Status).collect())];

@@ -36,7 +36,7 @@ use crate::error::{Error, Result, integer};
 use crate::memory::footprint;
 use crate::output::Output;
 use crate::parser::Request;
-use crate::table::{Action, Call, Control, Local, Spec, Standalone};
+use crate::table::{Action, Call, Control, Listing, Local, Spec, Standalone};
 use crate::{Denied, Frontend, Gate, Link, ReadObserver};
 
 /// The Redis version whose commands and replies the front end follows. Clients choose commands by it.
@@ -166,6 +166,7 @@ impl Session {
             Action::Data(command) if command.may_block() => return Box::pin(self.run_blocking(call, started)).await,
             Action::Data(_) | Action::Local(Local::Publish) => return self.run_batch(call, started).await,
             Action::Local(command) => Box::pin(self.local(command, &call)).await.map(Some),
+            Action::Listing(command) => Box::pin(self.listing(command, call.args())).await.map(Some),
             Action::Standalone(command) => Box::pin(self.standalone(command, &call)).await,
         };
         if let Some(reply) = reply.transpose() {
@@ -195,13 +196,17 @@ impl Session {
             Standalone::Unsubscribe(topic) => return self.unsubscribe(topic, call).await.map(|()| None),
             Standalone::Auth => self.auth(args).await?,
             Standalone::Hello => self.hello(args).await?,
-            Standalone::DbSize => count(self.count_keys(self.database).await?),
             Standalone::FlushAll => self.flush(None, args).await?,
             Standalone::FlushDb => self.flush(Some(self.database), args).await?,
-            Standalone::Keys => bulks(self.keys(self.database, &args[0]).await?),
-            Standalone::RandomKey => self.random_key(self.database).await?.map_or(Reply::Null, Reply::Bulk),
-            Standalone::Scan => self.scan(&args[0], &args[1..]).await?,
         }))
+    }
+
+    async fn listing(&self, command: Listing, args: &[Bytes]) -> Result<Reply> {
+        Ok(match command {
+            Listing::DbSize => count(self.count_keys(self.database).await?),
+            Listing::Keys => bulks(self.keys(self.database, &args[0]).await?),
+            Listing::RandomKey => self.random_key(self.database).await?.map_or(Reply::Null, Reply::Bulk),
+        })
     }
 
     async fn local(&mut self, command: Local, call: &Call) -> Result<Reply> {
@@ -219,6 +224,7 @@ impl Session {
             Local::PubSub => self.pubsub(&args[0], &args[1..]).await,
             Local::Role => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())])),
             Local::Routing => Ok(Reply::OK),
+            Local::Scan => self.scan(&args[0], &args[1..]).await,
             Local::Script => self.script_command(&args[0], &args[1..]).await,
             Local::Select => {
                 self.set_database(database(&args[0])?);

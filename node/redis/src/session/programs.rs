@@ -59,7 +59,8 @@ fn needs_v2(call: &Call) -> bool {
 impl Session {
     /// Whether the command cannot run until an upgrade has enabled version 2 programs.
     pub(super) fn awaits_v2(&self, call: &Call) -> bool {
-        !self.frontend.storage.runs_v2_programs() && needs_v2(call)
+        let is_queued_listing = self.is_in_transaction() && matches!(call.spec.action, Action::Listing(_));
+        !self.frontend.storage.runs_v2_programs() && (is_queued_listing || needs_v2(call))
     }
 
     /// A program of commands that name no script.
@@ -96,7 +97,7 @@ impl Session {
         closes
     }
 
-    /// Repeats the program until its scripts have no further question. All runs share a seed, so they ask the same ones.
+    /// Repeats the program until it has no further question. All runs share a seed, so they ask the same ones.
     async fn run_answering(&self, calls: &[Call], unit: Unit<'_>, seed: u64) -> Result<Output> {
         let (scripts, mut options, mut memory) = (self.resolve(calls).await?, self.options(calls, unit), None);
         loop {
@@ -104,7 +105,7 @@ impl Session {
             let output = self.frontend.run(program).await?;
             let Some((database, words)) = output.question else { return Ok(output) };
             if options.answers.len() == MAX_QUESTIONS {
-                return Err(format!("ERR the script exceeds the limit of {MAX_QUESTIONS} distinct listings").into());
+                return Err(format!("ERR the request exceeds the limit of {MAX_QUESTIONS} distinct listings").into());
             }
             let reply = Box::pin(self.answer(database, &words)).await?;
             memory
@@ -114,7 +115,7 @@ impl Session {
         }
     }
 
-    /// Serves a script's call that concerns all shards.
+    /// Serves a program's call that concerns all shards.
     async fn answer(&self, database: u8, words: &[Bytes]) -> Result<Vec<Bytes>> {
         match words.split_first().map(|(name, args)| (&name[..], args)) {
             Some((b"dbsize", [])) => Ok(vec![self.count_keys(database).await?.to_string().into()]),
@@ -162,7 +163,7 @@ fn assemble(mut program: Program, calls: &[Call], scripts: &Resolved, unit: Unit
         match (scripts.get(&position), call.spec.action) {
             (Some(Ok(words)), _) => program.push(words),
             (Some(Err(error)), _) => program.push_reply(&error.clone().into()),
-            (None, Action::Data(_)) => program.push(&call.words),
+            (None, Action::Data(_) | Action::Listing(_)) => program.push(&call.words),
             (None, Action::Local(Local::Select)) => {
                 // The session follows after the commit, and reports an invalid index then.
                 if let Ok(database) = database(&call.args()[0]) {

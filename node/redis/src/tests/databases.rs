@@ -86,3 +86,11 @@ async fn an_invalid_move_has_the_same_reply_before_and_after_the_upgrade() {
         assert_eq!(client.call("EXEC").await, "*2 -ERR DB index is out of range :1");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn listings_in_a_transaction_see_its_earlier_writes() {
+    let mut client = Client::of(&start_v2().0);
+    client.call("SET a 1; MULTI; KEYS *; INCR b; DBSIZE; DEL a; KEYS *; RANDOMKEY; SCAN 0; SELECT 1; DBSIZE").await;
+    assert_eq!(client.call("EXEC").await, "*9 *1 a :1 :2 :1 *1 b b *2 0 *1 b +OK :0");
+    Client::of(&start().0).refused("MULTI; DBSIZE", "+OK; -TRYAGAIN").await;
+}

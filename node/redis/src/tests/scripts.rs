@@ -93,7 +93,7 @@ async fn a_script_lists_the_keys_of_all_shards_and_commits_once() {
     let replies = client.call(&format!("SET c1 1; SELECT 3; MSET a1 1 b1 1; EVAL {script} 0; INCR n")).await;
     assert_eq!(replies, "+OK; +OK; +OK; *3 :1 *2 a1 b1 :3; :2");
     let endless = "for i = 1, 1000 do redis.call('keys', redis.call('incr', 'n')) end";
-    assert!(client.call_words(&["EVAL", endless, "0"]).await.starts_with("-ERR the script exceeds the limit"));
+    assert!(client.call_words(&["EVAL", endless, "0"]).await.starts_with("-ERR the request exceeds the limit"));
     assert_eq!(client.call("GET n").await, "2");
 }
 

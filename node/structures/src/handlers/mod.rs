@@ -41,6 +41,7 @@ pub(crate) const V2_GROUPS: &[(&str, &[crate::Command])] = &[
     ("generic", keys::V2_COMMANDS),
     ("generic", object::OBJECT_COMMANDS),
     ("server", object::MEMORY_COMMANDS),
+    ("generic", scripts::listing::COMMANDS),
     ("generic", dump::COMMANDS),
     ("list", blocking::LIST_COMMANDS),
     ("sorted-set", blocking::SORTED_SET_COMMANDS),

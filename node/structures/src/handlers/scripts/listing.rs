@@ -1,19 +1,28 @@
-//! Key listings in scripts: the front end's answer for all shards, merged with the program's own changes.
+//! Key listings in scripts and `MULTI` blocks: the front end's answer for all shards, merged with the program's own changes.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::args::Args;
+use crate::command::{Command, read};
 use crate::error::{Error, Result, ensure};
 use crate::transaction::Transaction;
 use crate::{Reply, mix, parse_integer, type_name};
+
+/// The listings of `MULTI` blocks. They are internal, because the front end has its own commands of these names.
+pub(crate) const COMMANDS: &[Command] =
+    &[listing(read("dbsize", 1, dbsize)), listing(read("keys", 2, keys)), listing(read("randomkey", 1, randomkey))];
 
 /// A cursor is the hash of the next name, so deletions do not move it. These numbers survive Lua's `%.14g`.
 const CURSORS: Range<u64> = 1 << 45..1 << 46;
 /// Each page passes over the whole listing, so pages are large. `unpack` can still take one.
 const MIN_PAGE_NAMES: usize = 4000;
 const NAMES_PER_STEP: usize = 16;
+
+const fn listing(command: Command) -> Command {
+    command.keys_at(0, 0).dynamic_if(|_| true).internal()
+}
 
 pub(super) fn keys(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     matching(tx, args.bytes()?).map(Reply::bulks)

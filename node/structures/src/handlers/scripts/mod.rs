@@ -2,7 +2,7 @@
 
 mod host;
 mod keyless;
-mod listing;
+pub(super) mod listing;
 #[cfg(test)]
 mod tests;
 mod values;
