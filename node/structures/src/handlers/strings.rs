@@ -183,9 +183,10 @@ fn setrange(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 
 /// Writes `patch` at `offset`, padding with zero bytes, and replies with the new length.
 fn overwrite(tx: &mut Transaction<'_>, key: &Bytes, entry: &Entry, offset: usize, patch: &[u8]) -> Result<Reply> {
+    const BEYOND_REDIS_LIMIT: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     let end = offset.saturating_add(patch.len());
     let len = end.max(entry.value.len());
-    ensure(len <= REDIS_MAX_STRING_BYTES, Error::new(VALUE_EXCEEDED))?;
+    ensure(len <= REDIS_MAX_STRING_BYTES, Error::new(if tx.is_v2() { BEYOND_REDIS_LIMIT } else { VALUE_EXCEEDED }))?;
     ensure(len <= MAX_VALUE_BYTES, Error::VALUE_TOO_LARGE)?;
     let mut value = Vec::with_capacity(len);
     value.extend_from_slice(entry.value.get(..offset).unwrap_or(&entry.value));

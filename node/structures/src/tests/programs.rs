@@ -162,7 +162,10 @@ fn a_limit_discards_an_atomic_program_but_another_error_does_not() {
         assert!(database.output.refusal.take().unwrap().contains(cause), "{script}");
     }
     let reply = database.call("DEL l; INCR h; SETRANGE big 536870912 x");
-    assert!(reply.starts_with(":1 -WRONGTYPE") && reply.ends_with("-ERR value exceeds the limit of 8 MiB"), "{reply}");
+    assert!(
+        reply.starts_with(":1 -WRONGTYPE") && reply.contains("-ERR string exceeds maximum allowed size"),
+        "{reply}"
+    );
     assert_eq!(database.writes, 1);
 }
 
@@ -198,4 +201,11 @@ fn a_script_cannot_catch_a_failed_read() {
     let mut program = Database::default().program();
     program.push(&words("EVAL pcall(redis.pcall,'get','k') 0"));
     assert_eq!(run(&program.encode(), NOW_MS, &mut Broken), Err("disk failure"));
+}
+
+#[test]
+fn a_string_that_redis_refuses_too_gets_its_error_in_version_2() {
+    let command = "SETRANGE a 536870912 x";
+    assert!(Database::default().call(command).contains("string exceeds maximum allowed size"));
+    assert!(Database::v1().call(command).contains("value exceeds the limit of 8 MiB"));
 }
