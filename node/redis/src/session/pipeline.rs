@@ -264,8 +264,9 @@ impl Session {
     }
 }
 
+/// Only running a script shows whether it does.
 fn adds_data(call: &Call) -> bool {
-    matches!(call.spec.action, Action::Data(command) if command.adds_data())
+    !call.is_script() && matches!(call.spec.action, Action::Data(command) if command.adds_data())
 }
 
 fn value_bytes(found: Option<&Entry>) -> usize {

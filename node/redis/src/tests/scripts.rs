@@ -149,3 +149,11 @@ async fn concurrent_loads_lose_no_library() {
     join_all((0..8).map(load)).await;
     assert!(Client::of(&frontend).call("FUNCTION STATS").await.ends_with("libraries_count :8 functions_count :8"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn full_tiers_do_not_refuse_a_script_for_its_neighbour_in_a_pipeline() {
+    let (frontend, fake) = start_v2();
+    fake.0.lock().broken = Some(("a".into(), Failure::Full("full".to_owned())));
+    let replies = Client::of(&frontend).call("SET a 1; EVAL return(redis.call('del','ab')) 1 ab").await;
+    assert_eq!(replies, "-OOM command not allowed: full; :0");
+}
