@@ -12,7 +12,7 @@ use redis::{Cmd, Connection, RedisError, RedisResult, cmd};
 use thermocline_client::{Client, Record, ScanOptions};
 use tokio::runtime::Handle;
 
-use super::{Contents, Edit, Entry, Item, Type, Value, bytes, ensure_same, live, summaries, text};
+use super::{Contents, Edit, Entry, Item, Type, Value, bytes, ensure_same, live, streams, summaries, text};
 
 /// Comparisons leave out the keys with this prefix.
 pub(crate) const UNMODELLED: &str = "mobile/";
@@ -24,6 +24,7 @@ pub(crate) struct Clients {
     pub(crate) grpc: Client,
     runtime: Handle,
     redis: Vec<(SocketAddr, Mutex<Option<Connection>>)>,
+    database: u8,
     turn: AtomicUsize,
 }
 
@@ -31,7 +32,15 @@ impl Clients {
     pub(crate) fn connect(cluster: &Cluster, runtime: &Handle) -> Result<Self> {
         let redis = NODES.iter().map(|node| Ok((cluster.redis(node)?, Mutex::default()))).collect::<Result<_>>()?;
         let grpc = runtime.block_on(cluster.client())?;
-        Ok(Self { grpc, runtime: runtime.clone(), redis, turn: AtomicUsize::new(0) })
+        Ok(Self { grpc, runtime: runtime.clone(), redis, database: 0, turn: AtomicUsize::new(0) })
+    }
+
+    pub(crate) fn in_database(cluster: &Cluster, runtime: &Handle, database: u8) -> Result<Self> {
+        Ok(Self { database, ..Self::connect(cluster, runtime)? })
+    }
+
+    pub(crate) fn supports_streams(&self) -> bool {
+        self.retried(|redis| cmd("XLEN").arg(UNMODELLED).exec(redis)).is_ok()
     }
 
     /// Replaces whatever the key holds.
@@ -59,6 +68,7 @@ impl Clients {
             Edit::Remove(Type::Set, name) => cmd("SREM").arg(key).arg(bytes(name)).clone(),
             Edit::Remove(Type::SortedSet, name) => cmd("ZREM").arg(key).arg(bytes(name)).clone(),
             Edit::Remove(Type::List, _) => cmd("LPOP").arg(key).clone(),
+            Edit::Remove(Type::Stream, _) => streams::remove_first(key),
             Edit::Expire(Some(expiry)) => cmd("PEXPIREAT").arg(key).arg(expiry).clone(),
             Edit::Expire(None) => cmd("PERSIST").arg(key).clone(),
         };
@@ -74,8 +84,8 @@ impl Clients {
         self.retried(|redis| cmd("DEL").arg(key).exec(redis)).with_context(|| format!("cannot delete {key}"))
     }
 
-    /// Compares all keys, types, expiries and items through the Redis port, and all keys and strings through gRPC.
-    pub(crate) fn check(&self, contents: &Contents) -> Result<()> {
+    /// Compares all keys, types, expiries and items through the Redis port.
+    pub(crate) fn check_redis(&self, contents: &Contents) -> Result<()> {
         let listed: Vec<Vec<u8>> = self.retried(|redis| cmd("KEYS").arg("*").query(redis))?;
         let listed = listed.iter().map(|key| text(key)).filter(|key| !key.starts_with(UNMODELLED));
         let keys = live(contents).map(|(key, _)| (key.clone(), "a key")).collect();
@@ -84,12 +94,16 @@ impl Clients {
         let mut found = Contents::new();
         for key in contents.keys() {
             let (entry, is_consistent) = self.retried(|redis| read(redis, key)).with_context(|| key.clone())?;
-            ensure!(is_consistent, "the length or the scores of {key} contradict its items: {entry:?}");
+            ensure!(is_consistent, "the length or an index of {key} contradicts its items: {entry:?}");
             found.extend(entry.map(|entry| (key.clone(), entry)));
         }
         let expected = live(contents).map(|(key, entry)| (key.clone(), entry.clone())).collect();
-        ensure_same("the Redis port", &found, &expected)?;
+        ensure_same("the Redis port", &found, &expected)
+    }
 
+    /// As [`Self::check_redis`], and compares all keys and strings through gRPC.
+    pub(crate) fn check(&self, contents: &Contents) -> Result<()> {
+        self.check_redis(contents)?;
         let strings: BTreeMap<_, _> = summaries(contents).into_iter().map(|(key, one)| (key, one.string)).collect();
         let scanned = self.scan(ScanOptions::default())?.into_iter().map(|(key, record)| {
             let is_collection = strings.get(&key).is_some_and(Option::is_none);
@@ -121,7 +135,7 @@ impl Clients {
     /// A failure closes the connection.
     fn on_next_node<T>(&self, commands: impl FnOnce(&mut Connection) -> RedisResult<T>) -> RedisResult<T> {
         let (address, idle) = &self.redis[self.turn.fetch_add(1, Ordering::Relaxed) % self.redis.len()];
-        let open = || redis::Client::open(format!("redis://{address}"))?.get_connection();
+        let open = || redis::Client::open(format!("redis://{address}/{}", self.database))?.get_connection();
         let mut connection = idle.lock().take().map_or_else(open, Ok)?;
         connection.set_read_timeout(Some(TIMEOUT))?;
         let reply = commands(&mut connection)?;
@@ -141,11 +155,12 @@ fn add(of: Type, key: &str, items: &[Item]) -> Cmd {
         Type::Set => "SADD",
         Type::SortedSet => "ZADD",
         Type::List => "RPUSH",
+        Type::Stream => return streams::add(key, items),
     });
     command.arg(key);
     for (name, value) in items {
         match of {
-            Type::Hash => command.arg(bytes(name)).arg(bytes(value)),
+            Type::Hash | Type::Stream => command.arg(bytes(name)).arg(bytes(value)),
             Type::SortedSet => command.arg(value).arg(bytes(name)),
             Type::Set | Type::List => command.arg(bytes(name)),
         };
@@ -171,6 +186,7 @@ fn read_collection(redis: &mut Connection, of: Type, key: &str) -> RedisResult<(
         Type::Set => ("SMEMBERS", &[], "SCARD", 1),
         Type::SortedSet => ("ZRANGE", &["0", "-1", "WITHSCORES"], "ZCARD", 2),
         Type::List => ("LRANGE", &["0", "-1"], "LLEN", 1),
+        Type::Stream => return streams::read(redis, key),
     };
     let words: Vec<Vec<u8>> = cmd(all).arg(key).arg(arguments).query(redis)?;
     let item = |words: &[Vec<u8>]| (text(&words[0]), words.get(1).map(|word| text(word)).unwrap_or_default());

@@ -26,10 +26,12 @@ pub(crate) enum Type {
     Set,
     SortedSet,
     List,
+    /// Each entry has one field, and is pending in a consumer group.
+    Stream,
 }
 
 impl Type {
-    pub(crate) const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+    pub(crate) const ALL: [Self; 5] = [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Stream];
 
     /// The reply to `TYPE`.
     pub(crate) const fn name(self) -> &'static str {
@@ -38,12 +40,13 @@ impl Type {
             Self::Set => "set",
             Self::SortedSet => "zset",
             Self::List => "list",
+            Self::Stream => "stream",
         }
     }
 
     fn item(self, name: String, random: &mut ChaCha8Rng) -> Item {
         match self {
-            Self::Hash => (name, word(random)),
+            Self::Hash | Self::Stream => (name, word(random)),
             Self::SortedSet => (name, (f64::from(random.random_range(1..200_i32)) / 2.0 - 50.25).to_string()),
             Self::Set | Self::List => (name, String::new()),
         }
@@ -132,7 +135,7 @@ fn word(random: &mut ChaCha8Rng) -> String {
 #[derive(Debug, Clone)]
 pub(crate) enum Edit {
     Append(String),
-    /// Sets items, or pushes them to a list.
+    /// Sets items, or appends them to a list or stream.
     Add(Type, Vec<Item>),
     /// Removes the first item, which has this name.
     Remove(Type, String),
@@ -157,7 +160,9 @@ impl Edit {
             (Self::Expire(expiry), _) => entry.expires_at_ms = *expiry,
             (Self::Append(suffix), Value::String(string)) => string.push_str(suffix),
             (Self::Remove(..), Value::Collection(_, items)) => drop(items.remove(0)),
-            (Self::Add(Type::List, added), Value::Collection(_, items)) => items.extend(added.iter().cloned()),
+            (Self::Add(Type::List | Type::Stream, added), Value::Collection(_, items)) => {
+                items.extend(added.iter().cloned())
+            }
             (Self::Add(_, added), Value::Collection(_, items)) => {
                 *items = items.iter().chain(added).cloned().collect::<BTreeMap<_, _>>().into_iter().collect();
             }

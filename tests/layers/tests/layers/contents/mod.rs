@@ -8,6 +8,7 @@
 mod clients;
 mod kind;
 mod peers;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -38,7 +39,7 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Value {
     String(String),
-    /// The items of a list are in its order, and all others are sorted.
+    /// The items of a list or stream are in its order, and all others are sorted.
     Collection(Type, Vec<Item>),
 }
 

@@ -4,6 +4,7 @@
 //! A pair of a kind and a path counts only if a shard showed a record of that kind among the keys that the path covered.
 
 mod followers;
+mod mapped;
 mod paths;
 mod workload;
 
@@ -17,6 +18,7 @@ use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use tokio::runtime::{Handle, Runtime};
 
 use self::followers::Followers;
+use self::mapped::MappedKeys;
 use self::paths::Path;
 use crate::archive;
 use crate::contents::{Clients, Contents, Kind, Peers, REGIONS};
@@ -28,6 +30,7 @@ struct World<'a> {
     clients: Clients,
     peers: Peers<'a>,
     followers: Followers,
+    mapped: MappedKeys,
     random: ChaCha8Rng,
     /// The kinds that this cluster can have.
     kinds: BTreeSet<Kind>,
@@ -50,6 +53,7 @@ impl World<'_> {
     fn step(&mut self, path: Path) -> Result<BTreeSet<Kind>> {
         let start = Instant::now();
         self.mutate().context("while changing the data")?;
+        self.mapped.mutate(&mut self.random).context("while changing the mapped keys")?;
         let mut stage = self.stage(path).context("while adding the missing kinds")?;
         let staged = start.elapsed();
         self.take(path, &mut stage)?;
@@ -58,6 +62,7 @@ impl World<'_> {
             self.peers.until_shipped()?;
         }
         self.clients.check(&self.contents)?;
+        self.mapped.check()?;
         self.followers.check(&self.contents)?;
         println!(
             "round {}, {path:?}: staged after {staged:.1?}, taken after {taken:.1?}, checked after {:.1?}",
@@ -91,6 +96,7 @@ fn run(spec: Spec, kinds: BTreeSet<Kind>, mut paths: Vec<Path>) -> Result<()> {
         clients: Clients::connect(&cluster, runtime.handle())?,
         peers: Peers::of(&cluster, runtime.handle())?,
         followers: Followers::start(&cluster, runtime.handle())?,
+        mapped: MappedKeys::connect(&cluster, runtime.handle())?,
         random: ChaCha8Rng::seed_from_u64(seed),
         kinds,
         round: 0,

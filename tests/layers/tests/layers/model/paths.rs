@@ -178,6 +178,7 @@ impl World<'_> {
         for (key, _) in live(&before) {
             self.delete(key)?;
         }
+        self.mapped.delete_from_cluster()?;
         Ok(before)
     }
 

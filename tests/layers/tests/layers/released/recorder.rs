@@ -13,7 +13,7 @@ use tokio::runtime::{Handle, Runtime};
 
 use super::{BACKUPS, EXPECTED, Expected, HISTORY_KEY, check_backups, check_cluster, device};
 use crate::archive;
-use crate::contents::{Clients, Edit, Entry, Kind, Peers, REGIONS, Transaction, now_ms};
+use crate::contents::{Clients, Edit, Entry, Kind, Peers, REGIONS, Transaction, Type, Value, now_ms};
 
 /// The expiry of the records that are live in the recording, and expired in every later test.
 pub(super) const EXPIRED_SINCE: (&str, u64) = ("2021-01-01T00:00:00Z", 1_609_459_200_000);
@@ -51,7 +51,12 @@ impl Recorder<'_> {
         }
         for (kind, region) in Kind::all().into_iter().zip(REGIONS.iter().cycle().skip(self.stages.len())) {
             let key = format!("{region}/{stage}/{}", kind.label());
-            let entry = kind.generate(EXPIRED_SINCE.1, &mut self.random);
+            let mut entry = kind.generate(EXPIRED_SINCE.1, &mut self.random);
+            if let Value::Collection(of @ Type::Stream, _) = &mut entry.value
+                && !self.clients.supports_streams()
+            {
+                *of = Type::Hash;
+            }
             self.put(&key, entry)?;
             match kind {
                 Kind::Orphans => {

@@ -1,0 +1,50 @@
+//! Keys of a second Redis database. They are stored under mapped names in the last shard, and gRPC readers must not see them.
+
+use anyhow::{Context, Result};
+use layers::Cluster;
+use rand_chacha::ChaCha8Rng;
+use tokio::runtime::Handle;
+
+use crate::contents::{Clients, Contents, Edit, Kind, Type};
+
+const DATABASE: u8 = 15;
+
+pub(super) struct MappedKeys {
+    clients: Clients,
+    contents: Contents,
+}
+
+impl MappedKeys {
+    pub(super) fn connect(cluster: &Cluster, runtime: &Handle) -> Result<Self> {
+        Ok(Self { clients: Clients::in_database(cluster, runtime, DATABASE)?, contents: Contents::new() })
+    }
+
+    /// Creates or edits an empty key, one that database 0 has too, and two that are stored under their hashes.
+    pub(super) fn mutate(&mut self, random: &mut ChaCha8Rng) -> Result<()> {
+        for (key, kind) in [
+            (String::new(), Kind::Large(Type::Stream)),
+            ("a/String".to_owned(), Kind::String),
+            ("h".repeat(5000), Kind::Large(Type::Hash)),
+            ("s".repeat(5000), Kind::ExpiringString),
+        ] {
+            if let Some(entry) = self.contents.get_mut(&key) {
+                let edit = Edit::generate(entry, random);
+                self.clients.edit(&key, entry, &edit)?;
+            } else {
+                let entry = kind.generate(0, random);
+                self.clients.write(&key, &entry)?;
+                self.contents.insert(key, entry);
+            }
+        }
+        Ok(())
+    }
+
+    /// The model keeps the keys, so the caller must restore them.
+    pub(super) fn delete_from_cluster(&self) -> Result<()> {
+        self.contents.keys().try_for_each(|key| self.clients.delete(key))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        self.clients.check_redis(&self.contents).with_context(|| format!("in database {DATABASE}"))
+    }
+}
