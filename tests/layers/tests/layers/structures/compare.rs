@@ -33,8 +33,18 @@ impl Pair {
 
     /// Compares the type, the contents and the expiry of a key.
     pub fn compare_key(&mut self, key: &Bytes) -> Result<()> {
-        let mut reads =
-            ["TYPE", "PEXPIRETIME", "GET", "HGETALL", "SMEMBERS", "LRANGE 0 -1", "ZRANGE 0 -1 WITHSCORES"].map(command);
+        let mut reads = [
+            "TYPE",
+            "PEXPIRETIME",
+            "GET",
+            "HGETALL",
+            "SMEMBERS",
+            "LRANGE 0 -1",
+            "ZRANGE 0 -1 WITHSCORES",
+            "XRANGE - +",
+            "XPENDING g",
+        ]
+        .map(command);
         reads.iter_mut().for_each(|read| read.insert(1, key.clone()));
         self.compare(&reads)
     }
@@ -57,7 +67,7 @@ impl Pair {
 fn check(command: &Command, mut expected: Frame, mut actual: Frame) -> Result<()> {
     normalize(command, &mut expected);
     normalize(command, &mut actual);
-    if command[0].starts_with(b"Z") {
+    if [&b"Z"[..], b"BZ", b"GEO"].iter().any(|prefix| command[0].starts_with(prefix)) {
         reconcile_scores(&expected, &mut actual, command[0] == "ZSCAN");
     }
     ensure!(expected == actual, "{command:?}\n     Valkey: {expected:?}\nThermocline: {actual:?}");
@@ -76,6 +86,10 @@ fn normalize(command: &Command, reply: &mut Frame) {
             if names_only { found.sort() } else { found.as_chunks_mut::<2>().0.sort() }
         }
         "SPOP" | "SRANDMEMBER" | "HRANDFIELD" | "ZRANDMEMBER" => blank_strings(reply),
+        // The advice after this text differs between versions of Valkey.
+        "EVALSHA" | "EVALSHA_RO" => reply.text.truncate("NOSCRIPT No matching script.".len()),
+        // Our errors quote only the start of a long key.
+        "XPENDING" => reply.text.truncate(128),
         _ => {}
     }
 }

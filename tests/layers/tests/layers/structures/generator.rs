@@ -4,13 +4,13 @@ use bytes::Bytes;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use thermocline_structures::{check_key, lookup};
+use thermocline_structures::lookup;
 
 use super::connection::{Command, command};
 
 /// The first letters of keys, one for each shard.
 pub const PREFIXES: [&str; 3] = ["a", "m", "z"];
-pub const TYPES: [&str; 5] = ["string", "hash", "set", "zset", "list"];
+pub const TYPES: [&str; 6] = ["string", "hash", "set", "zset", "list", "stream"];
 pub const TEMPLATES: &str = include_str!("templates.txt");
 
 pub struct Generator {
@@ -92,7 +92,7 @@ impl Generator {
         let (rare, half) = (self.random.random_ratio(1, 16), self.random.random_ratio(1, 2));
         let choices = match name {
             "same" => return self.first_key.clone().unwrap(),
-            "key" | "string" | "hash" | "set" | "zset" | "list" => return self.key(name, rare && half),
+            "key" | "string" | "hash" | "set" | "zset" | "list" | "stream" => return self.key(name, rare && half),
             // Long members share an index key.
             "member" if rare && half => return "m".repeat(1023) + self.pick("|m|ma|mb|mab|n"),
             "member" if half => return format!("m{}", self.random.random_range(0..400)),
@@ -116,6 +116,18 @@ impl Generator {
             "lex" if half => "-|+",
             "lex" => return self.pick("[|(").to_owned() + &self.value("member"),
             "pattern" => "*|m1*|?|m?[0-4]|*[^a-m]|m[9-5]*0|\\a*|[ab|*1*2|[]|[\\-]3",
+            "bit" => return self.random.random_range(0..200).to_string(),
+            "width" => "i1|u1|i5|u8|i16|u33|u63|i64|u64|x8",
+            "longitude" => return self.random.random_range(-180.0..180.0).to_string(),
+            "latitude" => return self.random.random_range(-60.0..60.0).to_string(),
+            "unique" => return self.random.random::<u64>().to_string(),
+            "id" if rare => "0|2|x|1-|-1|01-+2",
+            "id" => return format!("{}-{}", self.random.random_range(1..4), self.random.random_range(0..6)),
+            "idbound" if half => "-|+|2",
+            "idbound" => return self.pick("|(").to_owned() + &self.value("id"),
+            "last" if half => "$",
+            "last" => return self.value("id"),
+            "copy" => "local dump = redis.call(ARGV[1], KEYS[1]) return dump and redis.call(ARGV[2], KEYS[2], 0, dump)",
             "ttl" => "100000|250499|250500|0|-1|x|9223372036854775807",
             "at" => "8000000000|8000000001|8100000000|8200000000|1|0|x|9223372036854775807",
             "atms" => "8000000000000|8000000000499|8100000000500|8200000000000|1|-1",
@@ -132,12 +144,11 @@ impl Generator {
     }
 }
 
-/// The empty key, and the inputs for which Valkey's reply depends on its internal encoding: a negative offset in a
+/// The inputs for which Valkey's reply depends on its internal encoding: a negative offset in a
 /// sorted set, and list indexes that overflow 32 bits.
 fn is_known_difference(command: &Command) -> bool {
     let spec = lookup(&command[0]).unwrap();
     let negative_offset = |words: &[Bytes]| words[0].eq_ignore_ascii_case(b"limit") && words[1].starts_with(b"-");
-    spec.keys(command).iter().any(|key| check_key(key).is_err())
-        || (spec.name.contains("range") && command.windows(2).any(negative_offset))
+    (spec.name.contains("range") && command.windows(2).any(negative_offset))
         || (spec.name == "lset" && command.get(2).is_some_and(|index| index.len() > 10))
 }

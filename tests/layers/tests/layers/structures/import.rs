@@ -156,13 +156,13 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     expect(&mut import(), 0, &[r#""records": 47,"#, r#""skipped": 0,"#]);
 
     let extras =
-        ["SETRANGE huge 8388608 x", "HSETEX fields EX 9999 FIELDS 1 a 1", "SET  x", "SELECT 3", "SET k v", "SELECT 0"];
+        ["SETRANGE huge 8388608 x", "HSETEX session EX 9999 FIELDS 1 a 1", "SET  x", "SELECT 3", "SET k v", "SELECT 0"];
     pair.valkey.pipeline(&extras.map(command))?;
     fill_stream(&mut pair.valkey)?;
     pair.valkey.pipeline(&[vec!["FUNCTION".into(), "LOAD".into(), LIBRARY.into()]])?;
     expect(&mut import(), 6, &[r#""records": 51,"#, r#""skipped": 1,"#, "exceeds 8 MiB", "loses the TTL of 1"]);
     assert_eq!(pair.ours.call("EXISTS huge k")?.text, b"0");
-    pair.compare(&["GET ", "HGETALL fields", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
+    pair.compare(&["GET ", "HGETALL session", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
     pair.compare(&STREAM_READS.map(command))?;
 
     expect(&mut cluster.thermoctl(&["import", "--from", &format!("{url}/3")]), 0, &["database 0 also has keys"]);
