@@ -1,0 +1,62 @@
+//! What queues, locks and caches need from the Redis port, across shards and nodes. `make test-redis` runs the real libraries.
+
+mod blocking;
+mod keys;
+mod scripts;
+mod sizes;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use layers::{Cluster, NODES, Spec};
+use redis::{Connection, FromRedisValue, RedisResult, ToRedisArgs};
+
+/// The keys that start with `a`, `l` and `n` are in three shards.
+fn start(spec: Spec) -> Result<Cluster> {
+    let cluster = Cluster::start(spec.redis())?;
+    cluster.split("h")?;
+    cluster.split("m")?;
+    for node in 0..NODES.len() {
+        layers::until("the node runs scripts", || Ok(Client::connect(&cluster, node)?.run(("EVAL", "return", 0))?))?;
+    }
+    Ok(cluster)
+}
+
+struct Client(Connection);
+
+impl Client {
+    /// Consecutive numbers use the nodes in turn.
+    fn connect(cluster: &Cluster, number: usize) -> Result<Self> {
+        let url = format!("redis://{}", cluster.redis(NODES[number % NODES.len()])?);
+        let connection = redis::Client::open(url)?.get_connection()?;
+        connection.set_read_timeout(Some(Duration::from_secs(120)))?;
+        Ok(Self(connection))
+    }
+
+    fn query<T: FromRedisValue>(&mut self, words: impl ToRedisArgs) -> RedisResult<T> {
+        redis::Cmd::new().arg(words).query(&mut self.0)
+    }
+
+    fn run(&mut self, words: impl ToRedisArgs) -> RedisResult<()> {
+        self.query(words)
+    }
+
+    fn error(&mut self, words: impl ToRedisArgs) -> String {
+        self.run(words).unwrap_err().to_string()
+    }
+}
+
+/// Runs `count` clients at once, and returns their results in order.
+fn concurrently<T: Send>(
+    cluster: &Cluster,
+    count: usize,
+    work: impl Fn(usize, Client) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    let clients = (0..count).map(|number| Client::connect(cluster, number)).collect::<Result<Vec<_>>>()?;
+    std::thread::scope(|scope| {
+        let work = &work;
+        let threads: Vec<_> =
+            (0..).zip(clients).map(|(number, client)| scope.spawn(move || work(number, client))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
