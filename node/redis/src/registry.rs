@@ -16,9 +16,12 @@ const CACHE_BYTES: usize = 16 << 20;
 /// The memory of a cache entry besides its source.
 const ENTRY_OVERHEAD: usize = 192;
 const TEMPORARY_TTL_MS: u64 = 24 * 60 * 60 * 1000;
+/// What a node may store per [`TEMPORARY_TTL_MS`]. Users without write permission store temporary scripts too.
+const TEMPORARY_QUOTA_BYTES: usize = 64 << 20;
 /// `EVAL` runs without storing its script if that takes longer than this.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 const NO_SCRIPT: Error = Error::fixed("NOSCRIPT No matching script. Please use EVAL.");
+const OVER_QUOTA: Error = Error::fixed("ERR this node has stored its daily 64 MiB of temporary scripts; use EVAL");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retention {
@@ -29,7 +32,28 @@ pub(crate) enum Retention {
 
 /// A node's cache of sources, by the keys of their records.
 #[derive(Default)]
-pub(crate) struct Registry(Mutex<Cache>);
+pub(crate) struct Registry {
+    cache: Mutex<Cache>,
+    quota: Mutex<Quota>,
+}
+
+#[derive(Default)]
+struct Quota {
+    day: u64,
+    used: usize,
+}
+
+impl Quota {
+    fn take(&mut self, now_ms: u64, bytes: usize) -> Result<()> {
+        let day = now_ms / TEMPORARY_TTL_MS;
+        let used = bytes + if day == self.day { self.used } else { 0 };
+        if used > TEMPORARY_QUOTA_BYTES {
+            return Err(OVER_QUOTA);
+        }
+        *self = Self { day, used };
+        Ok(())
+    }
+}
 
 struct Cache {
     sources: LruCache<Bytes, Bytes>,
@@ -44,21 +68,21 @@ impl Default for Cache {
 
 impl Registry {
     pub(crate) fn forget(&self) {
-        *self.0.lock() = Cache::default();
+        *self.cache.lock() = Cache::default();
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.0.lock().sources.len()
+        self.cache.lock().sources.len()
     }
 
     fn get(&self, key: &Bytes) -> Option<Bytes> {
-        self.0.lock().sources.get(key).cloned()
+        self.cache.lock().sources.get(key).cloned()
     }
 
     /// Copies the source, which may be a slice of a larger buffer.
     fn insert(&self, key: Bytes, source: &[u8]) {
         let (copy, size) = (Bytes::copy_from_slice(source), |source: &[u8]| source.len() + ENTRY_OVERHEAD);
-        let Cache { sources, bytes } = &mut *self.0.lock();
+        let Cache { sources, bytes } = &mut *self.cache.lock();
         *bytes += size(source);
         *bytes -= sources.put(key, copy).map_or(0, |replaced| size(&replaced));
         while *bytes > CACHE_BYTES
@@ -128,7 +152,11 @@ impl Frontend {
         let (expected, expires_at_ms) = match (self.storage.get(key.clone()).await?, retention) {
             (Some(Entry { expires_at_ms: 0, .. }), _) | (Some(_), Retention::Temporary) => return Ok(()),
             (_, Retention::UntilFlush) => (Vec::new(), 0),
-            (None, Retention::Temporary) => (vec![(key.clone(), None)], self.host.now_ms() + TEMPORARY_TTL_MS),
+            (None, Retention::Temporary) => {
+                let now_ms = self.host.now_ms();
+                self.registry.quota.lock().take(now_ms, source.len() + ENTRY_OVERHEAD)?;
+                (vec![(key.clone(), None)], now_ms + TEMPORARY_TTL_MS)
+            }
         };
         let entry = Entry { value: source.clone(), version: 0, expires_at_ms, kind: Kind::Plain };
         self.storage.commit(expected, vec![(key, Some(entry))]).await?;
@@ -150,6 +178,13 @@ impl Frontend {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_quota_of_temporary_scripts_renews_daily() {
+        let mut quota = Quota::default();
+        let taken = [0, 1, 2, TEMPORARY_TTL_MS].map(|now_ms| quota.take(now_ms, TEMPORARY_QUOTA_BYTES / 2).is_ok());
+        assert_eq!(taken, [true, true, false, true]);
+    }
 
     #[test]
     fn a_full_cache_evicts_the_least_recently_used_source() {
