@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use thermocline_structures::Command;
+use thermocline_structures::{Command, Reply};
 
 use crate::Topic;
 use crate::error::{Error, Result, excerpt};
@@ -201,6 +201,11 @@ impl Call {
         let required = spec.arity.unsigned_abs() as usize;
         if words.len() < required || (words.len() > required && spec.arity > 0) {
             return Err(Error::arity(spec.name));
+        }
+        if let Action::Data(command) = spec.action
+            && let Some(Reply::Error(text)) = command.subcommand_error(&words)
+        {
+            return Err(text.into());
         }
         Ok(Self { spec, words })
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::args::Args;
 use crate::error::{Error, Result};
 use crate::handlers::{GROUPS, V2_GROUPS};
+use crate::subcommands::{self, Subcommand};
 use crate::transaction::Transaction;
 use crate::{Reply, parse_integer};
 
@@ -53,6 +54,7 @@ pub struct Command {
     movable: Option<MovableKeys>,
     foreign_key: ForeignKey,
     is_dynamic: fn(&[Bytes]) -> bool,
+    subcommands: &'static [Subcommand],
     needs_v2: bool,
     may_block: bool,
     pub(crate) is_internal: bool,
@@ -73,6 +75,7 @@ pub(crate) const fn read(name: &'static str, arity: i32, handler: Handler) -> Co
         movable: None,
         foreign_key: |_| None,
         is_dynamic: |_| false,
+        subcommands: &[],
         needs_v2: false,
         may_block: false,
         is_internal: false,
@@ -108,6 +111,11 @@ impl Command {
     /// Sets the fixed positions, so it must follow [`movable`](Self::movable). `(0, 0)` means none.
     pub(crate) const fn keys_at(self, first_key: i32, last_key: i32) -> Self {
         Self { first_key, last_key, key_step: first_key.signum(), ..self }
+    }
+
+    /// The key follows the subcommand's name.
+    pub(crate) const fn subcommands(self, subcommands: &'static [Subcommand]) -> Self {
+        Self { subcommands, ..self.keys_at(2, 2) }
     }
 
     pub(crate) const fn across_databases(self, foreign_key: ForeignKey) -> Self {
@@ -182,6 +190,13 @@ impl Command {
     pub fn accepts(&self, count: usize) -> bool {
         let required = self.arity.unsigned_abs() as usize;
         count == required || (self.arity < 0 && count > required)
+    }
+
+    /// The reply to an unknown subcommand or its wrong arity, which Redis gives before it queues a command.
+    #[doc(hidden)]
+    pub fn subcommand_error(&self, words: &[Bytes]) -> Option<Reply> {
+        let rest = words.get(1..).filter(|_| !self.subcommands.is_empty())?;
+        subcommands::find(&mut Args::new(self.name, rest), self.subcommands).err().map(Reply::from)
     }
 
     /// The reply to a wrong number of arguments.

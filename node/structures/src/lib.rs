@@ -37,6 +37,7 @@ mod records;
 mod reply;
 #[doc(hidden)]
 pub mod stream;
+mod subcommands;
 #[cfg(test)]
 mod tests;
 mod transaction;

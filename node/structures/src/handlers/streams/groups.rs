@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::ids;
-use super::subcommands::Subcommand;
 use crate::Reply;
 use crate::args::Args;
 use crate::error::{Error, Result, ensure, excerpt};
 use crate::stream::{GroupState, Stream};
+use crate::subcommands::Subcommand;
 use crate::transaction::Transaction;
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[

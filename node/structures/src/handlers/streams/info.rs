@@ -1,11 +1,11 @@
 //! `XINFO`.
 
-use super::subcommands::Subcommand;
 use super::{count_or_all, entries_reply, entry_reply, groups, ids, now_ms};
 use crate::Reply;
 use crate::args::Args;
 use crate::error::{Error, Result, ensure};
 use crate::stream::{ALL_IDS, ConsumerState, GroupState, Pending, Stream};
+use crate::subcommands::Subcommand;
 use crate::transaction::Transaction;
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[

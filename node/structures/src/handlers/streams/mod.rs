@@ -6,7 +6,6 @@ mod groups;
 mod ids;
 mod info;
 mod reads;
-mod subcommands;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +13,7 @@ use crate::Reply;
 use crate::command::MovableKeys::Found;
 use crate::command::{Command, adds, frees, read};
 use crate::stream::{Stream, StreamEntry};
+use crate::subcommands::run_with_hint;
 use crate::transaction::Transaction;
 
 const BATCHES: &str = "`~` trims in batches of 100 entries, or fewer if they are large.";
@@ -28,8 +28,12 @@ pub(super) const COMMANDS: &[Command] = &[
     frees("xautoclaim", -6, claims::xautoclaim),
     frees("xclaim", -6, claims::xclaim),
     frees("xdel", -3, entries::xdel),
-    adds("xgroup", -2, |tx, args| subcommands::run(tx, args, groups::SUBCOMMANDS)).keys_at(2, 2).differs(NAMES),
-    read("xinfo", -2, |tx, args| subcommands::run(tx, args, info::SUBCOMMANDS)).keys_at(2, 2).differs(RADIX_TREE),
+    adds("xgroup", -2, |tx, args| run_with_hint(tx, args, groups::SUBCOMMANDS))
+        .subcommands(groups::SUBCOMMANDS)
+        .differs(NAMES),
+    read("xinfo", -2, |tx, args| run_with_hint(tx, args, info::SUBCOMMANDS))
+        .subcommands(info::SUBCOMMANDS)
+        .differs(RADIX_TREE),
     read("xlen", 2, |tx, mut args| Ok(Reply::count(Stream::open(tx, args.bytes()?)?.len()))),
     adds("xload", -4, entries::xload).internal(),
     read("xpending", -3, claims::xpending),
