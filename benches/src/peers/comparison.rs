@@ -15,7 +15,7 @@ const fn cached(command: Command) -> Load {
 
 const HOTSPOT: Load = Load::new(Command::Get, Keys::Hotspot);
 const SET: Load = Load::new(Command::Set, Keys::New);
-const ROWS: [(Part, Row); 9] = [
+const ROWS: [(Part, Row); 10] = [
     (Part::Reads, ("cached GET", cached(Command::Get), Speed::NVME, (">= 0.7 x; aim 1.2 x", 0.7))),
     (Part::Reads, ("cached HGET", cached(Command::HGet), Speed::NVME, (">= 0.7 x; aim 1.2 x", 0.7))),
     (Part::Reads, ("pipelines of 16 GETs", cached(Command::Get).depth(16), Speed::NVME, (">= 0.7 x; aim 1.5 x", 0.7))),
@@ -28,6 +28,7 @@ const ROWS: [(Part, Row); 9] = [
     ),
     (Part::Writes, ("SET of new keys", SET, Speed::NVME, (">= 0.6 x; aim 2 x", 0.6))),
     (Part::Writes, ("pipelines of 16 SETs", SET.depth(16), Speed::NVME, (">= 0.8 x; aim 3 x", 0.8))),
+    (Part::Scripts, ("rate limiter script", cached(Command::RateLimit), Speed::NVME, ("aim 1 x", 1.0))),
 ];
 
 /// Measures the rows of those `parts` that are selected.
@@ -42,7 +43,7 @@ pub async fn run(harness: &mut Harness<'_>, ours: &System, kvrocks: &System, par
             if load.command == Command::HGet {
                 harness.fill_hashes(system).await?;
             }
-            if !matches!(load.command, Command::Set | Command::Mixed) {
+            if !matches!(load.command, Command::Set | Command::Mixed | Command::RateLimit) {
                 harness.warm_up(system, load).await?;
             }
         }

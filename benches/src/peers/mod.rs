@@ -25,7 +25,7 @@ use harness::Harness;
 pub use settings::Settings;
 use settings::{ADDRESSES, Part};
 
-const AGAINST_KVROCKS: [Part; 4] = [Part::Reads, Part::Grpc, Part::Hotspot, Part::Writes];
+const AGAINST_KVROCKS: [Part; 5] = [Part::Reads, Part::Grpc, Part::Hotspot, Part::Writes, Part::Scripts];
 
 /// Measures the selected parts, and adds each result to the report. Fails at the end if a reply was an error or wrong.
 pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
@@ -87,7 +87,7 @@ async fn run_on_all_records(harness: &mut Harness<'_>) -> anyhow::Result<()> {
         cold::batches(harness, &ours).await?;
     }
     if let Some(kvrocks) = &kvrocks {
-        comparison::run(harness, &ours, kvrocks, &[Part::Writes]).await?;
+        comparison::run(harness, &ours, kvrocks, &[Part::Writes, Part::Scripts]).await?;
     }
     harness.report_cluster("after the loads", &ours).await
 }

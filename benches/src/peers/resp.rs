@@ -10,6 +10,8 @@ use rand::{Rng, RngExt};
 use super::workload::{Command, HASH, STRING, Values, key};
 
 const FIELD: &[u8] = b"f";
+const RATE_LIMITER: &[u8] =
+    b"local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
 
 /// Error replies, and replies with a missing or wrong value.
 #[derive(Debug, Default, Clone)]
@@ -61,6 +63,8 @@ impl Exchange {
         }
         for &record in records {
             let kind = if matches!(command, Command::HGet | Command::HSet) { HASH } else { STRING };
+            // Counters spread over the shards as strings do, but must not be among the filled records.
+            let record = if command == Command::RateLimit { !record } else { record };
             let (key, value, stored) = (&key(kind, record), values.of(record), Expected::Value(record));
             match command {
                 Command::Mixed if random.random_ratio(19, 20) => self.command(b"GET", &[key], stored),
@@ -69,6 +73,7 @@ impl Exchange {
                 Command::GetSet => self.command(b"GETSET", &[key, value], stored),
                 Command::HGet => self.command(b"HGET", &[key, FIELD], stored),
                 Command::HSet => self.command(b"HSET", &[key, FIELD, value], Expected::Integer),
+                Command::RateLimit => self.command(b"EVAL", &[RATE_LIMITER, b"1", key], Expected::Integer),
                 Command::MGet => {
                     self.arguments(&[key]);
                     self.expected.push_back(stored);

@@ -45,6 +45,8 @@ pub enum Part {
     Isolation,
     /// SET of new keys, against Kvrocks.
     Writes,
+    /// A rate limiter's Lua script, against Kvrocks.
+    Scripts,
     /// `thermoctl import` into an empty cluster, against the fill of Kvrocks.
     Import,
     /// 40 shards against 8.

@@ -86,6 +86,8 @@ pub enum Command {
     HSet,
     MGet,
     MSet,
+    /// `EVAL` of a fixed-window rate limiter.
+    RateLimit,
     /// `MULTI`, an `INCR` of each of these keys, and `EXEC`.
     IncrementBoth([&'static str; 2]),
     /// Through the Rust client, which sends a request to the shard's leader.
