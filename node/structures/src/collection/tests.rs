@@ -108,7 +108,6 @@ fn a_packed_stream_replies_like_a_plain_one() {
 }
 
 #[test]
-#[ignore = "slow without optimization"]
 fn a_hash_of_300_000_fields_is_swapped_and_read_within_the_lowest_limits() {
     let mut database = Database::default();
     load(&mut database, "HSET new", " field:# value:#", 300_000);
@@ -119,7 +118,6 @@ fn a_hash_of_300_000_fields_is_swapped_and_read_within_the_lowest_limits() {
 }
 
 #[test]
-#[ignore = "slow without optimization"]
 fn half_of_300_000_members_are_removed_within_the_lowest_limits() {
     let mut database = Database::default();
     load(&mut database, "ZADD z", " # member:#", 300_000);
