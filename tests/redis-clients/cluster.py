@@ -46,8 +46,11 @@ def nodes() -> dict[str, Any]:
 def is_healthy() -> bool:
     if any(node["state"] != "Ready" for node in nodes().values()):
         return False
-    report = thermoctl("shards")
-    return not report["partial"] and all(shard["leader"] and not shard["problems"] for shard in report["shards"])
+    try:
+        report = thermoctl("shards")
+    except subprocess.CalledProcessError:  # a node is down
+        return False
+    return not report["partial"] and all(shard.get("leader") and not shard["problems"] for shard in report["shards"])
 
 
 def migrate(**spec: object) -> None:
