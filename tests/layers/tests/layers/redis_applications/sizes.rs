@@ -49,8 +49,9 @@ fn a_limit_discards_the_whole_block() -> Result<()> {
     let mut client = Client::connect(&cluster, 0)?;
     client.run(("SET", "live", "kept"))?;
     for key in ["large", "new"] {
-        let refusal = redis::pipe().atomic().del("live").setrange(key, 100 << 20, "x").exec(&mut client.0).unwrap_err();
-        assert!(refusal.to_string().contains("8 MiB"), "{refusal}");
+        redis::pipe().cmd("MULTI").del("live").setrange(key, 100 << 20, "x").exec(&mut client.0)?;
+        let refusal = client.error("EXEC");
+        assert!(refusal.contains("8 MiB"), "{refusal}");
         assert_eq!(client.query::<String>(("GET", "live"))?, "kept");
     }
     cluster.finish()
