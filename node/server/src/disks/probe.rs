@@ -83,10 +83,14 @@ impl Probe {
         Ok(())
     }
 
+    /// Concurrent one-round probes can open the same file. They write the same block, and only the first unlinks it.
     fn create(&self) -> io::Result<File> {
         let path = self.directory.join(self.name);
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
-        fs::remove_file(&path).map(|()| file)
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(file),
+        }
     }
 }
 
@@ -114,6 +118,17 @@ mod tests {
         assert_eq!(Probe::new(directory.clone(), "probe", u64::MAX).run(|| ()), Outcome::Full);
         fs::remove_dir(&directory).unwrap();
         assert!(matches!(probe.run(|| ()), Outcome::Failed(reason) if reason.contains("find its directory")));
+    }
+
+    #[test]
+    fn concurrent_probes_do_not_fail_each_other() {
+        let directory = tempfile::tempdir().unwrap();
+        let probe = Probe::new(directory.path().to_owned(), "probe", 0);
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| (0..2000).for_each(|_| drop(probe.create().unwrap())));
+            }
+        });
     }
 
     #[test]
