@@ -40,6 +40,19 @@ const FREEING: &[&str] = &[
     "GETDEL a/s3",
     "DEL a/s4 z/s4",
     "UNLINK z/s5",
+    "BLPOP a/list 1",
+    "BRPOP a/missing z/list 1",
+    "BLMPOP 1 2 a/list z/list LEFT",
+    "BZPOPMIN a/zset 1",
+    "BZPOPMAX z/zset 1",
+    "BZMPOP 1 2 z/zset a/zset MIN",
+    "XREADGROUP GROUP g first STREAMS a/stream >",
+    "XCLAIM a/stream g second 0 1",
+    "XAUTOCLAIM a/stream g third 0 0",
+    "XACK a/stream g 1",
+    "XDEL a/stream 1",
+    "XTRIM a/stream MAXLEN 0",
+    "XSETID a/stream 9",
 ];
 const ADDING: [&str; 5] = ["SET a/new 1", "HSET a/hash f v", "RPUSH z/list e", "MSET a/s9 1 z/s9 1", "COPY a/s9 z/new"];
 
@@ -98,6 +111,7 @@ async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
         }
         fill(&mut nodes[0], "MSET", &format!("{shard}/s# value"), 10)?;
     }
+    send(&mut nodes[0], &["XADD a/stream 1 f v", "XADD a/stream 2 f v", "XGROUP CREATE a/stream g 0"])?;
     fill_tiers(&mut nodes[0])?;
 
     for (line, node) in FREEING.iter().zip((0..NODES.len()).cycle()) {
@@ -112,6 +126,9 @@ async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
         when_full(redis, &["MULTI", "LRANGE a/list 0 0", "LTRIM a/list 1 -1", "EXEC"], &["done"; 4])?;
         when_full(redis, &["MULTI", "LPOP a/list", "ZPOPMIN z/zset", "EXPIRE z/s2 9000", "EXEC"], &["done"; 5])?;
         when_full(redis, &["MULTI", "LPOP a/list", "SET z/new 1", "EXEC"], &["done", "done", "done", "OOM"])?;
+        let scripts =
+            ["LPOP a/list", "SET a/new 1"].map(|call| format!("EVAL return(redis.call(unpack(ARGV))) 1 a/list {call}"));
+        when_full(redis, &[&scripts[0], &scripts[1]], &["done", "OOM"])?;
     }
 
     let client = cluster.client().await?;
