@@ -62,7 +62,7 @@ fn a_users_own_fields_mean_nothing() {
 fn an_invalid_line_is_refused_with_its_cause() {
     let part = r#""list","length":3,"elements":["a"]}"#;
     for (fields, cause) in [
-        (r#""stream","value":""}"#, "it must be string, hash"),
+        (r#""graph","value":""}"#, "it must be string, hash"),
         (r#""string","value":"","expiresAtMs":1893456000}"#, "in milliseconds"),
         (r#""string","value":"","expiresAtMs":-1}"#, "whole number"),
         (r#""string"}"#, "no field named either value"),
