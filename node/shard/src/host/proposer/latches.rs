@@ -98,7 +98,7 @@ impl<T: Claimant> Latches<T> {
         }
     }
 
-    /// Whether a group of holders could also have `claim` at once: nobody else holds its keys, and no earlier request waits for them.
+    /// Whether a group of holders could also have `claim` at once: no other request holds its keys, and no earlier request waits for them.
     pub(super) fn is_free_for(&mut self, group: &[T], claim: &Claim) -> bool {
         group.iter().for_each(|member| self.held.remove(member.claim()));
         let is_held = self.held.conflicts(claim);
