@@ -11,8 +11,8 @@ MAKEFLAGS += --no-print-directory
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 SHELL_SCRIPTS := $(filter-out %.md,$(wildcard scripts/*)) .ci/run
 CARGO := cargo
-# All programs that the benches start, whichever bench it is: with others cargo would compile nearly everything again.
-RELEASE := $(CARGO) build --locked --release --package thermocline-benches --package thermoctl --package thermocline-node
+DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocline-node
+RELEASE := $(DEMO) --package thermocline-benches
 AUTHORITY := --features thermocline-node/authority,thermocline-layers-tests/authority
 NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
@@ -33,11 +33,11 @@ bootstrap: ## Install missing build and test dependencies (Debian, Ubuntu), or l
 run: ## Build optimised, start a local cluster, import real data, watch it tier (about 6 minutes after the build; or ARGS=--layers)
 ifneq ($(filter --layers,$(ARGS)),)
 	@scripts/bootstrap
-	@$(RELEASE) --bin thermoctl --bin thermocline-node --features thermocline-node/authority
+	@$(DEMO)
 	@$(TARGET)/release/thermoctl demo $(ARGS)
 else
 	@scripts/bootstrap --data
-	@$(RELEASE) --bin thermoctl --bin thermocline-node
+	@$(DEMO) --no-default-features
 	@$(TARGET)/release/thermoctl demo $(if $(findstring --seconds,$(ARGS)),,--seconds 150) $(ARGS)
 endif
 
