@@ -13,7 +13,6 @@ SHELL_SCRIPTS := $(filter-out %.md,$(wildcard scripts/*)) .ci/run
 CARGO := cargo
 DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocline-node
 RELEASE := $(DEMO) --package thermocline-benches
-AUTHORITY := --features thermocline-node/authority,thermocline-layers-tests/authority
 NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
 .PHONY: help bootstrap run test test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
@@ -75,8 +74,8 @@ test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses
 	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
 
 test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
-	@scripts/build $(AUTHORITY)
-	@scripts/nextest run --locked --workspace $(AUTHORITY) --lib --test layers --run-ignored all -E \
+	@scripts/build
+	@scripts/nextest run --locked --workspace --lib --test layers --run-ignored all -E \
 		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)'
 
 test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
@@ -104,8 +103,9 @@ verify: check semver docs deny shell checker alerts dashboards ## Every static c
 format: ## rustfmt, checking only
 	@$(CARGO) fmt --all --check
 
-lint: ## clippy; a warning fails
+lint: ## clippy, with and without validators; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
+	@$(CARGO) clippy --workspace --no-default-features --bin thermocline-node --quiet -- -D warnings
 
 docs: ## rustdoc; fails on a warning, and on a test name in the docs that does not exist
 	@RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps --document-private-items --quiet
@@ -230,9 +230,10 @@ bench-peers: ## Three nodes against Kvrocks, isolation and splits, in the releas
 	@$(RELEASE)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
 
-bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge
-	@scripts/build
-	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::latency
+bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
+	@$(RELEASE)
+	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
+		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::latency
 
 bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
 	@$(RELEASE)
@@ -256,5 +257,6 @@ bench-consensus: ## CPU cost of consensus for a write and for an idle replica, i
 	@$(TARGET)/release/thermocline-benches consensus $(ARGS)
 
 bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
-	@scripts/build --release $(AUTHORITY)
-	@$(CARGO) test --locked --release --workspace $(AUTHORITY) --test layers -- --ignored --nocapture ordered_operations
+	@$(RELEASE)
+	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
+		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture ordered_operations

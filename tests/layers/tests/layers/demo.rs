@@ -5,6 +5,7 @@ use serde_json::Value;
 use thermocline_upgrade::{Programs, Site};
 
 #[test]
+#[ignore = "make test-authority"]
 fn the_demo_follows_one_write_through_all_layers() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let site = Site::free(directory.path())?;

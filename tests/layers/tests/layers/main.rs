@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unwrap_in_result)]
 
 mod archive;
-#[cfg(feature = "authority")]
 mod authority;
 mod balance;
 mod batch_get;
@@ -11,7 +10,6 @@ mod clocks;
 mod contents;
 mod credentials;
 mod damage;
-#[cfg(feature = "authority")]
 mod demo;
 mod edge;
 mod expiry;

@@ -80,7 +80,7 @@ fn value() -> String {
 }
 
 #[test]
-#[ignore = "needs a node with the feature `authority`"]
+#[ignore = "make test-authority"]
 fn authority_validators_are_rebuilt_and_restarted_one_at_a_time() -> Result<()> {
     let cluster = cluster_with_archive()?;
     // Only a rebuild that waits for the one before it leaves the cell a quorum.
@@ -111,7 +111,7 @@ fn authority_validators_are_rebuilt_and_restarted_one_at_a_time() -> Result<()> 
 }
 
 #[test]
-#[ignore = "needs a node with the feature `authority`"]
+#[ignore = "make test-authority"]
 fn authority_pools_are_unlinked_only_after_a_recall() -> Result<()> {
     let cluster = cluster_with_archive()?;
     let delete = || cluster.run(&["delete", "tcp", "ledger", "--yes"]);

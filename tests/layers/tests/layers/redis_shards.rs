@@ -83,7 +83,7 @@ fn commands_across_shards_behave_as_within_one() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 fn an_outage_fails_only_the_commands_that_read_archived_keys() -> Result<()> {
     let (cluster, runtime) = (start(archive::spec())?, Runtime::new()?);
     let peers = Peers::of(&cluster, runtime.handle())?;

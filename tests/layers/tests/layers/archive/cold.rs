@@ -37,7 +37,7 @@ fn disk_bytes(path: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 async fn archiving_cold_data_frees_half_of_the_disk_and_loses_nothing() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     let client = cluster.client().await?;

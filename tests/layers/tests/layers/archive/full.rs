@@ -15,7 +15,7 @@ fn degraded(cluster: &Cluster) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 async fn a_full_pool_refuses_shipments_until_its_tier_grows() -> Result<()> {
     let tier = |size: &str| json!({"tiers": [{"name": "cold", "size": size}]});
     let cluster = Cluster::start(spec().object("StoragePool", "ledger", tier("8Mi")))?;

@@ -19,7 +19,7 @@ const CLIENTS: usize = 6;
 const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 async fn histories_stay_linearizable_while_ranges_are_archived() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     all_is_shipped(&cluster).await?;

@@ -1,4 +1,4 @@
-//! The archive, against real validators. The node must be built with the feature `authority`.
+//! The archive, against real validators.
 
 mod cold;
 mod full;

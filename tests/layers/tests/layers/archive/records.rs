@@ -8,7 +8,6 @@ use thermocline_client::KeyRange;
 use super::{all_is_shipped, spec};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the feature authority"]
 async fn collections_are_marked_in_the_history_and_their_range_deletes_are_shipped() -> Result<()> {
     let cluster = Cluster::start(spec().redis())?;
     let mut redis = redis::Client::open(format!("redis://{}", cluster.redis("main-0")?))?.get_connection()?;

@@ -12,7 +12,7 @@ use super::{TWO_VALIDATORS, VALIDATORS, all_is_shipped, archivers, spec, total};
 use crate::watch::writers::{History, Writers, crash, reshape, rounds};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 async fn every_change_is_shipped_once_and_in_order_until_the_spool_overflows() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;

@@ -3,7 +3,6 @@
 mod certificates;
 mod passwords;
 mod upgrade;
-#[cfg(feature = "authority")]
 mod validators;
 
 use std::net::SocketAddr;

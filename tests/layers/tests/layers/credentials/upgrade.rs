@@ -6,10 +6,6 @@ use thermocline_client::{Endpoints, Options};
 use thermocline_faults::{Signal, signal};
 use thermocline_upgrade::{Programs, Site, manifest};
 
-#[cfg(feature = "authority")]
-use super::validators::spec;
-#[cfg(not(feature = "authority"))]
-use super::with_edge as spec;
 use super::*;
 
 /// Stops the cluster, also after a failure.
@@ -67,7 +63,9 @@ fn until_user_told(control: &Control, user: &str, status: &str, words: &str) -> 
 fn start(directory: &Path, released: &Programs) -> Result<Running> {
     let site = Site::free(directory)?;
     let [kv, admin, http, peer] = site.ports;
-    let spec = spec().cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
+    // Validators need the programs of `scripts/released --authority`.
+    let spec = if std::env::var_os("UPGRADE_VALIDATORS").is_some() { validators::spec() } else { with_edge() };
+    let spec = spec.cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
     std::fs::write(site.manifests(), spec.manifests())?;
     link_node(&site, released)?;
     let running = Running(Control { name: CLUSTER, site, supervisor: released.clone(), environment: Vec::new() });

@@ -123,7 +123,7 @@ fn every_kind_of_record_survives_every_path() -> Result<()> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "authority"), ignore = "needs the feature authority")]
+#[ignore = "make test-authority"]
 fn every_kind_of_record_survives_every_path_with_an_archive() -> Result<()> {
     run(archive::spec(), Kind::all(), Path::ALL.into())
 }

@@ -158,7 +158,7 @@ fn the_backups_of_format_2_restore_whole() -> Result<()> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "authority"), ignore = "needs the feature authority")]
+#[ignore = "make test-authority"]
 fn stubs_and_an_authority_store_of_format_2_open_whole_and_take_writes() -> Result<()> {
     let archive = archive_of("aa60114-authority");
     check_cluster(&archive, true)?;

@@ -192,7 +192,7 @@ async fn a_user_with_one_prefix_needs_no_redis_listener() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the feature authority"]
+#[ignore = "make test-authority"]
 fn an_export_has_the_values_and_ttls_of_archived_keys() -> Result<()> {
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}]});
     let spec = Spec::default().redis().object("StoragePool", "ledger", cell).policy(json!({"mode": "Propose"}));
