@@ -203,7 +203,8 @@ pub fn until<T>(what: &str, mut so: impl FnMut() -> Option<T>) -> T {
             return value;
         }
         assert!(begun.elapsed() < PATIENCE, "not so after {PATIENCE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(50));
+        // Most attempts spawn thermoctl, so a long wait slows down to the supervisor's reconcile interval.
+        std::thread::sleep((begun.elapsed() / 4).clamp(Duration::from_millis(50), Duration::from_millis(250)));
     }
 }
 

@@ -122,14 +122,14 @@ fn certified(fleet: &Fleet, authority: &Authority, names: &str, issued: Duration
     fleet.anonymous().with_certificate(&file, &file)
 }
 
-async fn strangers_are_refused(fleet: &Fleet, paths: &BTreeSet<String>) {
+async fn strangers_are_refused(fleet: &Fleet, port: u16, paths: &BTreeSet<String>) {
     let read = |file| std::fs::read_to_string(fleet.secret_file(file)).unwrap();
     let ours = Authority::load(&read("demo-issuer/ca.crt"), &read("demo-issuer/ca.key"), now()).unwrap();
     let foreign = Authority::generate(now()).unwrap();
     let member = channel(&format!("{}:7401", fleet.address), &certified(fleet, &ours, ACTIVE, now()));
     assert_eq!(status(&member, "/thermocline.v1.Admin/ListMoves", ()).await, Code::Ok);
     let shared = certified(fleet, &ours, "localhost", now());
-    for (port, path) in PORTS.iter().flat_map(|port| paths.iter().map(move |path| (port, path))) {
+    for path in paths {
         // The node closes the connection after each refusal.
         let channel = channel(&format!("{}:{port}", fleet.address), &shared);
         assert_eq!(
@@ -149,18 +149,13 @@ async fn strangers_are_refused(fleet: &Fleet, paths: &BTreeSet<String>) {
         ("an expired certificate", certified(fleet, &ours, ACTIVE, now() - 2 * DAY), &PORTS),
         ("a foreign certificate", certified(fleet, &foreign, ACTIVE, now()), &PORTS),
     ] {
-        for port in PORTS {
-            let channel = channel(&format!("{}:{port}", fleet.address), &credentials);
-            for path in paths {
-                let refusal = call::<()>(&channel, path, ()).await.expect_err(&format!("{who}: {port}{path}"));
-                let is_transport_error = std::error::Error::source(&refusal).is_some();
-                let is_right = if rejecting.contains(&port) {
-                    is_transport_error
-                } else {
-                    refusal.code() == Code::Unauthenticated
-                };
-                assert!(is_right, "{who}: {port}{path}: {refusal:?}");
-            }
+        let channel = channel(&format!("{}:{port}", fleet.address), &credentials);
+        for path in paths {
+            let refusal = call::<()>(&channel, path, ()).await.expect_err(&format!("{who}: {port}{path}"));
+            let is_transport_error = std::error::Error::source(&refusal).is_some();
+            let is_right =
+                if rejecting.contains(&port) { is_transport_error } else { refusal.code() == Code::Unauthenticated };
+            assert!(is_right, "{who}: {port}{path}: {refusal:?}");
         }
     }
 }
@@ -224,7 +219,9 @@ async fn every_method_refuses_callers_without_the_right_credentials() {
     let root = channel(&format!("{}:{CLIENT_PORT}", fleet.address), &fleet.login("root"));
     let paths = methods(&root).await;
     assert!(paths.contains("/thermocline.replica.v1.Replicas/Append") && paths.len() > 35, "{paths:?}");
-    strangers_are_refused(&fleet, &paths).await;
+    // Each refusal costs a new connection, so the ports are checked concurrently.
+    let [kv, admin, peer] = PORTS.map(|port| Box::pin(strangers_are_refused(&fleet, port, &paths)));
+    tokio::join!(kv, admin, peer);
     roles_are_confined(&fleet, &paths).await;
     for node in fleet.addresses().nodes() {
         users_are_confined(&fleet, &node.kv, &paths).await;
