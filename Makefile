@@ -47,12 +47,12 @@ test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kube
 
 test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong clocks, with their time limits; needs an idle machine
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --run-ignored all -E \
+	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all -E \
 		'test(/^(last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)'
 
 test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --run-ignored all --no-capture -E 'test(/^recovery::/)'
+	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all --no-capture -E 'test(/^recovery::/)'
 
 test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires
 	@scripts/build
@@ -75,7 +75,7 @@ test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses
 
 test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
 	@scripts/build
-	@scripts/nextest run --locked --workspace --lib --test layers --run-ignored all -E \
+	@scripts/nextest run --locked --workspace --lib --test layers --ignore-default-filter --run-ignored all -E \
 		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)'
 
 test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
@@ -154,9 +154,9 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 
 ##@ Long tests
 
-test-long: bootstrap soak random mutation coverage leaks balance ## Hours: full soaks, random runs, mutation, coverage, leaks, balance
+test-long: bootstrap soak test-faults test-recovery test-authority test-edge random mutation coverage leaks balance ## Hours: the long tests, faults, validators, random runs, mutation, coverage, leaks, balance
 
-soak: bootstrap ## Every test off Kubernetes, with the soaks and crash cycles at full length
+soak: bootstrap ## The default and the long tests off Kubernetes, with the soaks and crash cycles at full length
 	@CRASH_CYCLES=100 POWER_LOSS_CYCLES=104 HISTORY_SECONDS=150 SIMULATION_FIXED_SEEDS=10 ENGINE_MODEL_RUNS=3 MOBILE_SCRIPTS=10000 \
 		scripts/test --workspace --profile long
 	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'

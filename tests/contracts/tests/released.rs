@@ -62,7 +62,7 @@ fn metrics_that_no_run_provokes_are_in_the_reference() -> Result<()> {
 }
 
 #[test]
-#[ignore = "the demo takes minutes"]
+#[ignore = "the demo takes minutes: make soak"]
 fn demo_json_is_kept() -> Result<()> {
     check(Contract::Demo)
 }
