@@ -7,6 +7,7 @@ mod proposals;
 mod tier;
 mod trouble;
 mod unfollowed;
+mod version;
 
 use std::collections::BTreeMap;
 
@@ -293,14 +294,14 @@ impl View<'_> {
         let invalid = self.desired.why_invalid(Kind::StorageCluster, name).or_else(of_pools);
         // One that is yet to be restarted may be of the version before.
         let settled = nodes.iter().filter(|(name, node)| self.runs_as_declared(name, node));
-        let mut told = settled.filter_map(|(name, _)| self.statuses.get(*name));
-        let extra = told.find(|status| status.version != cluster.spec.version).map(|other| {
-            format!(
-                "spec.version is {}, but {} runs {}: install the declared version, use an image that has it, or set spec.version to {}",
-                cluster.spec.version, other.node, other.version, other.version
-            )
-        });
+        let reported: Vec<_> = settled.filter_map(|(name, _)| self.statuses.get(*name)).collect();
+        let extra = version::shortfall(&cluster.spec.version, &reported);
         self.group(&mut status.conditions, &nodes, (invalid, extra), outage, generation);
+        if let Some(note) = version::newer(&cluster.spec.version, &reported)
+            && let Some(ready) = status.conditions.iter_mut().find(|one| one.type_ == "Ready" && one.status == "True")
+        {
+            ready.message = format!("{}; {note}", ready.message);
+        }
     }
 
     fn pool(&self, pool: &mut StoragePool, outage: Option<&str>) {

@@ -148,8 +148,24 @@ fn costs_and_keys_of_a_tier_come_from_the_bytes_that_nodes_measured() {
 }
 
 #[test]
-fn another_version_than_the_declared_one_is_degraded() {
+fn a_newer_version_than_the_declared_one_is_ready_and_named() {
     let mut scene = scene("0.2.0");
+    let told = scene.told(1);
+    let verdicts: Vec<_> = conditions(&told, Kind::StorageCluster).into_iter().map(|(_, verdict, _)| verdict).collect();
+    assert_eq!(verdicts, ["True", "True", "False", "False"]);
+    let cluster = told.iter().find(|object| object.kind() == Kind::StorageCluster).unwrap().to_json().unwrap();
+    let message = cluster["status"]["conditions"][0]["message"].as_str().unwrap();
+    assert!(message.ends_with("runs 0.2.0, which is newer than spec.version 0.1.0"), "{message}");
+    scene.settle();
+    assert_eq!(scene.told(99), [], "the status is written once");
+}
+
+#[test]
+fn an_older_or_unknown_version_is_degraded() {
+    for version in ["0.1.0-rc.1", "nightly"] {
+        assert_eq!(conditions(&scene(version).told(1), Kind::StorageCluster)[3].1, "True", "{version}");
+    }
+    let mut scene = scene("0.0.9");
     assert_eq!(conditions(&scene.told(1), Kind::StorageCluster)[3].1, "True");
     let since = Duration::ZERO;
     scene.observed.get_mut("main-0").unwrap().presence = Presence::Running { fingerprint: "before".to_owned(), since };
