@@ -18,7 +18,7 @@ pub enum CommandError {
     Usage(String),
     /// No cluster was named and none was found.
     #[error(
-        "no cluster found: {looked_at} does not exist; start one with `thermoctl local up -f DIR`, or select one with --home DIR or --endpoints host:kvport:adminport"
+        "no cluster found: {looked_at} does not exist; start one with `thermoctl local up`, or select one with --home DIR or --endpoints host:kvport:adminport"
     )]
     NoCluster {
         /// Where it was looked for.
@@ -129,7 +129,7 @@ fn status_text(status: &tonic::Status) -> String {
 fn how_to_start(error: &ClientError) -> &'static str {
     match error {
         ClientError::Silent { source, .. } if is_tls_misconfigured(source) => next_step(source),
-        ClientError::Silent { .. } => "; `thermoctl local up -f DIR` starts a local cluster",
+        ClientError::Silent { .. } => "; `thermoctl local up` starts a local cluster",
         ClientError::Refused { source, .. } if source.code() == tonic::Code::Unauthenticated => next_step(source),
         _ => "",
     }
@@ -141,7 +141,7 @@ fn next_step(status: &tonic::Status) -> &'static str {
         _ if is_tls_misconfigured(status) => "; see --ca-file and --tls-server-name",
         tonic::Code::Unauthenticated => "; see --ca-file and --user",
         tonic::Code::Unavailable => {
-            "; check that the node is running (`thermoctl local status`), or start a local cluster with `thermoctl local up -f DIR`"
+            "; check that the node is running (`thermoctl local status`), or start a local cluster with `thermoctl local up`"
         }
         _ => "",
     }

@@ -5,7 +5,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
 
 use super::RangeArguments;
 use crate::{
@@ -166,6 +166,8 @@ pub struct AddedOptions {
     pub tiers: TiersOptions,
     pub bench: BenchOptions,
     pub demo: DemoOptions,
+    /// Whether `local up` was given `--file`.
+    pub has_manifests: bool,
 }
 
 impl AddedOptions {
@@ -199,6 +201,10 @@ impl AddedOptions {
             Some(("tiers", matches)) => added.tiers = TiersOptions::from_arg_matches(matches)?,
             Some(("demo", matches)) => added.demo = DemoOptions::from_arg_matches(matches)?,
             Some(("bench", matches)) => added.bench = BenchOptions::from_arg_matches(matches)?,
+            Some(("local", matches)) => {
+                let source = matches.subcommand_matches("up").and_then(|up| up.value_source("file"));
+                added.has_manifests = source == Some(ValueSource::CommandLine);
+            }
             _ => {}
         }
         Ok(added)

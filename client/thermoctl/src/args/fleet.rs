@@ -17,10 +17,12 @@ pub struct LocalArguments {
 /// What to do with the local fleet.
 #[derive(Debug, Subcommand)]
 pub enum LocalCommand {
-    /// Start a local cluster from manifests, with a supervisor that keeps its nodes running
+    /// Start a local cluster, with a supervisor that keeps its nodes running
     Up {
-        /// Manifest file or directory of manifests
-        #[arg(short, long, value_name = "DIR")]
+        /// Manifest file or directory of manifests [default: the existing cluster, or else a new one of three nodes with the
+        /// Redis port]
+        // The released field cannot become an `Option`. `AddedOptions::has_manifests` says whether it was given.
+        #[arg(short, long, default_value = "examples/quickstart", hide_default_value = true, value_name = "DIR")]
         file: PathBuf,
         /// Run the supervisor in the foreground. Ctrl-C stops the cluster
         #[arg(long)]

@@ -65,6 +65,19 @@ pub(super) fn read_objects(paths: &[PathBuf]) -> Result<Manifests, CommandError>
     })
 }
 
+/// The objects of manifests that are compiled into the program.
+pub(super) fn built_in(texts: &[&str]) -> Result<Vec<Object>, CommandError> {
+    let mut objects = Vec::new();
+    for text in texts {
+        let located = validate::manifest(text).map_err(|violations| CommandError::Manifest {
+            what: "a built-in manifest".to_owned(),
+            detail: violations.iter().map(|violation| format!("\n  {violation}")).collect(),
+        })?;
+        objects.extend(located.into_iter().map(|one| one.object));
+    }
+    Ok(objects)
+}
+
 fn read(paths: &[PathBuf], skip: &mut dyn FnMut(String)) -> Result<Manifests, CommandError> {
     let (mut all, mut errors) = (Manifests::default(), Vec::<String>::new());
     for path in paths {

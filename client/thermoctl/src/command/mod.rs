@@ -115,7 +115,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Moves(arguments) => moves::run(context, &arguments).await,
         Command::Bench(arguments) => Box::pin(bench::run(context, &arguments, &added.bench)).await,
         Command::Top(arguments) => top::run(context, &arguments).await,
-        Command::Local(arguments) => Box::pin(local::run(context, &arguments.command)).await,
+        Command::Local(arguments) => Box::pin(local::run(context, &arguments.command, added.has_manifests)).await,
         Command::Demo(arguments) => Box::pin(demo::run(context, &arguments, &added.demo)).await,
         Command::Apply(arguments) => objects::apply(context, &arguments.file).await,
         Command::Describe(arguments) => objects::describe(context, &arguments).await,

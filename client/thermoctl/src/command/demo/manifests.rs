@@ -2,9 +2,12 @@
 
 use std::path::Path;
 
-use thermocline_crds::{Object, validate};
+use thermocline_crds::Object;
 
-use crate::{CommandError, command::local};
+use crate::{
+    CommandError,
+    command::{local, manifests::built_in},
+};
 
 /// The default of `demo --file`.
 const DEFAULT_DIRECTORY: &str = "examples/make-run";
@@ -29,18 +32,6 @@ pub(super) fn read(path: &Path) -> Result<Vec<Object>, CommandError> {
 /// As [`read`], but the default is the built-in cluster with all layers.
 pub(super) fn read_layers(path: &Path) -> Result<Vec<Object>, CommandError> {
     if path == Path::new(DEFAULT_DIRECTORY) { built_in(&[LAYERS]) } else { read(path) }
-}
-
-fn built_in(texts: &[&str]) -> Result<Vec<Object>, CommandError> {
-    let mut objects = Vec::new();
-    for text in texts {
-        let located = validate::manifest(text).map_err(|violations| CommandError::Manifest {
-            what: "a built-in manifest".to_owned(),
-            detail: violations.iter().map(|violation| format!("\n  {violation}")).collect(),
-        })?;
-        objects.extend(located.into_iter().map(|one| one.object));
-    }
-    Ok(objects)
 }
 
 #[cfg(test)]

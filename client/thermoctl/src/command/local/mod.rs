@@ -3,6 +3,7 @@
 //! `up` judges the manifests, makes the state folder and starts a supervisor in the background, which is this program again
 //! (`local supervise`). Everything after that goes through the state folder.
 
+mod default_cluster;
 mod down;
 mod ready;
 mod status;
@@ -26,10 +27,10 @@ use crate::{CommandError, ExitCode, args::LocalCommand, context::Context};
 /// Between two looks at a state folder.
 const LOOK: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(context: &Context, command: &LocalCommand) -> Ended {
+pub(super) async fn run(context: &Context, command: &LocalCommand, has_manifests: bool) -> Ended {
     match command {
         LocalCommand::Up { file, foreground, address, wait } => {
-            up::up(context, file, *foreground, *address, *wait).await
+            up::up(context, has_manifests.then_some(file.as_path()), *foreground, *address, *wait).await
         }
         LocalCommand::Down { destroy, yes } => down::down(context, *destroy, *yes).await,
         LocalCommand::Status => status::status(context).await,

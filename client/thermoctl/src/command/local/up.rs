@@ -15,7 +15,7 @@ use thermocline_fleet::{
     revision::Memory,
 };
 
-use super::{failed, home_flag, node_program, ready::wait_until_ready, refused, supervise_here};
+use super::{default_cluster, failed, home_flag, node_program, ready::wait_until_ready, refused, supervise_here};
 use crate::{
     CommandError, ExitCode,
     command::{
@@ -25,6 +25,8 @@ use crate::{
     context::Context,
     home,
 };
+
+const ATTEMPTED: &str = "starting the cluster";
 
 /// The manifests, judged by themselves and together.
 pub(in crate::command) fn read_manifests(file: &Path) -> Result<Manifests, CommandError> {
@@ -57,7 +59,6 @@ pub(in crate::command) fn prepare(
     settings: HomeSettings,
     manifests: impl Into<Manifests>,
 ) -> Result<(), CommandError> {
-    const ATTEMPTED: &str = "starting the cluster";
     let manifests = manifests.into();
     let objects = &manifests.objects;
     let known = layout.settings().map_err(|error| failed(ATTEMPTED)(&error))?;
@@ -104,7 +105,7 @@ fn check_addresses(layout: &Layout, objects: &[Object], first_address: Ipv4Addr)
     };
     if first.reason == std::io::ErrorKind::AddrNotAvailable {
         return Err(refused(
-            "starting the cluster",
+            ATTEMPTED,
             format!(
                 "this host does not have the address {} of {}; pass one of its addresses with --address, such as 127.0.0.1",
                 first.address.ip(),
@@ -115,7 +116,7 @@ fn check_addresses(layout: &Layout, objects: &[Object], first_address: Ipv4Addr)
     let list: Vec<String> =
         taken.iter().map(|one| format!("{} ({} of {})", one.address, one.listener, one.node)).collect();
     Err(refused(
-        "starting the cluster",
+        ATTEMPTED,
         format!(
             "another process is listening on {}; stop it (if it is another local cluster, see `thermoctl local status`), change spec.listeners of the StorageCluster, or give the nodes other addresses with --address (currently {})",
             list.join(", "),
@@ -124,28 +125,85 @@ fn check_addresses(layout: &Layout, objects: &[Object], first_address: Ipv4Addr)
     ))
 }
 
+/// The state directory that other commands would select, or else that of the default cluster.
+fn home_without_manifests(context: &Context) -> Result<Layout, CommandError> {
+    if let Some(home) = &context.global.home {
+        return Ok(Layout::new(fleet::absolute(home)?));
+    }
+    match home::state_directory(None) {
+        Err(CommandError::NoCluster { .. }) => Ok(Layout::new(home::default_root()?.join(default_cluster::NAME))),
+        found => found.map(Layout::new),
+    }
+}
+
+/// Whether the state directory has a cluster that can start without manifests. `false` means that it is new.
+fn has_cluster(context: &Context, layout: &Layout) -> Result<bool, CommandError> {
+    let Some(settings) = layout.settings().map_err(|error| failed(ATTEMPTED)(&error))? else {
+        return Ok(false);
+    };
+    let objects = fleet::store(layout).list().map_err(fleet::failure(ATTEMPTED))?;
+    let problem = if settings.purpose == Purpose::Demonstration {
+        "belongs to `thermoctl demo`, which deletes its data; choose another directory with --home DIR"
+    } else if objects.iter().any(|object| object.kind() == Kind::StorageCluster) {
+        return Ok(true);
+    } else {
+        "has no StorageCluster; pass manifests with -f"
+    };
+    let (root, flag) = (layout.root().display(), home_flag(context, layout));
+    Err(refused(ATTEMPTED, format!("{root} {problem}, or delete it with `thermoctl local down{flag} --destroy --yes`")))
+}
+
+fn prepare_default(context: &Context, layout: &Layout, settings: HomeSettings) -> Result<(), CommandError> {
+    default_cluster::require_loopback(settings.first_address)?;
+    let port = default_cluster::free_redis_port(settings.first_address, layout.nodes())?;
+    prepare(context, layout, settings, default_cluster::objects(port)?)?;
+    context.printer.remark(&format!("created the default cluster, with Redis on {}:{port}", settings.first_address));
+    if port != default_cluster::REDIS_PORT {
+        context.printer.warn(&format!(
+            "port {} is in use by another process; pass `-p {port}` to redis-cli to reach this cluster",
+            default_cluster::REDIS_PORT
+        ));
+    }
+    Ok(())
+}
+
 pub(super) async fn up(
     context: &Context,
-    file: &Path,
+    file: Option<&Path>,
     foreground: bool,
     address: Option<Ipv4Addr>,
     wait: Duration,
 ) -> Ended {
-    let manifests = read_manifests(file)?;
-    let layout = home_of(context, &manifests.objects)?;
+    let manifests = file.map(read_manifests).transpose()?;
+    let layout = match &manifests {
+        Some(manifests) => home_of(context, &manifests.objects)?,
+        None => home_without_manifests(context)?,
+    };
+    let resumes = manifests.is_none() && has_cluster(context, &layout)?;
     if let Some(record) = SupervisorRecord::alive(&layout) {
+        if resumes && !foreground {
+            context.printer.remark("the cluster is already running");
+            let ended = || SupervisorRecord::alive(&layout).is_none().then(|| "the supervisor exited".to_owned());
+            wait_until_ready(context, &layout, wait, ended).await?;
+            return tell_next_steps(context, &layout);
+        }
+        let update = file.map(|file| format!("update its cluster with `thermoctl apply -f {}`, or ", file.display()));
         return Err(refused(
-            "starting the cluster",
+            ATTEMPTED,
             format!(
-                "a supervisor is already running for {} (process {}); update its cluster with `thermoctl apply -f {}`, or stop it with `thermoctl local down`",
+                "a supervisor is already running for {} (process {}); {}stop it with `thermoctl local down`",
                 layout.root().display(),
                 record.process.pid,
-                file.display()
+                update.unwrap_or_default()
             ),
         ));
     }
     let settings = HomeSettings { first_address: address.unwrap_or(Ipv4Addr::LOCALHOST), purpose: Purpose::Fleet };
-    prepare(context, &layout, settings, manifests)?;
+    match manifests {
+        Some(manifests) => prepare(context, &layout, settings, manifests)?,
+        None if resumes => prepare(context, &layout, settings, Manifests::default())?,
+        None => prepare_default(context, &layout, settings)?,
+    }
     if foreground {
         context.printer.remark("Ctrl-C stops the cluster and keeps its data");
         return supervise_here(&layout).await;

@@ -5,6 +5,7 @@
 
 mod backup;
 mod balance;
+mod default_cluster;
 mod discovery;
 mod effects;
 mod gates;
