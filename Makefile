@@ -128,10 +128,8 @@ generated: ## Check that generated files are up to date
 	@$(TARGET)/debug/thermocline-operator --rights | diff -u charts/thermocline/files/rights.yaml -
 	@scripts/chart-readme --check
 
-shell: ## The shell scripts parse
-	@for script in $(SHELL_SCRIPTS); do \
-		if head -n 1 $$script | grep -q bash; then bash -n $$script; else sh -n $$script; fi; done
-	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); fi
+shell: ## ShellCheck on the scripts
+	@programs=$$(scripts/tools shellcheck) && "$$programs/shellcheck" $(SHELL_SCRIPTS) tests/fuzz/rustc-wrapper
 
 checker: ## gofmt and go vet on the history checker
 	@scripts/checker
