@@ -54,11 +54,11 @@ test-recovery: bootstrap ## Backups under faults, point-in-time restores and a l
 	@scripts/build
 	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all --no-capture -E 'test(/^recovery::/)'
 
-test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires
+test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires (ARGS=FILTER)
 	@scripts/build
 	@SIMULATION_SEEDS=$${SIMULATION_SEEDS:-30} HISTORY_SECONDS=$${HISTORY_SECONDS:-150} \
 		scripts/nextest run --locked --workspace --profile long -E \
-		'package(thermocline-simulation-tests) | test(/^(raft::lease|group::lease|leases)::|^a_cluster_stays_linearizable/)'
+		'package(thermocline-simulation-tests) | test(/^(raft::lease|group::lease|leases)::|^a_cluster_stays_linearizable/)' $(ARGS)
 
 test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build (COMMITS=aa60114)
 	@scripts/build
@@ -69,9 +69,10 @@ test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster
 	@released=$$(scripts/released aa60114) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
 		--test layers --run-ignored only credentials::upgrade
 
-test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (3 minutes)
+test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (ARGS=FILTER)
 	@scripts/build
-	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::staleness
+	@scripts/nextest run --locked --workspace --test layers --profile long --run-ignored all --no-capture \
+		-E 'test(/^edge::staleness::/)' $(ARGS)
 
 test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
 	@scripts/build
@@ -83,8 +84,9 @@ test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from i
 	@programs=$$(scripts/peer-programs) && THERMOCLINE_PEER_PROGRAMS=$$programs VALKEY_SEEDS=$${VALKEY_SEEDS:-100} \
 		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture structures::
 
-test-mobile: bootstrap ## 10,000 seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SEED=0)
-	@MOBILE_SCRIPTS=10000 scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
+test-mobile: bootstrap ## Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000 MOBILE_SEED=0)
+	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
+		scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
 
 test-redis: bootstrap ## Redis clients, job queues and locks, also under faults, and linearizability (needs Node.js, Maven, micromamba)
 	@scripts/bootstrap --redis
@@ -115,8 +117,8 @@ docs: ## rustdoc; fails on a warning, and on a test name in the docs that does n
 deny: ## cargo-deny: licences, duplicates, sources; advisories where their database can be fetched
 	@scripts/deny
 
-semver: ## The library crates keep the public API of each released commit
-	@scripts/semver
+semver: ## The library crates keep the public API of each released commit (COMMITS=aa60114)
+	@scripts/semver $(COMMITS)
 
 examples: ## ruff, mypy, gofmt and go vet on the examples and the Python package
 	@scripts/grpc-examples --lint
@@ -159,27 +161,26 @@ soak: bootstrap ## The default and the long tests off Kubernetes, with the soaks
 		scripts/test --workspace --profile long
 	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'
 
-random: ## The random tests with many more cases (RANDOM_FACTOR=N, default 20)
-	@scripts/random
+random: ## The random tests with many more cases (RANDOM_FACTOR=20, ARGS=FILTER)
+	@scripts/random $(ARGS)
 
 fuzz: ## Fuzz the parsers with libFuzzer (SECONDS=60 for each target, TARGETS="record quantity", JOBS=2)
 	@scripts/bootstrap
 	@FUZZ_SECONDS=$(SECONDS) FUZZ_JOBS=$(JOBS) scripts/fuzz $(TARGETS)
 
-balance: ## Each trigger on real nodes: growth, health, repair, surges, zones, overload, and a steady load (BALANCE_QUIET_SECONDS=600)
+balance: ## Each trigger on real nodes: growth, health, repair, surges, zones, overload, and a steady load (BALANCE_QUIET_SECONDS=600, ARGS=FILTER)
 	@scripts/build
-	@$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture --test-threads 3 balance::
-	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} $(CARGO) test --locked --workspace --test thermoctl -- \
-		--ignored --nocapture --test-threads 1 local_fleet::balance local_fleet::effects
+	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/nextest run --locked --workspace --test layers --test thermoctl \
+		--profile long --run-ignored only --no-capture -E 'test(/^(balance|local_fleet::(balance|effects))::/)' $(ARGS)
 
-mutation: ## Switch every guard of the engine off, one by one; fails where no test notices
-	@scripts/mutation
+mutation: ## Switch every guard of the engine off, one by one; fails where no test notices (ARGS="-g GUARD FILTER")
+	@scripts/mutation $(ARGS)
 
-coverage: ## Line coverage of node/engine; fails under 90 %
-	@scripts/coverage
+coverage: ## Line coverage of node/engine; fails under 90 % (COVERAGE_MINIMUM=90, ARGS=FILTER)
+	@scripts/coverage $(ARGS)
 
-leaks: ## A short run of the engine under a leak checker
-	@scripts/leaks
+leaks: ## A short run of the engine under a leak checker (ARGS=FILTER)
+	@scripts/leaks $(ARGS)
 
 ##@ Kubernetes
 
