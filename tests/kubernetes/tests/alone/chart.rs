@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::Afterwards;
 use crate::page::{Shell, commands};
-use crate::place::{Place, QUICKSTART};
+use crate::place::{Place, QUICKSTART, VERSION};
 
 pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/thermocline");
 
@@ -101,7 +101,7 @@ fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_us
     shell.run(install);
     place.kubectl(&["apply", "-f", QUICKSTART]);
     place.wait_ready();
-    assert_eq!(place.field("pod/main-0", "{.spec.containers[0].image}"), "thermocline/thermocline:0.1.0");
+    assert_eq!(place.field("pod/main-0", "{.spec.containers[0].image}"), format!("thermocline/thermocline:{VERSION}"));
     let written = place.fill(2000);
     shell.run(monitor);
     assert_eq!(place.kubectl(&["get", "podmonitors,prometheusrules", "-o", "name"]).lines().count(), 3);
@@ -158,7 +158,7 @@ fn upgrade_rollback_and_uninstall_leave_the_stores_as_they_are_and_a_new_install
         Place::there("thermocline").field("deployment/thermocline", "{.spec.template.spec.containers[0].image}");
     helm(&["uninstall", "thermocline", "--wait"]);
     place.holds(&written);
-    assert_eq!(place.field("storagecluster/demo", "{.spec.version}"), "0.1.0", "definitions and objects stay");
+    assert_eq!(place.field("storagecluster/demo", "{.spec.version}"), VERSION, "definitions and objects stay");
     let (repository, tag) = image.rsplit_once(':').expect("an image has a tag");
     let image = format!("image.repository={repository},image.tag={tag}");
     helm(&["install", "thermocline", CHART, "--set", &image, "--wait"]);

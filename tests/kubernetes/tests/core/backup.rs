@@ -71,7 +71,7 @@ fn a_scheduled_backup_is_restored_in_another_namespace() {
 
     let target = Place::new("backup-target");
     target.feed(&APPLY, SECRET);
-    apply(&target, "StorageCluster", "demo", json!({"version": "0.1.0", "restoreFrom": repository}));
+    apply(&target, "StorageCluster", "demo", json!({"version": crate::place::VERSION, "restoreFrom": repository}));
     target.kubectl(&["apply", "-f", &format!("{QUICKSTART}/tiers.yaml"), "-f", &format!("{QUICKSTART}/pool.yaml")]);
     target.wait_ready();
     target.holds(&records);
@@ -118,7 +118,7 @@ fn a_prefix_and_a_new_cluster_are_restored_to_the_time_before_a_delete() {
 
     let target = Place::new("continuous-target");
     target.feed(&APPLY, SECRET);
-    apply(&target, "StorageCluster", "demo", json!({"version": "0.1.0", "restoreFrom": repository}));
+    apply(&target, "StorageCluster", "demo", json!({"version": crate::place::VERSION, "restoreFrom": repository}));
     target.kubectl(&["apply", "-f", &format!("{QUICKSTART}/tiers.yaml"), "-f", &format!("{QUICKSTART}/pool.yaml")]);
     target.wait_ready();
     target.holds(&records);

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// The quick start's manifests, as users have them.
 pub const QUICKSTART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart");
+/// The version of this build, which is also the tag of its image.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Generous: the machine is small, others' pods start too, and Kubernetes takes minutes to give up a machine.
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Between two looks: each starts a `kubectl`, on the processors that the stores have.
