@@ -16,6 +16,7 @@ mod place;
 mod recording;
 mod upgrade;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use thermocline_test_cluster::{Cluster, Node, Plan, Programs};
@@ -53,6 +54,11 @@ struct Afterwards<F: FnMut()>(F);
 
 impl<F: FnMut()> Drop for Afterwards<F> {
     fn drop(&mut self) {
-        self.0();
+        if std::thread::panicking() {
+            // A second panic would abort the process before it has reported the first.
+            let _ = catch_unwind(AssertUnwindSafe(&mut self.0));
+        } else {
+            self.0();
+        }
     }
 }

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use thermocline_faults::FakeClock;
 
 use crate::load::Load;
-use crate::place::{Place, QUICKSTART};
+use crate::place::{Place, QUICKSTART, soak};
 use crate::recording::Recording;
 use crate::{Afterwards, cluster, kill_operator};
 
@@ -73,7 +73,7 @@ fn the_store_serves_while_the_operator_is_away_and_what_was_declared_meanwhile_i
     other.kubectl(&["delete", "namespace", "deleted-without-operator", "--timeout=5m"]);
     let load = Load::begin(&place);
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
-    sleep(Duration::from_secs(20));
+    sleep(soak());
     load.judge();
     assert_eq!(place.nodes().len(), 3);
     system.kubectl(&["scale", OPERATOR, "--replicas=2"]);
@@ -165,6 +165,8 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
     let operator = Path::new(env!("CARGO_BIN_EXE_test-cluster")).with_file_name("thermocline-operator");
     let place = Place::with_store("clocks");
     let (pods, recording) = (place.pods(), Recording::begin(&place));
+    // Longer than a lease outlives its renewals.
+    let observed_seconds = soak().as_secs().max(20);
     for (name, seconds) in [("ahead", 300), ("behind", -300)] {
         clock.jump(seconds).expect("it is off");
         let mut command = Command::new(&operator);
@@ -178,8 +180,7 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         ]);
         clock.arrange(&mut command);
         let mut running = Operator(command.spawn().expect("it starts"));
-        // Twice as long as a lease outlives its renewals.
-        for _ in 0..30 {
+        for _ in 0..observed_seconds {
             sleep(Duration::from_secs(1));
             assert_ne!(holder(), name, "it took the lease of one that acts");
         }
@@ -188,7 +189,7 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
         place.kubectl(&["delete", "service/demo"]);
         place.wait_for("it to make a service again", || place.tries(&["get", "service/demo"], ""));
         system.kubectl(&["scale", OPERATOR, "--replicas=2"]);
-        for _ in 0..30 {
+        for _ in 0..observed_seconds {
             sleep(Duration::from_secs(1));
             assert_eq!(holder(), name, "another one took the lease although it acts");
         }

@@ -18,7 +18,13 @@ const LOOK: Duration = Duration::from_secs(1);
 /// For pods beside the store, which ask for no processor and would get what the nodes leave.
 const SHARE: &str = "---\n{apiVersion: v1, kind: LimitRange, metadata: {name: share}, spec: {limits: [{type: Container, defaultRequest: {cpu: 50m}}]}}";
 
-/// A namespace of its own. It goes with the test, unless that fails.
+/// How long a test observes a steady state: `E2E_SOAK_SECONDS`, 30 by default.
+pub fn soak() -> Duration {
+    let seconds = std::env::var("E2E_SOAK_SECONDS").ok().filter(|seconds| !seconds.is_empty());
+    Duration::from_secs(seconds.map_or(30, |seconds| seconds.parse().expect("E2E_SOAK_SECONDS is a number")))
+}
+
+/// A test's namespace, deleted on drop. A failed test first prints its state and logs, and leaves it if `KEEP` is set.
 pub struct Place {
     namespace: String,
     /// It was there before, and stays.
@@ -166,6 +172,7 @@ impl Place {
     }
 
     /// Waits until the store is ready, as it is declared now.
+    #[track_caller]
     pub fn wait_ready(&self) {
         self.wait_for("the store to be ready", || {
             let of = "{.status.conditions[?(@.type==\"Ready\")].status}/{.status.conditions[?(@.type==\"Progressing\")].status}";
@@ -176,12 +183,14 @@ impl Place {
     }
 
     /// Waits until something is so; fails with how everything stands where it never is.
+    #[track_caller]
     pub fn wait_for(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        let until = Instant::now() + PATIENCE;
+        let start = Instant::now();
         while !is_so() {
-            assert!(Instant::now() < until, "waited in vain for {what}:\n{}", self.describe());
+            assert!(start.elapsed() < PATIENCE, "timed out waiting for {what}:\n{}", self.describe());
             std::thread::sleep(LOOK);
         }
+        println!("{}: waited {} s for {what}", self.namespace, start.elapsed().as_secs());
     }
 
     /// The names of the Active nodes, as pods.
@@ -275,11 +284,11 @@ impl Place {
     /// The objects, events and conditions, for the message of a failure.
     pub fn describe(&self) -> String {
         let told = [
-            &["get", "thermocline,pods,pvc", "-o", "wide"] as &[&str],
+            &["get", "thermocline,pods,pvc,pdb,nodes", "-o", "wide"] as &[&str],
             &["get", "events", "--sort-by=.lastTimestamp"],
             &[
                 "get",
-                "storageclusters,storagepools,storagenodes",
+                "storageclusters,storagepools,storagenodes,migrations",
                 "-o",
                 "jsonpath={range .items[*]}{.kind}/{.metadata.name}: {.status.conditions}{\"\\n\"}{end}",
             ],
@@ -290,11 +299,33 @@ impl Place {
         });
         text.join("\n")
     }
+
+    /// Prints the end of each pod's log, and of the log before its last restart.
+    fn print_logs(&self) {
+        for pod in self.printed(&["get", "pods", "-o", "name"]).lines() {
+            for previous in ["--previous=true", "--previous=false"] {
+                let log =
+                    self.printed(&["logs", pod, previous, "--all-containers", "--tail=60", "--request-timeout=10s"]);
+                if !log.is_empty() {
+                    println!("--- log of {pod} in {} ({previous})\n{log}", self.namespace);
+                }
+            }
+        }
+    }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        if !self.stays && !std::thread::panicking() {
+        if self.stays {
+            return;
+        }
+        let failed = std::thread::panicking();
+        if failed {
+            println!("--- state of {}\n{}", self.namespace, self.describe());
+            self.print_logs();
+            Self::there("thermocline").print_logs();
+        }
+        if !failed || std::env::var_os("KEEP").is_none_or(|keep| keep.is_empty()) {
             output(kubectl().args(["delete", "namespace", &self.namespace, "--wait=false"]), "");
         }
     }

@@ -2,14 +2,12 @@
 //! and no acknowledged write may be missing in the end.
 #![allow(dead_code)] // each suite uses a part
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use thermocline_histories::{Checker, History, Verdict};
 
-use crate::place::Place;
+use crate::place::{Place, soak};
 
-/// Clients call for so long at least, so that a busy machine has the fewest operations that count.
-const SHORTEST: Duration = Duration::from_secs(30);
 const PORT: &str = "7499";
 const STAYS: &str = r#"{"operator":"Exists","effect":"NoExecute"}"#;
 
@@ -49,7 +47,8 @@ impl<'a> Recording<'a> {
     /// Ends it and judges it.
     pub fn judge(self) {
         let Self { place, begun, pods } = self;
-        std::thread::sleep(SHORTEST.saturating_sub(begun.elapsed()));
+        // A busy host needs time for the minimum number of operations.
+        std::thread::sleep(soak().saturating_sub(begun.elapsed()));
         let told: String = pods.iter().map(|pod| end(place, pod)).collect();
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("history.jsonl");

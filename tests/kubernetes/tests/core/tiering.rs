@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::place::{Place, QUICKSTART};
+use crate::place::{Place, QUICKSTART, soak};
 
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/load");
 
@@ -23,6 +23,10 @@ fn what_is_read_stays_on_the_fast_volumes_and_the_rest_goes_down_and_the_tiers_s
     place.wait_ready();
     place.kubectl(&["apply", "-f", LOAD]);
     place.pin_shards();
+    // The example keeps a record warm for 60 s and hot for 20 s. A short run demotes sooner.
+    let window = format!("{}s", (2 * soak().as_secs()).clamp(25, 60));
+    let policy = serde_json::json!({"temperatures": {"warm": {"per": window, "readWithin": window}}});
+    place.declare("migrationpolicy/by-heat", &policy.to_string());
     let of = |tier: &str, field: &str| -> f64 {
         let told = place.field(&format!("storagetier/{tier}"), &format!("{{.status.pools[0].{field}}}"));
         told.parse().unwrap_or_default()
