@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -128,6 +129,14 @@ impl Cluster {
     /// When it does not start.
     pub fn start_api_server(&self) -> Result<()> {
         control_plane::start(&self.plan, &self.programs)
+    }
+
+    /// A command that runs as administrator in the control plane's network namespace, from where pod IPs are routable.
+    pub fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/{CONTROL_SPACE}")).arg(program);
+        command.env("KUBECONFIG", self.plan.certificates().join("admin.conf"));
+        command
     }
 
     /// A node, by its number.

@@ -1,7 +1,7 @@
 //! The operator, away or in two minds.
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -169,7 +169,7 @@ fn an_operator_whose_clock_is_five_minutes_off_takes_nothing_from_the_one_that_a
     let observed_seconds = soak().as_secs().max(20);
     for (name, seconds) in [("ahead", 300), ("behind", -300)] {
         clock.jump(seconds).expect("it is off");
-        let mut command = Command::new(&operator);
+        let mut command = cluster().command(&operator);
         command.args([
             "--node-image=thermocline.test/thermocline:{version}",
             "--lease-namespace=thermocline",
