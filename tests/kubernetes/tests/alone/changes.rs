@@ -69,14 +69,16 @@ fn what_the_planner_proposes_waits_for_approval_and_expires_where_it_is_not_want
     let (written, recording) = (place.fill(2000), Recording::begin(&place));
     place.kubectl(&["scale", "storagepool/main", "--replicas=4"]);
     place.wait_for("the fourth node", || place.field("storagecluster/demo", "{.status.nodes}") == "4/4");
-    // What has moved a short while ago would stay for longer than this waits.
-    place.declare("migrationpolicy/by-heat", r#"{"minResidency":"1s"}"#);
-    // Nothing more urgent is to be proposed for the load.
-    let calm = r#"{"triggers":{"imbalancePercent":10000,"disabled":["NodeOverload","HotDataReplication"]}}"#;
-    place.declare("migrationpolicy/by-heat", calm);
+    // While Rebalance is still disabled: it would place a small shard on the new node without approval.
     let one_too_many = "{apiVersion: thermocline.dev/v1alpha1, kind: Migration, metadata: {name: more},
         spec: {cluster: demo, kind: AddReplica, shard: 1, to: main-3}}";
     place.feed(&["apply", "-f", "-"], one_too_many);
+    place.wait_for("the surplus replica", || place.field("migration/more", "{.status.phase}") == "Completed");
+    // What has moved a short while ago would stay for longer than this waits.
+    place.declare("migrationpolicy/by-heat", r#"{"minResidency":"1s","cooldown":"5s"}"#);
+    // Nothing more urgent is to be proposed for the load.
+    let calm = r#"{"triggers":{"imbalancePercent":10000,"disabled":["NodeOverload","HotDataReplication"]}}"#;
+    place.declare("migrationpolicy/by-heat", calm);
     let proposed = || {
         let mut found = None;
         place.wait_for("a replica to be proposed to go", || {
