@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Parser, Subcommand};
-use thermocline_client::{Client, Durability, Endpoints, Options};
+use thermocline_client::{Client, Credentials, Durability, Endpoints, Options};
 use thermocline_histories::{Checker, Counts, History, Keys, Minimums, Part, Plan, Verdict, record_until};
 use tokio::time::Instant;
 
@@ -22,6 +22,7 @@ struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "parsed once")]
 enum What {
     /// Runs clients against a cluster and writes down what they saw; judges it too.
     Record {
@@ -31,6 +32,12 @@ enum What {
         /// The cluster's nodes instead, as `host:kvport:adminport,...`.
         #[arg(long, conflicts_with = "endpoints")]
         nodes: Option<String>,
+        /// Use TLS, and trust the CA certificates in this PEM file.
+        #[arg(long)]
+        ca_file: Option<PathBuf>,
+        /// The name to expect in the nodes' certificates.
+        #[arg(long, requires = "ca_file")]
+        tls_server_name: Option<String>,
         /// Where the history goes.
         #[arg(long, default_value = "history.jsonl")]
         out: PathBuf,
@@ -89,6 +96,8 @@ async fn main() -> anyhow::Result<()> {
         What::Record {
             endpoints,
             nodes,
+            ca_file,
+            tls_server_name,
             out,
             clients,
             seconds,
@@ -107,6 +116,13 @@ async fn main() -> anyhow::Result<()> {
                 Some(file) => Endpoints::read(&file)?,
                 None => Endpoints::parse_list(&nodes.unwrap_or_default())?,
             };
+            let mut credentials = Credentials::default();
+            if let Some(file) = ca_file {
+                credentials = credentials.with_ca_file(file);
+            }
+            if let Some(name) = tls_server_name {
+                credentials = credentials.with_server_name(name);
+            }
             let mut stores: Vec<Client> = Vec::new();
             for number in 0..clients {
                 // Every second worker shares the first client, so that histories include batched reads and writes.
@@ -116,7 +132,7 @@ async fn main() -> anyhow::Result<()> {
                 }
                 let options =
                     Options { timeout: Duration::from_secs(2), durability: Durability::Wal, ..Options::default() };
-                stores.push(Client::connect(endpoints.clone(), options).await?);
+                stores.push(Client::connect_with(endpoints.clone(), options, &credentials).await?);
             }
             let prefixes = prefixes.into_iter().map(|prefix| format!("{prefix}/history/{run}/")).collect();
             let plan = Plan {

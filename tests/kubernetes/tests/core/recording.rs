@@ -4,12 +4,12 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use serde_json::json;
 use thermocline_histories::{Checker, History, Verdict};
 
 use crate::place::{Place, soak};
 
 const PORT: &str = "7499";
-const STAYS: &str = r#"{"operator":"Exists","effect":"NoExecute"}"#;
 
 /// A recording that runs.
 pub struct Recording<'a> {
@@ -29,17 +29,19 @@ impl<'a> Recording<'a> {
     pub fn begin_on(place: &'a Place, machines: &[&str]) -> Self {
         let since = format!("--since={}", SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later").as_secs());
         let pods: Vec<String> = (0..machines.len()).map(|number| format!("recording-{number}")).collect();
+        let has_tls = !place.field("storagecluster/demo", "{.spec.tls}").is_empty();
+        let tls: &[&str] = if has_tls { &["--ca-file=/ca/ca.crt", "--tls-server-name=demo"] } else { &[] };
         for (number, (pod, machine)) in pods.iter().zip(machines).enumerate() {
-            let on = format!(r#"--overrides={{"spec":{{"nodeName":"{machine}","tolerations":[{STAYS}]}}}}"#);
-            let run = ["run", pod, &on, "--restart=Never", "--image=thermocline.test/tools:test", "--command", "--"];
             let record = ["/bin/histories", "record", "--run=one", "--prefixes=a,m,z", "--clients=4", "--minimum=200"];
             // It ends by itself where the test has failed, and leaves Kubernetes some of the processors to do what is recorded.
             let bounds = ["--seconds=1200", "--pause=50", "--port", PORT, "--nodes", &place.endpoints()];
             let first = format!("--first-client={}", number * 4);
             let part: &[&str] = if machines.len() > 1 { &[&since, &first] } else { &[] };
-            place.kubectl(&[&run[..], &record, &bounds, part].concat());
+            let command = [&record[..], &bounds, part, tls].concat();
+            place.feed(&["create", "-f", "-"], &manifest(pod, machine, &command));
             // Something happens under load, not before it.
-            place.wait_for("the recording to begin", || phase(place, pod) == "Running");
+            place.wait_for("the recording to begin", || phase(place, pod) != "Pending");
+            assert_eq!(phase(place, pod), "Running", "the recording has ended");
         }
         Self { place, begun: Instant::now(), pods }
     }
@@ -64,6 +66,19 @@ impl<'a> Recording<'a> {
             place.kubectl(&["delete", "pod", pod, "--now"]);
         }
     }
+}
+
+fn manifest(pod: &str, machine: &str, command: &[&str]) -> String {
+    let container = json!({
+        "name": "recording", "image": "thermocline.test/tools:test", "command": command,
+        "volumeMounts": [{"name": "ca", "mountPath": "/ca"}],
+    });
+    let spec = json!({
+        "nodeName": machine, "restartPolicy": "Never", "containers": [container],
+        "tolerations": [{"operator": "Exists", "effect": "NoExecute"}],
+        "volumes": [{"name": "ca", "secret": {"secretName": "demo-client-ca", "optional": true}}],
+    });
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": pod}, "spec": spec}).to_string()
 }
 
 /// Stops the clients of a pod; their history, whole.
