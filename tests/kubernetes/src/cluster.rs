@@ -1,6 +1,7 @@
 //! The whole of it: up, down, and what is known of it.
 
 use std::fs;
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -112,7 +113,10 @@ impl Cluster {
     /// When it cannot be read.
     pub fn load(&self, archive: &Path) -> Result<()> {
         let there = (1..=MOST_NODES).filter(|number| self.plan.node(*number).root().exists());
-        there.map(|number| Node::new(&self.plan, number)).try_for_each(|node| node.load(archive))
+        std::thread::scope(|scope| {
+            let imports: Vec<_> = there.map(|number| scope.spawn(move || self.node(number).load(archive))).collect();
+            imports.into_iter().try_for_each(|import| import.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     /// Ends the API server as a power loss does. Pods go on.

@@ -50,9 +50,9 @@ pub fn identify(plan: &Plan) -> Result<Authority> {
         fs::write(folder.join(format!("{identity}.conf")), text)?;
     }
     fs::write(plan.kubeconfig(), kubeconfig(&folder, "admin", GATEWAY))?;
-    // Records are cached for as long as with kubeadm's Corefile.
+    let ttl = plan.dns_seconds;
     let names = format!(
-        ".:53 {{\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}/names.conf\n    ttl 30\n  }}\n  cache 30\n}}\n",
+        ".:53 {{\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}/names.conf\n    ttl {ttl}\n  }}\n  cache {ttl}\n}}\n",
         folder.display()
     );
     fs::write(plan.root.join("Corefile"), names).context("write how names are found")?;

@@ -24,9 +24,10 @@ pub fn make(node: &NodePlan) -> Result<Vec<Value>> {
                 fs::create_dir_all(&mount).with_context(|| format!("make {}", mount.display()))?;
                 let file = mount.with_extension("image");
                 File::create(&file)?.set_len(gib << 30)?;
-                // Without a lazy table the first minutes would be spent on writing it.
-                run("mkfs.ext4", ["-q", "-m0", "-E", "nodiscard", &file.display().to_string()])?;
-                run("mount", ["-o", "loop", &file.display().to_string(), &mount.display().to_string()])?;
+                // A sparse file reads as zeros, so neither the journal nor the inode tables need zeroing.
+                let lazy = "nodiscard,lazy_itable_init=1,lazy_journal_init=1";
+                run("mkfs.ext4", ["-q", "-m0", "-E", lazy, &file.display().to_string()])?;
+                run("mount", ["-o", "loop,noinit_itable", &file.display().to_string(), &mount.display().to_string()])?;
             }
             volumes.push(volume(node, &name, medium, gib));
         }

@@ -20,7 +20,7 @@ pub enum Entry {
 /// An image of one layer.
 #[derive(Debug, Clone)]
 pub struct Image {
-    /// `name:tag`.
+    /// `name:tag`, or several separated by commas.
     pub name: String,
     /// What is in it.
     pub entries: Vec<Entry>,
@@ -65,7 +65,8 @@ impl Image {
             "config": {"Entrypoint": self.entrypoint, "User": self.user, "Env": ["PATH=/bin"]},
             "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{digest}")]},
         });
-        let manifest = json!([{"Config": "config.json", "RepoTags": [self.name], "Layers": ["layer.tar"]}]);
+        let names: Vec<&str> = self.name.split(',').collect();
+        let manifest = json!([{"Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"]}]);
         let mut archive = Builder::new(File::create(to).with_context(|| format!("create {}", to.display()))?);
         append(&mut archive, "config.json", config.to_string().as_bytes(), 0o644)?;
         append(&mut archive, "manifest.json", manifest.to_string().as_bytes(), 0o644)?;

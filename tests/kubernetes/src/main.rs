@@ -16,6 +16,9 @@ struct Arguments {
     /// Use IPv6 addresses only.
     #[arg(long, env = "THERMOCLINE_CLUSTER_IPV6", value_parser = clap::builder::FalseyValueParser::new())]
     ipv6: bool,
+    /// How long a new cluster caches DNS records. The default is that of kubeadm.
+    #[arg(long, default_value_t = Plan::default().dns_seconds)]
+    dns_seconds: u16,
     #[command(subcommand)]
     command: Command,
 }
@@ -32,7 +35,7 @@ enum Command {
     Down,
     /// Makes an image of a folder.
     Image {
-        /// `name:tag`.
+        /// `name:tag`, or several separated by commas.
         name: String,
         /// The docker-archive to write.
         archive: PathBuf,
@@ -79,7 +82,7 @@ enum Change {
 }
 
 fn main() -> Result<()> {
-    let Arguments { programs, ipv6, command } = Arguments::parse();
+    let Arguments { programs, ipv6, dns_seconds, command } = Arguments::parse();
     if let Command::Forward { from, to } = command {
         return forward("thermocline-control", from, to);
     }
@@ -89,7 +92,8 @@ fn main() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         bail!("a test cluster needs root: it makes network namespaces and mounts disks");
     }
-    let plan = if ipv6 { Plan::default().on_ipv6() } else { Plan::default() };
+    let mut plan = if ipv6 { Plan::default().on_ipv6() } else { Plan::default() };
+    plan.dns_seconds = dns_seconds;
     let cluster = Cluster::new(plan.clone(), Programs::find(&programs)?);
     match command {
         Command::Up { nodes } => {

@@ -73,11 +73,13 @@ pub struct Plan {
     pub root: PathBuf,
     /// The IP family of the cluster's network.
     pub family: Family,
+    /// How long CoreDNS caches a record, or its absence.
+    pub dns_seconds: u16,
 }
 
 impl Default for Plan {
     fn default() -> Self {
-        Self { root: "/var/lib/thermocline-cluster".into(), family: Family::V4 }
+        Self { root: "/var/lib/thermocline-cluster".into(), family: Family::V4, dns_seconds: 30 }
     }
 }
 
