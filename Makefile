@@ -184,11 +184,11 @@ leaks: ## A short run of the engine under a leak checker (ARGS=FILTER)
 
 ##@ Kubernetes
 
-e2e: ## The tests on Kubernetes, on a cluster made on this host or the one that KUBECONFIG names
-	@scripts/e2e
+e2e: ## The tests on Kubernetes, on a cluster made on this host or the one that KUBECONFIG names (ARGS=backup::)
+	@scripts/e2e $(ARGS)
 
-e2e-full: ## As e2e, plus lost Kubernetes nodes, operator outages and upgrades (more than an hour)
-	@scripts/e2e --full
+e2e-full: ## As e2e, plus lost Kubernetes nodes, operator outages and the upgrade (over an hour; ARGS=upgrade:: E2E_SOAK_SECONDS=10)
+	@scripts/e2e --full $(ARGS)
 
 cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says how to reach it
 	@scripts/bootstrap --cluster

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::place::{Place, QUICKSTART};
 use crate::recording::Recording;
+use crate::shutdown::ShutdownLogs;
 use crate::{Afterwards, machine_of};
 
 #[test]
@@ -16,6 +17,7 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     place.wait_for("all nodes to confirm it", || generations() == format!("{0} {0} {0}", first + 1));
     place.wait_ready();
     assert_eq!(place.pods(), before);
+    let logs = ShutdownLogs::follow(&place);
     place.declare("storagetier/hot", r#"{"profile":{"cache":"32Mi"}}"#);
     place.wait_for("a node to be restarted", || place.pods() != before);
     crate::kill_operator();
@@ -31,6 +33,7 @@ fn a_profile_reaches_running_nodes_and_what_only_a_start_can_change_one_node_aft
     place.wait_ready();
     recording.judge();
     place.holds(&written);
+    logs.assert_leadership_was_transferred(&place);
 }
 
 #[test]

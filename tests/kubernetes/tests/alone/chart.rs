@@ -31,6 +31,17 @@ pub fn revision() -> String {
     told["revision"].to_string()
 }
 
+/// Uninstalls the operator that the tests share. Dropping the result installs it again, with the same values.
+pub fn uninstall_operator() -> impl Sized {
+    let values = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&values, helm(&["get", "values", "thermocline", "-o", "yaml"])).expect("the values are saved");
+    helm(&["uninstall", "thermocline", "--wait", "--cascade=foreground"]);
+    Afterwards(move || {
+        let values = format!("--values={}", values.path().display());
+        helm(&["upgrade", "--install", "thermocline", CHART, &values, "--wait"]);
+    })
+}
+
 /// A copy of the chart of a later version, whose StorageCluster has a field more.
 fn newer_chart(folder: &Path) -> String {
     assert!(Command::new("cp").args(["-rT", CHART]).arg(folder).status().expect("cp starts").success());
@@ -85,15 +96,9 @@ fn values_reach_the_objects_and_wrong_ones_are_refused_by_name() {
 
 #[test]
 fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_users_make() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let values = folder.path().join("values.yaml").display().to_string();
-    fs::write(&values, helm(&["get", "values", "thermocline", "-o", "yaml"])).expect("they are kept");
+    let _reinstall = uninstall_operator();
     let (place, shell) = (Place::new("page"), Shell::new("page"));
-    let _as_before = Afterwards(|| {
-        shell.run("helm uninstall thermocline --ignore-not-found --wait");
-        helm(&["upgrade", "--install", "thermocline", CHART, "--values", &values, "--wait"]);
-    });
-    helm(&["uninstall", "thermocline", "--wait"]);
+    let _uninstall = Afterwards(|| drop(shell.run("helm uninstall thermocline --ignore-not-found --wait")));
     define_monitors(&place);
     let of_chart: Vec<_> =
         commands("get-started/kubernetes.md").into_iter().filter(|line| line.starts_with("helm ")).collect();

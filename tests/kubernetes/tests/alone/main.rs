@@ -14,6 +14,7 @@ mod page;
 mod place;
 #[path = "../core/recording.rs"]
 mod recording;
+mod shutdown;
 mod upgrade;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

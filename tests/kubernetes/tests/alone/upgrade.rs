@@ -1,57 +1,94 @@
-//! Another version, which its nodes tell of themselves.
+//! The steps of `docs/operations/upgrade.md`, from the last release to the packaged chart and the image of `make image`.
 
-use std::io::{BufRead, BufReader, Read};
-use std::process::Stdio;
-use std::thread::JoinHandle;
-use std::time::Duration;
-
+use crate::chart::{CHART, helm, uninstall_operator};
 use crate::page::{Shell, commands};
-use crate::place::Place;
+use crate::place::{Place, VERSION, soak};
 use crate::recording::Recording;
+use crate::shutdown::ShutdownLogs;
 
-#[test]
-fn another_version_reaches_one_node_after_the_other_and_no_write_is_lost() {
-    let place = Place::with_store("upgrade");
-    let written = place.fill(2000);
-    let recording = Recording::begin(&place);
-    let (before, system) = (place.pods(), Place::there("thermocline"));
-    let image = |version: &str| {
-        let image = format!("*=thermocline.test/thermocline:{version}");
-        system.kubectl(&["set", "image", "deployment/thermocline", &image]);
-        system.kubectl(&["rollout", "status", "deployment/thermocline", "--timeout=5m"]);
-    };
-    image("0.1.1");
-    std::thread::sleep(Duration::from_secs(30));
-    assert_eq!(place.pods(), before, "the operator's own upgrade restarts no node");
-    let logs: Vec<_> = place.nodes().iter().map(|node| follow_log(&place, node)).collect();
-    let of_page = commands("get-started/kubernetes.md").into_iter().find(|line| line.contains(r#""version":"0.1.1""#));
-    Shell::new("upgrade").run(&of_page.expect("the page says how"));
-    place.wait_for("the first node to be restarted", || place.pods() != before);
-    crate::kill_operator();
-    place.wait_for("all nodes to be of the new version", || {
-        place.assert_one_after_the_other();
-        place.kubectl(&["get", "storagenodes", "-o", "jsonpath={.items[*].status.version}"]) == "0.1.1 0.1.1 0.1.1"
-    });
-    place.wait_for("the logs to end with their pods", || logs.iter().all(JoinHandle::is_finished));
-    let logs: String = logs.into_iter().map(|log| log.join().expect("the log is read")).collect();
-    let are_away = logs.contains("transferred leadership") && !logs.contains("transfer timed out");
-    assert!(are_away, "a leader stops only when another one leads: {logs}");
-    place.wait_ready();
-    assert_eq!(place.field("storagecluster/demo", "{.status.conditions[?(@.type==\"Degraded\")].status}"), "False");
-    recording.judge();
-    place.holds(&written);
-    image("0.1.0");
+const CLUSTER: &str = "storagecluster/demo";
+
+fn path_in(variable: &str) -> String {
+    std::env::var(variable).unwrap_or_else(|_| panic!("`make e2e-full` sets {variable}"))
 }
 
-/// What a pod logs until it ends. Returns once its log is followed.
-fn follow_log(place: &Place, pod: &str) -> JoinHandle<String> {
-    let kubectl = place.command().args(["logs", "--follow", "--tail=1", pod]).stdout(Stdio::piped()).spawn();
-    let mut kubectl = kubectl.expect("kubectl starts");
-    let (mut lines, mut log) = (BufReader::new(kubectl.stdout.take().expect("it is piped")), String::new());
-    lines.read_line(&mut log).expect("a node has logged something");
-    std::thread::spawn(move || {
-        lines.read_to_string(&mut log).expect("a log is text");
-        kubectl.wait().expect("kubectl ends");
-        log
-    })
+fn condition(place: &Place, name: &str) -> String {
+    place.field(CLUSTER, &format!(r#"{{.status.conditions[?(@.type=="{name}")].status}}"#))
+}
+
+fn node_versions(place: &Place) -> String {
+    place.field("storagenodes", "{.items[*].status.version}")
+}
+
+/// Installs the release's own chart and quick start, with TLS required.
+fn install_release(place: &Place) {
+    let source = path_in("THERMOCLINE_RELEASED_SOURCE");
+    // An older chart would keep the newer CRDs.
+    place.kubectl(&["delete", "-f", &format!("{CHART}/files/crds"), "--timeout=5m"]);
+    helm(&["install", "thermocline", &format!("{source}/charts/thermocline"), "--wait"]);
+    let manifest = |name: &str| format!("{source}/examples/quickstart/{name}.yaml");
+    for name in ["tiers", "pool", "policy"] {
+        place.kubectl(&["apply", "-f", &manifest(name)]);
+    }
+    let tls = r#"{"spec":{"tls":{"mode":"Generated"}}}"#;
+    let cluster =
+        place.kubectl(&["patch", "--local", "-f", &manifest("cluster"), "--type=merge", "-p", tls, "-o", "json"]);
+    place.feed(&["create", "-f", "-"], &cluster);
+    place.wait_ready();
+    place.wait_for("TLS to be enforced", || condition(place, "Encrypted") == "True");
+}
+
+fn upgrade_operator(place: &Place) {
+    let schema = || place.field("crd/storageclusters.thermocline.dev", "{.spec.versions}");
+    let (pods, old_schema) = (place.pods(), schema());
+    helm(&["upgrade", "thermocline", &path_in("THERMOCLINE_PACKAGED_CHART"), "--wait"]);
+    helm(&["test", "thermocline"]);
+    assert!(schema() != old_schema, "the chart upgrades the CRDs");
+    // Only the new operator reports this, once the old nodes have accepted its certificates.
+    place.wait_until_told(CLUSTER, "RolesSeparated", "to a version that checks roles");
+    std::thread::sleep(soak());
+    place.wait_ready();
+    assert_eq!(place.pods(), pods, "the operator's own upgrade restarts no node");
+}
+
+fn upgrade_nodes(place: &Place) {
+    let (pods, patch) = (place.pods(), format!(r#""version":"{VERSION}""#));
+    let command = commands("get-started/kubernetes.md").into_iter().find(|line| line.contains(&patch));
+    Shell::new("upgrade").run(&command.expect("the page sets spec.version to this version"));
+    place.wait_for("the first node to be restarted", || place.pods() != pods);
+    crate::kill_operator();
+    place.wait_for("all nodes to run the new version", || {
+        place.assert_one_after_the_other();
+        node_versions(place) == [VERSION; 3].join(" ")
+    });
+    place.wait_for("roles to be enforced", || condition(place, "RolesSeparated") == "True");
+    place.wait_for("all features to be enabled", || {
+        let metrics = place.printed(&["get", "--raw", "/api/v1/namespaces/upgrade/pods/main-0:7402/proxy/metrics"]);
+        let features: Vec<_> = metrics.lines().filter(|line| line.starts_with("thermocline_feature_enabled")).collect();
+        !features.is_empty() && features.iter().all(|line| line.ends_with(" 1"))
+    });
+    std::thread::sleep(soak());
+    place.wait_ready();
+}
+
+#[test]
+fn a_released_cluster_with_tls_upgrades_under_load_and_loses_no_write() {
+    let _reinstall = uninstall_operator();
+    let place = Place::new("upgrade");
+    install_release(&place);
+    let released = place.field(CLUSTER, "{.spec.version}");
+    assert_ne!(released, VERSION);
+    assert_eq!(node_versions(&place), [released.as_str(); 3].join(" "));
+    let claims = || place.field("pvc", "{.items[*].metadata.uid}");
+    let (old_claims, written, recording) = (claims(), place.fill(20_000), Recording::begin(&place));
+
+    upgrade_operator(&place);
+    let logs = ShutdownLogs::follow(&place);
+    upgrade_nodes(&place);
+
+    recording.judge();
+    place.holds(&written);
+    assert_eq!(claims(), old_claims, "the nodes keep their volumes");
+    assert_eq!(["Degraded", "Encrypted"].map(|name| condition(&place, name)), ["False", "True"]);
+    logs.assert_leadership_was_transferred(&place);
 }
