@@ -1,5 +1,7 @@
 //! A simulated store: keys in tiers, loads over days, the real tracker and classifier in between.
 
+use std::sync::LazyLock;
+
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -50,8 +52,10 @@ impl Store {
         }
     }
 
-    fn name(number: usize) -> Vec<u8> {
-        format!("key{number:06}").into_bytes()
+    fn name(number: usize) -> &'static Vec<u8> {
+        static NAMES: LazyLock<Vec<Vec<u8>>> =
+            LazyLock::new(|| (0..KEYS).map(|number| format!("key{number:06}").into_bytes()).collect());
+        &NAMES[number]
     }
 
     fn number(key: &[u8]) -> usize {
@@ -73,7 +77,7 @@ impl Store {
                 self.reads += 1;
                 self.fast_reads += u64::from(tier == 0);
                 events.push(AccessEvent {
-                    key: Self::name(number).into(),
+                    key: Self::name(number).clone().into(),
                     bytes: KEY_BYTES as u32,
                     kind: AccessKind::Read(ServedBy::Tier(tier as u8)),
                     weight: 8,
@@ -93,7 +97,7 @@ impl Store {
             .into_iter()
             .map(|heat| {
                 let (mut bytes, mut clean, mut keys) = (vec![0; 3], vec![0; 3], 0);
-                while number < KEYS && heat.range.contains(&Self::name(number)) {
+                while number < KEYS && heat.range.contains(Self::name(number)) {
                     let fastest = self.fastest(number);
                     for tier in 0..3 {
                         if self.copies[number][tier] {
@@ -133,7 +137,7 @@ impl Store {
                 }
             }
             MoveChoice::PromoteRange { range, to, .. } => {
-                for number in (0..KEYS).filter(|number| range.contains(&Self::name(*number))) {
+                for number in (0..KEYS).filter(|number| range.contains(Self::name(*number))) {
                     if !self.copies[number][*to] {
                         self.copies[number][*to] = true;
                         self.moved_bytes += KEY_BYTES;
@@ -142,8 +146,8 @@ impl Store {
                 self.tracker.note_moved(range, self.now);
             }
             MoveChoice::DemoteRange { range, from, to, keep, .. } => {
-                for number in (0..KEYS).filter(|number| range.contains(&Self::name(*number))) {
-                    if !self.copies[number][*from] || keep.binary_search(&Self::name(number)).is_ok() {
+                for number in (0..KEYS).filter(|number| range.contains(Self::name(*number))) {
+                    if !self.copies[number][*from] || keep.binary_search(Self::name(number)).is_ok() {
                         continue;
                     }
                     self.copies[number][*from] = false;
