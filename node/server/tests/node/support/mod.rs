@@ -188,8 +188,13 @@ impl NodeProcess {
     }
 
     /// Asks it to stop, waits, and checks that it ended well.
-    pub fn stop(mut self) {
+    pub fn stop(self) {
         self.signal(Signal::TERM);
+        self.expect_clean_exit();
+    }
+
+    /// Waits for the process, which must exit with 0.
+    pub fn expect_clean_exit(mut self) {
         let status = self.wait();
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }

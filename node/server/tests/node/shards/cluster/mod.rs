@@ -452,10 +452,14 @@ impl TestCluster {
         std::mem::replace(&mut self.nodes[node].id, id)
     }
 
+    /// Stops all nodes at once. Otherwise each would inherit the leaderships in turn, and wait to transfer them.
     pub fn stop(self) {
+        for node in self.alive() {
+            self.signal(node, Signal::TERM);
+        }
         for node in self.nodes {
             if let Some(process) = node.process {
-                process.stop();
+                process.expect_clean_exit();
             }
         }
     }
