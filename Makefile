@@ -156,10 +156,14 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 
 test-long: bootstrap soak test-faults test-recovery test-authority test-edge random mutation coverage leaks balance ## Hours: the long tests, faults, validators, random runs, mutation, coverage, leaks, balance
 
-soak: bootstrap ## The default and the long tests off Kubernetes, with the soaks and crash cycles at full length
-	@CRASH_CYCLES=100 POWER_LOSS_CYCLES=104 HISTORY_SECONDS=150 SIMULATION_FIXED_SEEDS=10 ENGINE_MODEL_RUNS=3 MOBILE_SCRIPTS=10000 \
-		scripts/test --workspace --profile long
+soak: bootstrap ## The default and the long tests off Kubernetes, with the soaks and crash cycles at full length (ARGS=placement::)
+	@CRASH_CYCLES=$${CRASH_CYCLES:-100} POWER_LOSS_CYCLES=$${POWER_LOSS_CYCLES:-104} POWER_LOSS_CASES=$${POWER_LOSS_CASES:-40} \
+		HISTORY_SECONDS=$${HISTORY_SECONDS:-150} SIMULATION_FIXED_SEEDS=$${SIMULATION_FIXED_SEEDS:-10} \
+		ENGINE_MODEL_RUNS=$${ENGINE_MODEL_RUNS:-3} MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
+		scripts/test --workspace --profile long $(ARGS)
+ifeq ($(ARGS),)
 	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'
+endif
 
 random: ## The random tests with many more cases (RANDOM_FACTOR=20, ARGS=FILTER)
 	@scripts/random $(ARGS)

@@ -8,7 +8,7 @@ use thermocline_simulation_tests::Flaw;
 
 /// Simulated seconds during which things go wrong.
 const SECONDS: u64 = 25;
-/// The fixed seeds. Three of them run at least, or as many as `SIMULATION_FIXED_SEEDS` says.
+/// The fixed seeds. A test runs as many as its coverage needs, and at least as many as `SIMULATION_FIXED_SEEDS` says.
 const FIXED: [u64; 10] = [57, 34, 41, 19, 43, 40, 58, 42, 33, 6];
 
 /// What a run printed.
@@ -83,7 +83,7 @@ fn total(runs: &[Run], figure: &str) -> u64 {
 /// Runs the first fixed seeds, and further ones until each figure has reached its minimum. Any change to the replicas changes
 /// what a seed does.
 fn run_until_covered(minimums: &[(&str, u64)], run: impl Fn(u64) -> Run) -> Vec<Run> {
-    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(3, |count| count.parse().unwrap());
+    let count = std::env::var("SIMULATION_FIXED_SEEDS").map_or(1, |count| count.parse().unwrap());
     let lacking = |runs: &[Run]| minimums.iter().find(|(figure, least)| total(runs, figure) < *least);
     let mut runs = Vec::new();
     for seed in FIXED {
