@@ -56,7 +56,7 @@ pub struct DemoArguments {
     /// Manifests of the demo cluster. The built-in manifests are used if the default directory does not exist
     #[arg(short, long, default_value = "examples/make-run", value_name = "DIR")]
     pub file: PathBuf,
-    /// Data file. Each line is a record, or each paragraph if the file has blank lines [default: Debian's package index]
+    /// Data file. Each line is a record, or each paragraph if the file has blank lines [default: apt's package index, or generated data]
     #[arg(long, value_name = "FILE")]
     pub data: Option<PathBuf>,
     /// Seconds of load before a node is killed. The load continues until that node is replaced

@@ -1,16 +1,12 @@
-//! The real data of the demonstration: records of Debian's package index, or of a file that a person names.
+//! The data of the demo: a file that the user names, else apt's package index, else generated records.
 //!
 //! Keys begin with a letter and the number of the copy (`b2/bash`), so that the cuts of the key space give each node a share
 //! and the copies of a record, where the source is small, do not lie beside each other and compress as one.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{fs, io, path::Path, process::Command};
 
 use bytes::Bytes;
-use rand::{SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 use thermocline_client::DisplayKey;
 use thermocline_proto::MAX_VALUE_BYTES;
@@ -19,8 +15,9 @@ use crate::{CommandError, workload::fnv1a_64};
 
 /// A source that is smaller than this would be copies of next to nothing.
 const LEAST_SOURCE: u64 = 100_000;
-const LISTS: &str = "/var/lib/apt/lists";
-const HELPER: &str = "/usr/lib/apt/apt-helper";
+/// About the size of Debian's package index.
+const GENERATED_RECORDS: usize = 60_000;
+const WORDS_PER_RECORD: usize = 48;
 const LONGEST_NAME: usize = 200;
 
 /// What is loaded.
@@ -45,41 +42,32 @@ type Source = Vec<(Option<String>, Bytes)>;
 pub(super) fn read(file: Option<&Path>, least_bytes: u64, seed: u64) -> Result<DataSet, CommandError> {
     let (source, records) = match file {
         Some(path) => (path.display().to_string(), of_file(path)?),
-        None => ("Debian's package index".to_owned(), packages(&package_index()?)),
+        None => default_source(&package_index(), seed),
     };
     build(source, records, least_bytes, seed)
 }
 
-/// The package index that apt has on this machine.
-fn package_index() -> Result<String, CommandError> {
-    const NAME_A_FILE: &str = "pass a file of at least 100 kB with --data FILE (`make run ARGS='--data FILE'`): each line or paragraph is a record";
-    let lists: Vec<PathBuf> = fs::read_dir(LISTS).map_or_else(
-        |_| Vec::new(),
-        |entries| {
-            let paths = entries.flatten().map(|entry| entry.path());
-            let is_index =
-                |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().contains("_Packages"));
-            paths.filter(is_index).collect()
-        },
-    );
-    if lists.is_empty() {
-        return Err(CommandError::Usage(format!(
-            "{LISTS} contains no apt package index: run `apt-get update` as root, or {NAME_A_FILE}"
-        )));
+/// The package index that apt has on this machine. It is empty without a working apt.
+fn package_index() -> String {
+    match Command::new("apt-cache").arg("dumpavail").output() {
+        Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout).into_owned(),
+        _ => String::new(),
     }
-    // The helper unpacks whatever apt packed them with; where it is missing, apt-cache tells the same.
-    let helper = Command::new(HELPER).arg("cat-file").args(&lists).output();
-    let output = match helper {
-        Ok(output) if output.status.success() => output,
-        _ => Command::new("apt-cache").arg("dumpavail").output().map_err(|error| {
-            CommandError::Usage(format!("neither {HELPER} nor apt-cache can be run ({error}): {NAME_A_FILE}"))
-        })?,
-    };
-    if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(CommandError::Usage(format!("apt-cache failed ({}): {NAME_A_FILE}", said.trim())));
+}
+
+/// The packages of `index`, or generated records if it is too small, with a description for the user.
+fn default_source(index: &str, seed: u64) -> (String, Source) {
+    if index.len() as u64 >= LEAST_SOURCE {
+        return ("Debian's package index".to_owned(), packages(index));
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    // Random hexadecimal text, because data that compresses much better would fit the fastest tier.
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let mut records = Source::with_capacity(GENERATED_RECORDS);
+    for _ in 0..GENERATED_RECORDS {
+        let words: Vec<String> = (0..WORDS_PER_RECORD).map(|_| format!("{:016x}", random.random::<u64>())).collect();
+        records.push((None, Bytes::from(words.join(" "))));
+    }
+    ("generated data, as there is no apt package index and no --data FILE".to_owned(), records)
 }
 
 /// One record for each package, by its name.
@@ -182,6 +170,18 @@ mod tests {
         let keys: BTreeSet<&Bytes> = set.records.iter().map(|(key, _)| key).collect();
         assert_eq!(keys.len(), 500 * set.copies);
         assert!(keys.contains(&Bytes::from("p1/p7")) && keys.contains(&Bytes::from("p2/p7")));
+    }
+
+    #[test]
+    fn records_are_generated_only_without_a_package_index() {
+        let (source, records) = default_source("", 1);
+        let set = build(source, records, LEAST_BYTES, 1).unwrap();
+        assert!(set.source.starts_with("generated"), "{}", set.source);
+        let values: BTreeSet<&Bytes> = set.records.iter().map(|(_, value)| value).collect();
+        assert_eq!(values.len(), GENERATED_RECORDS);
+
+        let index = format!("Package: bash\n{}\n", "x".repeat(100_000));
+        assert_eq!(default_source(&index, 1).1, packages(&index));
     }
 
     #[test]

@@ -172,6 +172,7 @@ async fn show(
     let stage = Stage { context, layout, voters: voters(objects)?, uneven_over: uneven_over(objects) };
     let client = stage.connect().await?;
     let evening = Evening::from(&fill(stage, &client, &data).await?);
+    let key = data.records.first().map(|(key, _)| String::from_utf8_lossy(key).into_owned()).unwrap_or_default();
     let written = Arc::new(Written::loaded(data.records));
     let warm_up = Duration::from_secs(arguments.seconds);
     let Played { load, tiering, recovery, evening } =
@@ -192,7 +193,7 @@ async fn show(
     judge(&load, proof)?;
     let home = layout.root().display();
     let commands = format!(
-        "\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix b1/bash --limit 3\n  thermoctl explain --home {home} b1/bash\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
+        "\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix {key} --limit 3\n  thermoctl explain --home {home} {key}\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
     );
     linger(context, arguments, &commands).await
 }
