@@ -97,13 +97,17 @@ test-redis: bootstrap ## Redis clients, job queues and locks, also under faults,
 
 ##@ Static checks
 
-check: bootstrap format lint generated examples ## The static checks of CI: formatters, linters and generated files
+check: bootstrap format features lint generated examples ## The static checks of CI: formatters, linters and generated files
 
 verify: check semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
 format: ## rustfmt, checking only
 	@$(CARGO) fmt --all --check
+
+.PHONY: features
+features: ## The authority feature recompiles no crate but the node
+	@scripts/features
 
 lint: ## clippy, with and without validators; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
