@@ -1,4 +1,6 @@
-# Image with the node, the operator and thermoctl. Build it with `docker build -t thermocline/thermocline:0.1.0 .`, or with buildah.
+# Image with the node, the operator and thermoctl. Build it with buildah, or with:
+#
+#   docker build -t "thermocline/thermocline:$(scripts/version)" .
 #
 # `make image` builds an image with the same files without Docker. Both use scripts/image-files to select the files.
 ARG BUILDER_IMAGE=rust:1.95-bookworm
@@ -10,10 +12,9 @@ COPY . .
 ARG VERSION
 # The cache mount keeps RocksDB's objects between builds.
 RUN --mount=type=cache,target=/source/target \
-    ${VERSION:+env THERMOCLINE_VERSION="$VERSION"} \
-    cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl \
-        --features thermocline-node/authority && \
-    PROGRAMS=target/release scripts/image-files /image
+    THERMOCLINE_VERSION="${VERSION:-$(scripts/version)}" \
+    cargo build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl && \
+    NOTICES=yes PROGRAMS=target/release scripts/image-files /image
 
 FROM scratch
 LABEL org.opencontainers.image.title=Thermocline org.opencontainers.image.licenses=Apache-2.0

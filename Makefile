@@ -206,12 +206,25 @@ cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says h
 cluster-down: ## Stop that cluster and remove its files
 	@THERMOCLINE_CLUSTER_PROGRAMS=$$(scripts/cluster-programs) $(TARGET)/debug/test-cluster down
 
-image: ## Build the container image in target/image.tar, without Docker; in the release profile
+##@ Release
+
+.PHONY: programs package test-install
+# Only the operator is built with its own features, so that the node and thermoctl of `make run` are not compiled again.
+programs: ## Build the node, thermoctl and the operator in the release profile
 	@scripts/bootstrap
-	@$(CARGO) build --locked --release --package thermocline-node --package thermocline-operator --package thermoctl \
-		--features thermocline-node/authority
+	@$(DEMO)
+	@$(DEMO) --package thermocline-operator --bin thermocline-operator
+
+package: programs ## Archive the programs and their licences in target/dist
+	@scripts/package binaries "$$(scripts/version)" $(TARGET)/release $(TARGET)/dist
+
+image: programs ## Build the container image in target/image.tar, without Docker
 	@$(CARGO) build --locked --workspace --bin test-cluster
-	@PROGRAMS=$(TARGET)/release scripts/image thermocline/thermocline:0.1.0 $(TARGET)/image.tar
+	@NOTICES=yes PROGRAMS=$(TARGET)/release scripts/image "thermocline/thermocline:$$(scripts/version)" $(TARGET)/image.tar
+
+test-install: package ## Run the demo outside the checkout, from the archive and after cargo install --git
+	@scripts/test-install archive "$(TARGET)/dist/thermocline-$$(scripts/version)-linux-$$(uname -m).tar.gz"
+	@scripts/test-install cargo
 
 ##@ Benchmarks
 

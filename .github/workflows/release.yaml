@@ -1,4 +1,4 @@
-# Publishes the image, the Helm chart and the binaries for a tag such as v0.1.0.
+# Publishes the image, the Helm chart and the binaries for the tag vVERSION, where scripts/version prints VERSION.
 name: release
 
 on:
@@ -42,12 +42,15 @@ jobs:
         run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       - name: Build and push the image, and package its binaries
         run: |
-          version=${GITHUB_REF_NAME#v}
+          version=$(scripts/version)
           image=$REGISTRY/${GITHUB_REPOSITORY,,}:$version-$ARCH
           docker build --tag "$image" .
           docker run --rm "$image" thermoctl --version
-          docker cp "$(docker create "$image" thermoctl):/bin" "$RUNNER_TEMP/programs"
-          scripts/package binaries "$version" "$RUNNER_TEMP/programs" dist
+          container=$(docker create "$image" thermoctl)
+          docker cp "$container:/bin" "$RUNNER_TEMP/programs"
+          docker cp "$container:/licenses/THIRD-PARTY-NOTICES" "$RUNNER_TEMP/notices"
+          NOTICES_FILE=$RUNNER_TEMP/notices scripts/package binaries "$version" "$RUNNER_TEMP/programs" dist
+          scripts/test-install archive dist/*.tar.gz
           docker push "$image"
       - uses: actions/upload-artifact@v4
         with:
@@ -79,7 +82,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          version=${GITHUB_REF_NAME#v}
+          version=$(scripts/version)
           repository=$REGISTRY/${GITHUB_REPOSITORY,,}
           docker buildx imagetools create --tag "$repository:$version" "$repository:$version-amd64" "$repository:$version-arm64"
           scripts/package chart "$version" "$repository" dist
