@@ -1,5 +1,4 @@
 # An Authority cell that keeps every version written to the cluster of examples/quickstart. See docs/layers/authority.md.
-# The validators need a thermocline-node that was built with the cargo feature `authority`.
 #   thermoctl local up -f examples/quickstart
 #   thermoctl apply -f examples/authority
 #   thermoctl authority status

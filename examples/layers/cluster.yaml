@@ -1,5 +1,4 @@
 # The cluster of `thermoctl demo --layers`: an edge, three Active nodes, and an Authority cell that archives their changes.
-# The validators need a thermocline-node that was built with the cargo feature `authority`.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:
