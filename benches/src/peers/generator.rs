@@ -42,6 +42,8 @@ pub struct Sample {
 
 pub struct Generator {
     pub values: Values,
+    /// The record of each read of a trace.
+    pub trace: Arc<[u64]>,
     seed: u64,
     /// Each client of each load has its own random stream, and connects to the next node.
     next_client: Cell<usize>,
@@ -52,6 +54,7 @@ impl Generator {
     pub fn new(seed: u64) -> Self {
         Self {
             values: Values::new(VALUE_POOL_BYTES, seed),
+            trace: Arc::default(),
             seed,
             next_client: Cell::new(0),
             failures: RefCell::default(),
@@ -76,7 +79,13 @@ impl Generator {
             random.set_stream(client as u64);
             clients.push(Worker {
                 connection: Connection::open(system, load.command, client).await?,
-                draws: Draws { keys: load.keys, records: system.records, random, cursor: Arc::clone(&cursor) },
+                draws: Draws {
+                    keys: load.keys,
+                    records: system.records,
+                    random,
+                    cursor: Arc::clone(&cursor),
+                    trace: Arc::clone(&self.trace),
+                },
                 values: self.values.clone(),
                 tally: Tally::new()?,
             });

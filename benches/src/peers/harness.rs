@@ -16,7 +16,7 @@ use crate::tiers::devices::Speed;
 
 const MIN_SHARDS: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
-const FILL_TIMEOUT: Duration = Duration::from_hours(2);
+pub const FILL_TIMEOUT: Duration = Duration::from_hours(2);
 const SPLIT_TIMEOUT: Duration = Duration::from_mins(2);
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(6);
 
@@ -35,8 +35,9 @@ impl Harness<'_> {
         System::thermocline(self.settings.thermoctl.as_deref(), self.directory()?, address, sizes).await
     }
 
-    pub async fn start_kvrocks(&self) -> anyhow::Result<System> {
-        System::kvrocks(&self.settings.programs, self.directory()?, ADDRESSES[1], self.settings.records).await
+    pub async fn start_kvrocks(&self, records: u64) -> anyhow::Result<System> {
+        System::kvrocks(&self.settings.programs, self.directory()?, ADDRESSES[1], records, self.settings.kvrocks_cache)
+            .await
     }
 
     fn directory(&self) -> anyhow::Result<TempDir> {
@@ -52,8 +53,10 @@ impl Harness<'_> {
     /// Writes the records in random key order, through the Redis port.
     pub async fn write_records(&self, system: &System) -> anyhow::Result<Sample> {
         let keys = Keys::Each(system.records);
+        // At most about 2 MB are in flight.
+        let clients = (128_000 / self.generator.values.bytes).clamp(2, 128);
         let load = match system.nodes() {
-            Ok(_) => Load::new(Command::Set, keys).clients(128).depth(16),
+            Ok(_) => Load::new(Command::Set, keys).clients(clients).depth(16),
             // Kvrocks syncs each command of a pipeline.
             Err(_) => Load::new(Command::MSet, keys).clients(4).depth(100),
         };
@@ -88,13 +91,15 @@ impl Harness<'_> {
     pub async fn warm_up(&self, system: &System, load: Load) -> anyhow::Result<()> {
         let (step, cold_share) = match load.keys {
             Keys::Hotspot => (self.settings.length(), 0.05),
+            Keys::Uniform => (self.settings.length(), f64::INFINITY),
             Keys::Hot => (self.settings.length() / 2, 0.0001),
             _ => (SECOND / 4, 0.0001),
         };
-        let start = Instant::now();
+        // Kvrocks has only its block cache to fill.
+        let (start, limit) = (Instant::now(), if system.nodes().is_ok() { 20 * step } else { 4 * step });
         loop {
             let slow_reads = self.generator.run(system, load, step).await?.slow_reads;
-            if slow_reads <= cold_share || start.elapsed() >= 20 * step {
+            if slow_reads <= cold_share || start.elapsed() >= limit {
                 eprintln!(
                     "{}: {slow_reads:.4} slow reads per operation after a warm-up of {:.1?}",
                     system.name,

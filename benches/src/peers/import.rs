@@ -16,7 +16,7 @@ use super::workload::{Command, Keys, Load, STRING, key};
 const MERGE_DELAY: Duration = Duration::from_secs(5);
 
 pub async fn run(harness: &mut Harness<'_>) -> anyhow::Result<()> {
-    let kvrocks = harness.start_kvrocks().await?;
+    let kvrocks = harness.start_kvrocks(harness.settings.records).await?;
     let theirs = harness.write_records(&kvrocks).await?;
     drop(kvrocks);
 

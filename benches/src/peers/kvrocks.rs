@@ -24,8 +24,10 @@ pub async fn start(
     drop(std::net::TcpListener::bind(address).with_context(|| format!("reserve {address} for Kvrocks"))?);
     std::fs::create_dir_all(data).context("create the data directory of Kvrocks")?;
     let (configuration, log) = (data.join("kvrocks.conf"), data.join("output.log"));
+    // By default it runs one script at a time, and keeps three hours of old WAL files, which would count as its storage.
     let settings = format!(
-        "bind {}\nport {}\ndir {}\nworkers 8\nrocksdb.block_cache_size {cache_mib}\nrocksdb.write_options.sync yes\n",
+        "bind {}\nport {}\ndir {}\nworkers 8\nrocksdb.block_cache_size {cache_mib}\nrocksdb.write_options.sync yes\n\
+         lua-strict-key-accessing yes\nrocksdb.wal_ttl_seconds 0\nrocksdb.wal_size_limit_mb 0\n",
         address.ip(),
         address.port(),
         data.display()

@@ -1,11 +1,14 @@
 //! A cluster as applications use it: several shards, ordinary connections to all nodes, and more data than cache.
 //!
-//! The parts are in [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`]. `docs/reference/benchmarks.md` describes the method.
+//! The parts are in [`headline`], [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`].
+//! `docs/reference/benchmarks.md` describes the method.
 
+mod chart;
 mod cold;
 mod comparison;
 mod generator;
 mod harness;
+mod headline;
 mod import;
 mod kvrocks;
 mod resp;
@@ -15,20 +18,26 @@ mod system;
 mod transport;
 mod workload;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::load::Bench;
 use crate::report::Report;
 use generator::Generator;
 use harness::Harness;
+use headline::{Headline, Replay};
 pub use settings::Settings;
 use settings::{ADDRESSES, Part};
 
-const AGAINST_KVROCKS: [Part; 5] = [Part::Reads, Part::Grpc, Part::Hotspot, Part::Writes, Part::Scripts];
+const AGAINST_KVROCKS: [Part; 5] = [Part::Reads, Part::Grpc, Part::Headline, Part::Writes, Part::Scripts];
 
 /// Measures the selected parts, and adds each result to the report. Fails at the end if a reply was an error or wrong.
 pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
+    ensure!(
+        settings.wants(&[Part::Headline]) || (settings.trace.is_none() && settings.svg.is_none()),
+        "--trace and --svg need `headline` among the parts of --only"
+    );
+    let replay = Replay::read(settings, bench.rounds)?;
     if settings.wants(&[Part::Bulk, Part::Tls]) {
         let runtime = Runtime::new().context("start the runtime of the clients")?;
         runtime.block_on(until_interrupted(Box::pin(transport::run(bench, report, settings))))?;
@@ -36,7 +45,7 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
     // One thread takes the least CPU time from the servers.
     let runtime = Builder::new_current_thread().enable_all().build().context("start the runtime of the load")?;
     let mut harness = Harness { bench, settings, report, generator: Generator::new(bench.seed) };
-    runtime.block_on(until_interrupted(Box::pin(run_parts(&mut harness))))?;
+    runtime.block_on(until_interrupted(Box::pin(run_parts(&mut harness, replay))))?;
     let failures = harness.generator.failures();
     if let Some(first) = failures.first {
         bail!("{} replies were errors or wrong; the first: {first}", failures.count);
@@ -52,10 +61,16 @@ async fn until_interrupted(work: impl Future<Output = anyhow::Result<()>>) -> an
     }
 }
 
-async fn run_parts(harness: &mut Harness<'_>) -> anyhow::Result<()> {
-    let settings = harness.settings;
+async fn run_parts(harness: &mut Harness<'_>, replay: Option<Replay>) -> anyhow::Result<()> {
+    let (settings, mut headline) = (harness.settings, Headline::default());
     if settings.wants(&AGAINST_KVROCKS) || settings.wants(&[Part::ColdBatches, Part::Isolation]) {
-        Box::pin(run_on_all_records(harness)).await?;
+        Box::pin(run_on_all_records(harness, &mut headline)).await?;
+    }
+    if let Some(replay) = &replay {
+        Box::pin(headline.replay(harness, replay)).await?;
+    }
+    if settings.wants(&[Part::Headline]) {
+        write_chart(harness, &headline)?;
     }
     if settings.wants(&[Part::Import]) {
         Box::pin(import::run(harness)).await?;
@@ -69,16 +84,34 @@ async fn run_parts(harness: &mut Harness<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn write_chart(harness: &Harness<'_>, headline: &Headline) -> anyhow::Result<()> {
+    let settings = harness.settings;
+    let conditions = format!(
+        "{:.1} GB on emulated devices. Thermocline: 3 nodes of {} MiB, 2 copies. Kvrocks: {} MiB of cache, 1 copy.",
+        settings.data_bytes() as f64 / 1e9,
+        system::MEMORY_MIB,
+        settings.kvrocks_cache
+    );
+    let path = settings.svg.clone().unwrap_or_else(|| harness.bench.folder.join("peers.svg"));
+    std::fs::write(&path, chart::svg(headline, &conditions)?).with_context(|| format!("write {}", path.display()))?;
+    eprintln!("wrote {}", path.display());
+    Ok(())
+}
+
 /// The parts that share one fill. The writes come last, because they add records and evict the hot set.
-async fn run_on_all_records(harness: &mut Harness<'_>) -> anyhow::Result<()> {
+async fn run_on_all_records(harness: &mut Harness<'_>, headline: &mut Headline) -> anyhow::Result<()> {
     let settings = harness.settings;
     let ours = harness.start_cluster(ADDRESSES[0], settings.sizes()).await?;
-    let kvrocks = if settings.wants(&AGAINST_KVROCKS) { Some(harness.start_kvrocks().await?) } else { None };
+    let kvrocks =
+        if settings.wants(&AGAINST_KVROCKS) { Some(harness.start_kvrocks(settings.records).await?) } else { None };
     futures::future::try_join_all(kvrocks.iter().chain([&ours]).map(|system| harness.fill(system))).await?;
     harness.await_splits(&ours).await?;
     harness.report_cluster("after the fill", &ours).await?;
     if let Some(kvrocks) = &kvrocks {
-        comparison::run(harness, &ours, kvrocks, &[Part::Reads, Part::Grpc, Part::Hotspot]).await?;
+        comparison::run(harness, &ours, kvrocks, &[Part::Reads, Part::Grpc]).await?;
+        if settings.wants(&[Part::Headline]) {
+            Box::pin(headline.reads(harness, [&ours, kvrocks])).await?;
+        }
     }
     if settings.wants(&[Part::Isolation]) {
         cold::isolation(harness, &ours).await?;
@@ -87,7 +120,11 @@ async fn run_on_all_records(harness: &mut Harness<'_>) -> anyhow::Result<()> {
         cold::batches(harness, &ours).await?;
     }
     if let Some(kvrocks) = &kvrocks {
+        if settings.wants(&[Part::Headline]) {
+            Box::pin(headline.writes(harness, [&ours, kvrocks])).await?;
+        }
         comparison::run(harness, &ours, kvrocks, &[Part::Writes, Part::Scripts]).await?;
+        harness.report.single("peak RSS of Kvrocks", "MiB", &[kvrocks.peak_rss_mib()? as f64], "", |_| true);
     }
     harness.report_cluster("after the loads", &ours).await
 }

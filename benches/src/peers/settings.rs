@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::system::Sizes;
+use super::system::{MEMORY_PER_COPY_MIB, Sizes};
 use super::workload::{KEY_BYTES, VALUE_BYTES};
 use crate::fleet::FIRST_ADDRESS;
 use crate::tiers::dataset::MIB;
@@ -23,9 +23,18 @@ pub struct Settings {
     /// The number of records. The sizes of tiers and shards follow it.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(20_000..))]
     pub records: u64,
-    /// Seconds of each measurement. Loads with SETs run 10/3 times as long, and a warm-up at most 20 times as long.
+    /// Seconds of each measurement. Loads of SETs run up to 5 times as long, and a warm-up at most 20 times as long.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Adds a replay of this trace to the headline: one key per line, plain or as .xz, .gz or .zst.
+    #[arg(long, value_name = "FILE")]
+    pub trace: Option<PathBuf>,
+    /// Draws the headline's chart into this file [default: peers.svg in the folder of the stores].
+    #[arg(long, value_name = "FILE")]
+    pub svg: Option<PathBuf>,
+    /// The block cache of Kvrocks. The default is the cluster's whole memory for each copy of the data.
+    #[arg(long, value_name = "MIB", default_value_t = MEMORY_PER_COPY_MIB, value_parser = clap::value_parser!(u64).range(1..))]
+    pub kvrocks_cache: u64,
     /// Runs only these parts [default: all except bulk and tls].
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
@@ -37,8 +46,8 @@ pub enum Part {
     Reads,
     /// Cached gRPC Get from separate clients, against GET on Kvrocks.
     Grpc,
-    /// The hotspot, with and without SETs, against Kvrocks.
-    Hotspot,
+    /// The chart: hotspot, mixed, uniform, writes, a trace and storage cost, against Kvrocks on NVMe, SSD and HDD.
+    Headline,
     /// MGET and BatchGet of cold keys, against GETs in turn.
     ColdBatches,
     /// Hot requests beside cold requests on a hard disk, against each alone.
@@ -78,9 +87,13 @@ impl Settings {
         self.length() * 10 / 3
     }
 
+    pub const fn data_bytes(&self) -> u64 {
+        self.records * (KEY_BYTES + VALUE_BYTES) as u64
+    }
+
     /// A shard splits at twice its size, which gives at least eight. The lower bounds leave a small run room for its writes.
     pub fn sizes(&self) -> Sizes {
-        let data_mib = self.records * (KEY_BYTES + VALUE_BYTES) as u64 / MIB;
+        let data_mib = self.data_bytes() / MIB;
         Sizes {
             records: self.records,
             fast_mib: (data_mib / 10).max(16),

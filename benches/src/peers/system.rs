@@ -1,7 +1,7 @@
 //! A running Thermocline cluster or Kvrocks node, with its emulated devices and its resource usage.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -16,13 +16,18 @@ use crate::cluster::{Cluster, FIRST_SHARD};
 use crate::fleet::Fleet;
 use crate::tiers::dataset::MIB;
 use crate::tiers::devices::{Device, Devices, Speed};
+use crate::tiers::usage::usage;
 
-/// The memory limit of a node, and the block cache of Kvrocks.
+/// The memory limit of a node.
 pub const MEMORY_MIB: u64 = 256;
+/// The data replicas of a shard.
+const COPIES: u64 = 2;
+/// The memory of the three nodes for each copy of the data.
+pub const MEMORY_PER_COPY_MIB: u64 = 3 * MEMORY_MIB / COPIES;
 const MANIFESTS: &str = include_str!("../../manifests/peers.yaml.in");
 const PORT: u16 = 26_379;
-/// A node's WAL and Raft log.
-const LOGS: &str = "*/nodes/*/root/*";
+/// The directory of a node that has its WAL and Raft log.
+const LOGS: &str = "root";
 /// The unit of CPU time in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -35,6 +40,15 @@ pub struct Sizes {
     pub shard_mib: u64,
     /// The benchmark places the shards and their leaders, and the planner leaves them there.
     pub is_pinned: bool,
+}
+
+/// The bytes in files for each copy of the data.
+#[derive(Debug, Clone, Copy)]
+pub struct Stored {
+    pub fast: u64,
+    /// Thermocline's WALs and Raft logs, which are on the fast device too.
+    pub logs: u64,
+    pub slow: u64,
 }
 
 /// Thermocline's nodes.
@@ -58,7 +72,7 @@ pub struct System {
     /// Of Thermocline: the nodes and their supervisor.
     processes: Vec<u64>,
     devices: Devices,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl System {
@@ -82,7 +96,8 @@ impl System {
         let (devices, manifests) = (Devices::create(directory.path())?, directory.path().join("cluster.yaml"));
         std::fs::write(&manifests, text).context("write the manifests")?;
         devices.share_queues()?;
-        let environment = devices.environment_with(&[(Device::Fast, LOGS)]);
+        let logs = format!("*/nodes/*/{LOGS}/*");
+        let environment = devices.environment_with(&[(Device::Fast, logs.as_str())]);
         let fleet = Fleet::launch(address, thermoctl, &manifests, directory.path(), environment)?;
         let client = fleet.client(Options::default()).await?;
         let kv: Result<Vec<SocketAddr>, _> = client.nodes().iter().map(|node| node.kv.parse()).collect();
@@ -93,17 +108,23 @@ impl System {
         processes.push(u64::try_from(first_node.ppid)?);
         let redis = kv.iter().map(|kv| SocketAddr::new(kv.ip(), PORT)).collect();
         let servers = Servers::Thermocline(Nodes { fleet, cluster, kv });
-        Ok(Self { name: "Thermocline", records, redis, servers, processes, devices, _directory: directory })
+        Ok(Self { name: "Thermocline", records, redis, servers, processes, devices, directory })
     }
 
-    /// Starts an empty node with all its files on the fast device.
-    pub async fn kvrocks(programs: &Path, directory: TempDir, address: Ipv4Addr, records: u64) -> anyhow::Result<Self> {
-        let (devices, data) = (Devices::create(directory.path())?, Device::Fast.directory(directory.path()));
+    /// Starts an empty node with all its files on the slow device. Kvrocks has no setting for a second one.
+    pub async fn kvrocks(
+        programs: &Path,
+        directory: TempDir,
+        address: Ipv4Addr,
+        records: u64,
+        cache_mib: u64,
+    ) -> anyhow::Result<Self> {
+        let (devices, data) = (Devices::create(directory.path())?, Device::Slow.directory(directory.path()));
         let address = SocketAddr::from((address, PORT));
-        let process = kvrocks::start(programs, &data, address, MEMORY_MIB, devices.environment()).await?;
+        let process = kvrocks::start(programs, &data, address, cache_mib, devices.environment()).await?;
         let processes = vec![process.id().context("Kvrocks has exited")?.into()];
         let servers = Servers::Kvrocks { _process: process };
-        Ok(Self { name: "Kvrocks", records, redis: vec![address], servers, processes, devices, _directory: directory })
+        Ok(Self { name: "Kvrocks", records, redis: vec![address], servers, processes, devices, directory })
     }
 
     pub fn nodes(&self) -> anyhow::Result<&Nodes> {
@@ -115,6 +136,22 @@ impl System {
     pub fn set_slow_device(&self, speed: Speed) -> anyhow::Result<()> {
         self.devices.set_speed(Device::Fast, Speed::NVME)?;
         self.devices.set_speed(Device::Slow, speed)
+    }
+
+    pub fn stored(&self) -> anyhow::Result<Stored> {
+        let (roots, copies) = match &self.servers {
+            Servers::Thermocline(Nodes { fleet, .. }) => {
+                (fleet.processes()?.keys().map(|node| fleet.node_folder(node)).collect::<Vec<_>>(), COPIES)
+            }
+            Servers::Kvrocks { .. } => (vec![self.directory.path().to_owned()], 1),
+        };
+        let bytes =
+            |below: fn(&Path) -> PathBuf| roots.iter().map(|root| usage(&below(root)).file_bytes).sum::<u64>() / copies;
+        Ok(Stored {
+            fast: bytes(|root| Device::Fast.directory(root)),
+            logs: bytes(|root| root.join(LOGS)),
+            slow: bytes(|root| Device::Slow.directory(root)),
+        })
     }
 
     pub fn slow_reads(&self) -> anyhow::Result<u64> {

@@ -44,17 +44,21 @@ fn key_at(kind: u8, position: u64) -> [u8; KEY_BYTES] {
 
 /// Incompressible values, as windows into random bytes.
 #[derive(Clone)]
-pub struct Values(Bytes);
+pub struct Values {
+    pool: Bytes,
+    /// The size of a value.
+    pub bytes: usize,
+}
 
 impl Values {
     pub fn new(pool_bytes: usize, seed: u64) -> Self {
         let mut pool = vec![0; pool_bytes + VALUE_BYTES];
         ChaCha8Rng::seed_from_u64(seed).fill_bytes(&mut pool);
-        Self(pool.into())
+        Self { pool: pool.into(), bytes: VALUE_BYTES }
     }
 
     pub fn of(&self, record: u64) -> &[u8] {
-        &self.0[scatter(!record) as usize % (self.0.len() - VALUE_BYTES)..][..VALUE_BYTES]
+        &self.pool[scatter(!record) as usize % (self.pool.len() - self.bytes)..][..self.bytes]
     }
 }
 
@@ -63,6 +67,8 @@ impl Values {
 pub enum Keys {
     /// 95 % of the draws are hot, and the others uniform.
     Hotspot,
+    /// All records.
+    Uniform,
     /// The first 5 % of the records.
     Hot,
     /// The other 95 %.
@@ -73,6 +79,8 @@ pub enum Keys {
     New,
     /// So many records, each once. The load then ends.
     Each(u64),
+    /// These reads of the trace, in order. The load then ends.
+    Trace { start: usize, end: usize },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,8 +134,9 @@ pub struct Draws {
     pub keys: Keys,
     pub records: u64,
     pub random: ChaCha8Rng,
-    /// The next record of [`Keys::Each`], which the clients of a load share.
+    /// The position in [`Keys::Each`] or [`Keys::Trace`], which the clients of a load share.
     pub cursor: Arc<AtomicU64>,
+    pub trace: Arc<[u64]>,
 }
 
 impl Iterator for Draws {
@@ -138,6 +147,10 @@ impl Iterator for Draws {
         let range = match self.keys {
             Keys::Hotspot if self.random.random_ratio(1, 20) => 0..self.records,
             Keys::Hotspot | Keys::Hot => 0..hot,
+            Keys::Uniform => 0..self.records,
+            Keys::Trace { start, end } => {
+                return self.trace[start..end].get(self.cursor.fetch_add(1, Ordering::Relaxed) as usize).copied();
+            }
             Keys::Cold => hot..self.records,
             Keys::Cached => 0..CACHED_RECORDS,
             Keys::New => self.records..u64::MAX,
@@ -152,9 +165,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_slice_of_a_trace_is_replayed_once() {
+        let (keys, random) = (Keys::Trace { start: 1, end: 4 }, ChaCha8Rng::seed_from_u64(1));
+        let draws = Draws { keys, records: 9, random, cursor: Arc::default(), trace: vec![5, 8, 2, 8, 3].into() };
+        assert_eq!(draws.collect::<Vec<_>>(), [8, 2, 8]);
+    }
+
+    #[test]
     fn the_hot_set_gets_most_draws_and_is_spread_over_all_shards() {
         let random = ChaCha8Rng::seed_from_u64(1);
-        let draws = Draws { keys: Keys::Hotspot, records: 1_000_000, random, cursor: Arc::default() };
+        let draws =
+            Draws { keys: Keys::Hotspot, records: 1_000_000, random, cursor: Arc::default(), trace: Arc::default() };
         let (splits, mut by_shard) = (split_keys(8), [0; 8]);
         for record in draws.take(10_000).filter(|record| *record < 50_000) {
             by_shard[splits.partition_point(|split| split[..] <= key(STRING, record)[..])] += 1;

@@ -163,14 +163,14 @@ pub fn provisioned_cost(run: &Run) -> f64 {
 }
 
 #[cfg(test)]
-pub mod tests {
+mod tests {
     use super::super::dataset::Dataset;
     use super::super::dataset::tests::SAMPLE;
     use super::super::plateau::tests::series;
     use super::super::results::Measurement;
     use super::*;
 
-    pub fn run(system: System, phase: Phase, throughput: f64) -> Run {
+    fn run(system: System, phase: Phase, throughput: f64) -> Run {
         let measured = Measurement { throughput, series: series(&[(10, throughput, 0.5)]), ..Measurement::default() };
         Run { setup: Setup::Standard, dataset: SAMPLE, system, phase, measured }
     }

@@ -1,11 +1,10 @@
 //! `make bench-tiers`: the engine against plain RocksDB on emulated devices. `docs/reference/benchmarks.md` describes the method.
 //!
-//! [`cases`] plans jobs, a [`child`] process runs each job on the [`devices`], and [`acceptance`], [`tables`] and [`chart`]
+//! [`cases`] plans jobs, a [`child`] process runs each job on the [`devices`], and [`acceptance`] and [`tables`]
 //! present the [`results`].
 
 mod acceptance;
 mod cases;
-mod chart;
 pub mod child;
 mod clients;
 pub mod dataset;
@@ -17,8 +16,8 @@ mod results;
 mod store;
 mod tables;
 mod timeline;
-mod trace;
-mod usage;
+pub mod trace;
+pub mod usage;
 mod workload;
 
 use std::io::{BufRead, BufReader};
@@ -38,7 +37,6 @@ use self::trace::Trace;
 use crate::load::Bench;
 use crate::machine::Machine;
 
-const HEADLINE: &str = "docs/images/bench-tiers.svg";
 const QUICK_WARM_UP_SECONDS: u64 = 60;
 const QUICK_BASELINE_SECONDS: u64 = 6;
 
@@ -48,18 +46,15 @@ pub struct Settings {
     /// Cases to run [default: all].
     #[arg(value_delimiter = ',')]
     cases: Vec<Case>,
-    /// Run shorter phases, and by default only the cases of the chart.
+    /// Run shorter phases, and by default only hotspot, shift, zipf, uniform and updates.
     #[arg(long)]
     quick: bool,
     /// Replay this trace instead of the cases, beside LRU and Belady's optimum: one key per line, plain or as .xz, .gz or .zst.
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["cases", "quick", "svg", "include", "records", "seconds", "baseline_seconds"])]
+    #[arg(conflicts_with_all = ["cases", "quick", "include", "records", "seconds", "baseline_seconds"])]
     trace: Option<PathBuf>,
     #[command(flatten)]
     overrides: Overrides,
-    /// Draw the chart into this file [default when all cases or --quick run on their own data: docs/images/bench-tiers.svg].
-    #[arg(long)]
-    svg: Option<PathBuf>,
     /// Add the results of earlier runs from these JSON files. Without cases, nothing new is measured.
     #[arg(long, value_delimiter = ',')]
     include: Vec<PathBuf>,
@@ -87,12 +82,6 @@ impl Settings {
             baseline_seconds: self.overrides.baseline_seconds.or_else(|| self.quick.then_some(QUICK_BASELINE_SECONDS)),
             ..self.overrides.clone()
         }
-    }
-
-    /// Only a run of the standard comparison replaces the README's chart without being asked to.
-    fn chart_path(&self) -> Option<&Path> {
-        let standard = self.cases.is_empty() && self.include.is_empty() && self.overrides == Overrides::default();
-        self.svg.as_deref().or_else(|| (standard && self.trace.is_none()).then(|| Path::new(HEADLINE)))
     }
 }
 
@@ -150,10 +139,6 @@ pub fn run(bench: &Bench, settings: &Settings, json: Option<PathBuf>) -> anyhow:
     print!("{}", tables::markdown(&results, &acceptance::checks(&results))?);
     eprintln!("\nwrote {} after {} s", json.display(), start.elapsed().as_secs());
     ensure!(results.failures.is_empty(), "{} of the jobs failed", results.failures.len());
-    if let Some(path) = settings.chart_path() {
-        std::fs::write(path, chart::svg(&results)?).with_context(|| format!("write {}", path.display()))?;
-        eprintln!("wrote {}", path.display());
-    }
     Ok(())
 }
 
