@@ -1,4 +1,4 @@
-# What `make bench-etcd` starts: three nodes, against three members of etcd. Nothing moves by itself.
+# Three nodes with the default replication, for `make bench-consensus` and the bulk and TLS loads. Nothing moves by itself.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:

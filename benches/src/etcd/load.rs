@@ -1,10 +1,13 @@
 //! Writes of single keys or transactions, the same for both stores.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use anyhow::Context;
 use bytes::Bytes;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::closed_loop::ClosedLoop;
 use crate::load::{key, value};
@@ -14,6 +17,27 @@ const KEYS: u64 = 100_000;
 
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
+
+/// Three connections to one server, which calls use in turn.
+pub struct Connections {
+    channels: Vec<Channel>,
+    turn: AtomicUsize,
+}
+
+impl Connections {
+    pub async fn open(url: String) -> anyhow::Result<Self> {
+        let server = Endpoint::from_shared(url)?.tcp_nodelay(true).http2_adaptive_window(true);
+        let mut channels = Vec::new();
+        for _ in 0..3 {
+            channels.push(server.connect().await.with_context(|| format!("connect to {}", server.uri()))?);
+        }
+        Ok(Self { channels, turn: AtomicUsize::new(0) })
+    }
+
+    pub fn channel(&self) -> Channel {
+        self.channels[self.turn.fetch_add(1, Ordering::Relaxed) % self.channels.len()].clone()
+    }
+}
 
 /// A store that is written to.
 pub trait Target: Send + Sync + 'static {

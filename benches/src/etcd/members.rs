@@ -3,17 +3,16 @@
 use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use super::api::kv_client::KvClient;
 use super::api::maintenance_client::MaintenanceClient;
 use super::api::{PutRequest, RequestOp, StatusRequest, TxnRequest, request_op};
-use super::load::{Pair, Target};
+use super::load::{Connections, Pair, Target};
 
 /// Not etcd's own ports, which somebody may use.
 const CLIENT_PORT: u16 = 23_790;
@@ -31,8 +30,7 @@ pub struct Members {
 
 /// A client of the leader, so that no call is forwarded.
 pub struct Etcd {
-    connections: Vec<KvClient<Channel>>,
-    turn: AtomicUsize,
+    connections: Connections,
     prefixes: [Bytes; 1],
 }
 
@@ -71,14 +69,10 @@ impl Members {
         &self.version
     }
 
-    /// A client, over as many connections as ours has to all nodes.
+    /// A client of the leader.
     pub async fn client(&self) -> anyhow::Result<Etcd> {
-        let leader = Endpoint::from_shared(self.leader.clone())?.tcp_nodelay(true).http2_adaptive_window(true);
-        let mut connections = Vec::new();
-        for _ in 0..MEMBERS {
-            connections.push(KvClient::new(leader.connect().await.context("connect to etcd's leader")?));
-        }
-        Ok(Etcd { connections, turn: AtomicUsize::new(0), prefixes: [Bytes::from_static(b"bench/")] })
+        let connections = Connections::open(self.leader.clone()).await?;
+        Ok(Etcd { connections, prefixes: [Bytes::from_static(b"bench/")] })
     }
 
     async fn wait_for_leader(&mut self, folder: &Path) -> anyhow::Result<()> {
@@ -129,8 +123,7 @@ impl Target for Etcd {
     }
 
     async fn write(&self, mut pairs: Vec<Pair>) -> anyhow::Result<()> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.connections.len();
-        let mut kv = self.connections[turn].clone();
+        let mut kv = KvClient::new(self.connections.channel());
         if pairs.len() == 1
             && let Some((key, value)) = pairs.pop()
         {

@@ -27,8 +27,8 @@ use members::Members;
 use nodes::Thermocline;
 
 /// What a reader must know before the figures.
-const COMPARED: &str = "Both answer a write when two of three have it synced: etcd in one group of three members, Thermocline in \
-shards of two data replicas and a witness, whose leaders are on the nodes that have data.";
+const COMPARED: &str =
+    "Both get one gRPC call for each write at the leader, and answer when two of three have synced it.";
 /// Bytes of a value.
 const VALUE_BYTES: usize = 256;
 
@@ -42,7 +42,7 @@ pub struct Settings {
     #[arg(long)]
     thermoctl: Option<PathBuf>,
     /// The manifests of Thermocline's three nodes.
-    #[arg(long, default_value = "benches/manifests/three.yaml")]
+    #[arg(long, default_value = "benches/manifests/etcd.yaml")]
     manifests: PathBuf,
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 10)]
