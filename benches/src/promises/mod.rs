@@ -51,9 +51,9 @@ pub struct Settings {
     /// default budget, and what the repair of lost copies takes.
     #[arg(long, value_delimiter = ',', default_values_t = [32, 0])]
     paces: Vec<u64>,
-    /// Writes a second of all clients together; by default each writes again as soon as it is answered.
-    #[arg(long)]
-    rate: Option<NonZeroU32>,
+    /// Writes a second of all clients together. From 2500 on, the planner may split the shard that is measured.
+    #[arg(long, default_value = "2000")]
+    rate: NonZeroU32,
     /// Only these promises; all, if none is named.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Promise>,
@@ -81,39 +81,48 @@ enum Promise {
 /// Starts the nodes, measures and adds the figures.
 pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime of the clients")?;
-    runtime.block_on(async {
-        let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the nodes")?;
-        let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
-        let client = fleet.client(Options { timeout: Duration::from_secs(30), ..Options::default() }).await?;
-        let measured = Measured { bench, settings, fleet, cluster: Cluster::new(client.clone()), client };
-        measured.cluster.whole(SHARDS).await?;
-        let wanted = |promise| settings.only.is_empty() || settings.only.contains(&promise);
-        if wanted(Promise::HandOvers) {
-            measured.hand_overs(report).await?;
-        }
-        if wanted(Promise::Restarts) {
-            measured.restarts(report).await?;
-        }
-        if wanted(Promise::Kills) {
-            measured.leaders_killed(report, settings.kills).await?;
-        }
-        if [Promise::Moves, Promise::Drains, Promise::Disks].into_iter().any(wanted) {
-            measured.load(settings.mebibytes).await?;
-        }
-        if wanted(Promise::Moves) {
-            measured.moves(report, &settings.paces).await?;
-        }
-        if wanted(Promise::PlainCopies) {
-            measured.plain_copies(report).await?;
-        }
-        if wanted(Promise::Disks) {
-            measured.disks_lost(report, settings.mebibytes).await?;
-        }
-        if wanted(Promise::Drains) {
-            measured.drained(report).await?;
-        }
-        Ok(())
-    })
+    let selected = if settings.only.is_empty() { Promise::value_variants() } else { &settings.only[..] };
+    // The kills get their own cluster, because the planner takes the leaderships from nodes that have restarted often.
+    let (kills, others): (Vec<Promise>, Vec<Promise>) =
+        selected.iter().copied().partition(|promise| *promise == Promise::Kills);
+    for promises in [kills, others].iter().filter(|promises| !promises.is_empty()) {
+        runtime.block_on(Box::pin(measure(bench, report, settings, promises)))?;
+    }
+    Ok(())
+}
+
+async fn measure(bench: &Bench, report: &mut Report, settings: &Settings, promises: &[Promise]) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the nodes")?;
+    let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
+    let client = fleet.client(Options { timeout: Duration::from_secs(30), ..Options::default() }).await?;
+    let measured = Measured { bench, settings, fleet, cluster: Cluster::new(client.clone()), client };
+    measured.cluster.whole(SHARDS).await?;
+    let wanted = |promise| promises.contains(&promise);
+    if wanted(Promise::HandOvers) {
+        measured.hand_overs(report).await?;
+    }
+    if wanted(Promise::Restarts) {
+        measured.restarts(report).await?;
+    }
+    if wanted(Promise::Kills) {
+        measured.leaders_killed(report, settings.kills).await?;
+    }
+    if [Promise::Moves, Promise::Drains, Promise::Disks].into_iter().any(wanted) {
+        measured.load(settings.mebibytes).await?;
+    }
+    if wanted(Promise::Moves) {
+        measured.moves(report, &settings.paces).await?;
+    }
+    if wanted(Promise::PlainCopies) {
+        measured.plain_copies(report).await?;
+    }
+    if wanted(Promise::Disks) {
+        measured.disks_lost(report, settings.mebibytes).await?;
+    }
+    if wanted(Promise::Drains) {
+        measured.drained(report).await?;
+    }
+    Ok(())
 }
 
 struct Measured<'a> {

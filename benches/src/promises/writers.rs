@@ -1,4 +1,4 @@
-//! Clients that write without pause or at a rate, and when they were answered.
+//! Clients that write at a rate, and when they were answered.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -46,9 +46,9 @@ pub struct Met {
 }
 
 impl Writers {
-    /// Begins to write; with a `rate`, no more often a second.
-    pub fn begin(client: &Client, seed: u64, rate: Option<NonZeroU32>) -> Self {
-        let apart = rate.map(|rate| Duration::from_secs(CLIENTS) / rate.get());
+    /// Begins to write, at most `rate` times a second.
+    pub fn begin(client: &Client, seed: u64, rate: NonZeroU32) -> Self {
+        let apart = Duration::from_secs(CLIENTS) / rate.get();
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for number in 0..CLIENTS {
@@ -104,7 +104,7 @@ impl Answers {
     }
 }
 
-async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64, apart: Option<Duration>) -> Vec<Answer> {
+async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64, apart: Duration) -> Vec<Answer> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     random.set_stream(number);
     let mut answers = Vec::new();
@@ -119,10 +119,8 @@ async fn write(client: Client, stop: Arc<AtomicBool>, seed: u64, number: u64, ap
             }
         };
         answers.push(Answer { at: Instant::now(), took: begun.elapsed(), failed });
-        if let Some(apart) = apart {
-            // By chance, or all would fall into step.
-            tokio::time::sleep_until((begun + apart.mul_f64(random.random_range(0.5..1.5))).into()).await;
-        }
+        // By chance, or all would fall into step.
+        tokio::time::sleep_until((begun + apart.mul_f64(random.random_range(0.5..1.5))).into()).await;
     }
     answers
 }
