@@ -5,6 +5,8 @@ metadata:
   name: bench
 spec:
   version: 0.1.0
+  listeners:
+    redis: 26379
 ---
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier

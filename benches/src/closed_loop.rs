@@ -16,7 +16,7 @@ pub struct ClosedLoop {
     pub clients: usize,
     pub length: Duration,
     pub seed: u64,
-    /// The most requests per second of all clients together. A client that falls behind does not catch up.
+    /// The requests per second of all clients together. A client that falls behind catches up.
     pub rate: Option<NonZeroU32>,
 }
 
@@ -59,6 +59,9 @@ impl ClosedLoop {
             let mut random = ChaCha8Rng::seed_from_u64(self.seed);
             random.set_stream(client as u64);
             clients.spawn(async move {
+                // The clients are staggered over one interval.
+                let mut due = begun + interval.unwrap_or_default() * client as u32 / self.clients as u32;
+                tokio::time::sleep_until(due.into()).await;
                 let mut sent = Instant::now();
                 while sent - begun < self.length {
                     let outcome = request(&mut random).await;
@@ -69,7 +72,8 @@ impl ClosedLoop {
                     }
                     sent = match interval {
                         Some(interval) => {
-                            tokio::time::sleep_until((sent + interval).into()).await;
+                            due += interval;
+                            tokio::time::sleep_until(due.into()).await;
                             Instant::now()
                         }
                         None => answered,

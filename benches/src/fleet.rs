@@ -109,6 +109,14 @@ impl Fleet {
         self.run(&["import", &file.display().to_string()]).map(drop)
     }
 
+    /// Backs the cluster up to a directory, verifies the backup, and returns the output of both commands.
+    pub fn back_up(&self) -> anyhow::Result<String> {
+        let directory = self.home.with_file_name("backups");
+        std::fs::create_dir_all(&directory).context("create the backup repository")?;
+        let url = format!("file://{}", directory.display());
+        Ok([self.run(&["backup", &url])?, self.run(&["backup", &url, "--verify"])?].concat())
+    }
+
     fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.thermoctl);
         command.envs(self.environment.iter().cloned());

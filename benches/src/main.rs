@@ -75,7 +75,7 @@ enum What {
     Promises(promises::Settings),
     /// What replicas cost: consensus for a write, and replicas that nobody writes to.
     Consensus(consensus::Settings),
-    /// A long load on a cluster, which fails if memory, file descriptors or latency grow.
+    /// A long load on a cluster, which fails on a wrong reply, or if memory, file descriptors or latency grow.
     Stress(stress::Settings),
     /// Tiering on emulated devices, against RocksDB on the fast device, on the slow one, and on both with `db_paths`.
     Tiers(tiers::Settings),

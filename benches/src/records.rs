@@ -64,23 +64,6 @@ impl Records {
         .await
     }
 
-    /// Reads and updates, of which 95 % go to 5 % of the records.
-    pub async fn hotspot(&self, client: &Client, read_share: f64, load: ClosedLoop) -> anyhow::Result<Measured> {
-        let (records, client) = (self.clone(), Arc::new(client.clone()));
-        load.run(NAME, move |random| {
-            let among = if random.random_bool(0.95) { records.keys.len() / 20 } else { records.keys.len() };
-            let (client, key) = (Arc::clone(&client), records.keys[random.random_range(0..among)].clone());
-            let update = (!random.random_bool(read_share)).then(|| value(random, records.value_bytes));
-            async move {
-                match update {
-                    Some(value) => Ok(client.put(key, value).await.map(drop)?),
-                    None => client.get(key).await?.map(drop).context("a record is missing"),
-                }
-            }
-        })
-        .await
-    }
-
     /// `BatchGet` requests of [`BATCH_KEYS`] uniformly drawn keys.
     pub async fn batch_gets(&self, client: &Client, load: ClosedLoop) -> anyhow::Result<Measured> {
         let (records, client) = (self.clone(), Arc::new(client.clone()));

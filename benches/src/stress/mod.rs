@@ -1,11 +1,15 @@
-//! A long load on a replicated, tiered cluster, which fails if memory, file descriptors or latency grow.
+//! A long load on a replicated, tiered cluster, with a backup. It fails on a wrong reply, or if memory, file descriptors or latency grow.
 
 mod growth;
+mod model;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -14,16 +18,17 @@ use procfs_core::FromRead;
 use procfs_core::process::Status;
 use thermocline_client::Options;
 
-use crate::closed_loop::ClosedLoop;
+use crate::closed_loop::{ClosedLoop, Measured};
 use crate::cluster::Cluster;
 use crate::fleet::{FIRST_ADDRESS, Fleet};
 use crate::load::Bench;
-use crate::records::Records;
 use growth::{Growth, Tolerance};
+use traffic::Traffic;
 
 /// A run is sampled this many times.
 const WINDOWS: u32 = 60;
-const VALUE_BYTES: usize = 1000;
+/// In a shorter run the caches are still filling, so growth and a low rate are only reported.
+const STEADY_AFTER: Duration = Duration::from_mins(10);
 const MEMORY_MIB: Tolerance = Tolerance { factor: 1.1, amount: 16.0 };
 /// Open SST files come and go with compactions.
 const DESCRIPTORS: Tolerance = Tolerance { factor: 1.2, amount: 32.0 };
@@ -36,21 +41,21 @@ pub struct Settings {
     #[arg(long, default_value_t = 1.0)]
     hours: f64,
     /// The loads, each on a new cluster.
-    #[arg(long, value_delimiter = ',', default_value = "write,read,mixed")]
+    #[arg(long, value_delimiter = ',', default_value = "mixed")]
     loads: Vec<Load>,
     /// Records of 1000 bytes. The default is twice a node's memory, and eight times its fastest tier.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(100..))]
     records: u64,
     /// Concurrent clients.
-    #[arg(long, default_value_t = 32)]
-    clients: usize,
-    /// The most requests per second [default: as many as the cluster serves].
+    #[arg(long, default_value = "64")]
+    clients: NonZeroUsize,
+    /// Requests per second [default: half of the top rate, which is measured first].
     #[arg(long)]
     rate: Option<NonZeroU32>,
     /// The loopback address of the first node. Runs on different addresses can share a host.
     #[arg(long, default_value_t = FIRST_ADDRESS)]
     address: Ipv4Addr,
-    /// The manifests of the cluster.
+    /// The manifests of the cluster, with the Redis port 26379.
     #[arg(long, default_value = "benches/manifests/stress.yaml")]
     manifests: PathBuf,
 }
@@ -112,39 +117,91 @@ pub fn run(bench: &Bench, settings: &Settings) -> anyhow::Result<()> {
 
 async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration) -> anyhow::Result<()> {
     let directory = tempfile::tempdir_in(&bench.folder).context("create the data directory")?;
-    let fleet = Fleet::start_at(settings.address, &settings.manifests, directory.path())?;
+    let fleet = Arc::new(Fleet::start_at(settings.address, &settings.manifests, directory.path())?);
     let client = fleet.client(Options::default()).await?;
     let cluster = Cluster::new(client.clone());
     cluster.whole(2).await?;
-    let patient = client.with_timeout(Duration::from_secs(120));
-    let records = Records::load(&patient, settings.records, VALUE_BYTES, bench.seed).await?;
-    cluster.cut(4).await?;
-    let (processes, mut series, mut failed) = (fleet.processes()?, Series::default(), 0);
+    cluster.cut_at(traffic::split_keys()).await?;
+    let (clients, length) = (settings.clients.get(), window * WINDOWS);
+    let traffic = Box::pin(Traffic::load(&client, settings.records, clients)).await?;
+    let processes = fleet.processes()?;
     ensure!(processes.len() == client.nodes().len(), "only these nodes are running: {processes:?}");
-    for number in 1..=WINDOWS {
-        let closed_loop = ClosedLoop {
-            clients: settings.clients,
-            length: window,
-            seed: bench.seed.wrapping_add(number.into()),
-            rate: settings.rate,
-        };
-        let measured = records.hotspot(&client, load.read_share(), closed_loop).await?;
-        failed += measured.failed;
-        series.push("p99, ms".to_owned(), P99_MS, measured.p99_ms);
-        let mut progress = format!("{:.0} requests/s, p99 {:.1} ms", measured.per_second, measured.p99_ms);
-        for (node, process) in &processes {
-            let (memory, descriptors) = usage(*process).with_context(|| format!("{node} has exited"))?;
-            series.push(format!("{node}: resident memory, MiB"), MEMORY_MIB, memory);
-            series.push(format!("{node}: file descriptors"), DESCRIPTORS, descriptors);
-            progress += &format!("; {node} {memory:.0} MiB, {descriptors} descriptors");
-        }
-        eprintln!("{load:?} {number}/{WINDOWS}: {progress}");
-    }
-    println!("\n{load:?} load for {:?}, {failed} failed requests\n", window * WINDOWS);
+    let closed_loop = ClosedLoop { clients, length: window, seed: bench.seed, rate: None };
+    let mut run = Run { traffic, load, closed_loop, processes, series: Series::default(), failed: 0, mean_rate: 0.0 };
+    let rate = match settings.rate {
+        Some(rate) => rate,
+        None => run.half_of_top_rate((length / 10).min(Duration::from_mins(1))).await?,
+    };
+    run.closed_loop.rate = Some(rate);
+
+    run.sample(0..WINDOWS / 2).await?;
+    let source = Arc::clone(&fleet);
+    let backup = tokio::task::spawn_blocking(move || source.back_up());
+    let second_half = run.sample(WINDOWS / 2..WINDOWS).await;
+    // Even after an error, so that the nodes stop before their directory is removed.
+    let backup = backup.await.context("wait for the backup")?;
+    second_half?;
+
+    let Run { traffic, series, failed, mean_rate, .. } = run;
+    println!("\n{load:?} load for {length:?} at {mean_rate:.0} of {rate} requests/s, {failed} failed or wrong\n");
     let grown = series.judge();
+    println!("\n{}", backup?);
+    traffic.check_all().await?;
+    let [live, expired] = traffic.ttl_reads();
+    println!("All records are correct. Reads of records with a TTL: {live} before expiry, {expired} after.");
+    ensure!(failed == 0, "{failed} requests failed or had a wrong reply under the {load:?} load");
+    if length < STEADY_AFTER {
+        println!("Growth and rate are not judged in a run under {STEADY_AFTER:?}.");
+        return Ok(());
+    }
     ensure!(grown.is_empty(), "these grew under the {load:?} load: {}", grown.join("; "));
-    ensure!(failed == 0, "{failed} requests failed under the {load:?} load");
+    ensure!(mean_rate >= 0.9 * f64::from(rate.get()), "the cluster served only {mean_rate:.0} of {rate} requests/s");
     Ok(())
+}
+
+/// One load on one cluster.
+struct Run {
+    traffic: Arc<Traffic>,
+    load: Load,
+    closed_loop: ClosedLoop,
+    processes: BTreeMap<String, u32>,
+    series: Series,
+    failed: u64,
+    mean_rate: f64,
+}
+
+impl Run {
+    async fn drive(&mut self, length: Duration) -> anyhow::Result<Measured> {
+        self.closed_loop.seed = self.closed_loop.seed.wrapping_add(1);
+        let measured = self.traffic.run(self.load.read_share(), ClosedLoop { length, ..self.closed_loop }).await?;
+        self.failed += measured.failed;
+        Ok(measured)
+    }
+
+    /// Warms up for `length`, and then measures for as long.
+    async fn half_of_top_rate(&mut self, length: Duration) -> anyhow::Result<NonZeroU32> {
+        self.drive(length).await?;
+        let top = self.drive(length).await?.per_second;
+        println!("{:?} load: top rate of {top:.0} requests/s from {} clients", self.load, self.closed_loop.clients);
+        NonZeroU32::new((top / 2.0) as u32).context("the cluster serves under two requests per second")
+    }
+
+    async fn sample(&mut self, windows: Range<u32>) -> anyhow::Result<()> {
+        for window in windows {
+            let measured = self.drive(self.closed_loop.length).await?;
+            self.mean_rate += measured.per_second / f64::from(WINDOWS);
+            self.series.push("p99, ms".to_owned(), P99_MS, measured.p99_ms);
+            let mut progress = format!("{:.0} requests/s, p99 {:.1} ms", measured.per_second, measured.p99_ms);
+            for (node, process) in &self.processes {
+                let (memory, descriptors) = usage(*process).with_context(|| format!("{node} has exited"))?;
+                self.series.push(format!("{node}: resident memory, MiB"), MEMORY_MIB, memory);
+                self.series.push(format!("{node}: file descriptors"), DESCRIPTORS, descriptors);
+                progress += &format!("; {node} {memory:.0} MiB, {descriptors} descriptors");
+            }
+            eprintln!("{:?} {}/{WINDOWS}: {progress}", self.load, window + 1);
+        }
+        Ok(())
+    }
 }
 
 /// The resident memory of a process in MiB, and its open file descriptors.
