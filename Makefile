@@ -245,7 +245,7 @@ bench-etcd: ## Writes to three nodes against three members of etcd, in the relea
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
 		--rounds 3 etcd $(ARGS)
 
-bench-peers: ## Three nodes against Kvrocks, isolation and splits, in the release profile (ARGS="--only reads,writes")
+bench-peers: ## Three nodes against Kvrocks, with the README's chart, in the release profile (ARGS="--only headline --trace FILE")
 	@scripts/bootstrap
 	@$(RELEASE)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
@@ -259,7 +259,7 @@ bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in t
 	@$(RELEASE)
 	@CRITERION_HOME=$(TARGET)/criterion $(TARGET)/release/micro --bench $(ARGS)
 
-stress: ## Write, read and mixed loads; fails if memory, descriptors or latency grow (HOURS=1 of each, ARGS="--loads mixed")
+stress: ## A checked load at half the top rate on both ports, with TTLs and a backup; fails on growth (HOURS=1, or 0.02)
 	@$(RELEASE)
 	@$(TARGET)/release/thermocline-benches stress --hours $(or $(HOURS),1) $(ARGS)
 
