@@ -88,7 +88,7 @@ fn profiles(bench: &Bench, dataset: &Dataset) -> anyhow::Result<Sweep> {
     let (warm_from, cold_from) = (dataset.key_at(10), dataset.key_at(40));
     trial.demote(KeyRange::all().from_key(&cold_from), "cold")?;
     trial.demote(KeyRange::new(warm_from, cold_from).context("the data set has too few records")?, "warm")?;
-    let labels = ["NVMe, 10 % of the data", "SSD, 30 %", "HDD, 60 % (aim: 3)", "overall (aim: 2)"];
+    let labels = ["NVMe, 10 % of the data", "SSD, 30 %", "HDD, 60 %", "overall"];
     let ratios = trial.tier_ratios().into_iter().chain([trial.compression_ratio()]);
     let cases: Vec<_> = labels.map(str::to_owned).into_iter().zip(ratios).collect();
     Sweep::measure(("profiles", "Compression with the default profiles"), [RATIO], &cases, 1, |ratio| Ok([*ratio]))
