@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::place::{Place, QUICKSTART};
+use crate::place::{Place, QUICKSTART, VERSION};
 
 const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crds/tests/corpus");
 
@@ -140,7 +140,9 @@ fn what_no_definition_can_see_is_told_by_the_object_that_says_it() {
     let not_ready = "jsonpath={.items[*].status.conditions[?(@.status==\"False\")].message}";
     for (case, words) in cases {
         let file = format!("{CORPUS}/bad/{case}.yaml");
-        place.kubectl(&["apply", "-f", &file]);
+        // Only the image of this build is loaded.
+        let manifests = fs::read_to_string(&file).expect("a manifest").replace("0.1.0", VERSION);
+        place.feed(&["apply", "-f", "-"], &manifests);
         place.wait_for(case, || place.kubectl(&["get", "thermocline", "-o", not_ready]).contains(words));
         place.kubectl(&["delete", "-f", &file]);
     }
