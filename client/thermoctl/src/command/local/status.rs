@@ -65,7 +65,12 @@ pub(super) async fn status(context: &Context) -> Ended {
     });
     context.printer.print(&answer, |_| {
         let who = supervisor.map_or_else(
-            || "no supervisor is running; start one with `thermoctl local up`".to_owned(),
+            || {
+                format!(
+                    "no supervisor is running; start one with `thermoctl local up{}`",
+                    super::home_flag(context, &layout)
+                )
+            },
             |pid| format!("supervisor: process {pid}"),
         );
         let balance = balance.map_or_else(String::new, |(imbalance, back)| {

@@ -137,7 +137,7 @@ fn home_without_manifests(context: &Context) -> Result<Layout, CommandError> {
 }
 
 /// Whether the state directory has a cluster that can start without manifests. `false` means that it is new.
-fn has_cluster(context: &Context, layout: &Layout) -> Result<bool, CommandError> {
+fn has_cluster(layout: &Layout) -> Result<bool, CommandError> {
     let Some(settings) = layout.settings().map_err(|error| failed(ATTEMPTED)(&error))? else {
         return Ok(false);
     };
@@ -149,8 +149,11 @@ fn has_cluster(context: &Context, layout: &Layout) -> Result<bool, CommandError>
     } else {
         "has no StorageCluster; pass manifests with -f"
     };
-    let (root, flag) = (layout.root().display(), home_flag(context, layout));
-    Err(refused(ATTEMPTED, format!("{root} {problem}, or delete it with `thermoctl local down{flag} --destroy --yes`")))
+    let root = layout.root().display();
+    Err(refused(
+        ATTEMPTED,
+        format!("{root} {problem}, or delete it with `thermoctl local down --home {root} --destroy --yes`"),
+    ))
 }
 
 fn prepare_default(context: &Context, layout: &Layout, settings: HomeSettings) -> Result<(), CommandError> {
@@ -179,7 +182,7 @@ pub(super) async fn up(
         Some(manifests) => home_of(context, &manifests.objects)?,
         None => home_without_manifests(context)?,
     };
-    let resumes = manifests.is_none() && has_cluster(context, &layout)?;
+    let resumes = manifests.is_none() && has_cluster(&layout)?;
     if let Some(record) = SupervisorRecord::alive(&layout) {
         if resumes && !foreground {
             context.printer.remark("the cluster is already running");

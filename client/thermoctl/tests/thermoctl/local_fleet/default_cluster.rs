@@ -29,6 +29,8 @@ fn the_default_cluster_avoids_a_taken_redis_port_and_keeps_its_port_and_data() {
     assert_eq!(fleet.pids(), pids, "a running cluster is left alone");
 
     fleet.ok(&["local", "down"]);
+    let status = fleet.run(&["local", "status"]);
+    assert!(text(&status.stdout).contains("`thermoctl local up --home "), "{status:?}");
     drop(taken);
     let restarted = fleet.ok(&["local", "up", "--address", &fleet.address]);
     assert!(restarted.contains(&hint), "{restarted}");
