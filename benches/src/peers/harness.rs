@@ -36,8 +36,7 @@ impl Harness<'_> {
     }
 
     pub async fn start_kvrocks(&self, records: u64) -> anyhow::Result<System> {
-        System::kvrocks(&self.settings.programs, self.directory()?, ADDRESSES[1], records, self.settings.kvrocks_cache)
-            .await
+        System::kvrocks(self.settings, self.directory()?, ADDRESSES[1], records).await
     }
 
     fn directory(&self) -> anyhow::Result<TempDir> {

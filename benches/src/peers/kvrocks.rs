@@ -10,29 +10,32 @@ use anyhow::{Context, bail};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
+use super::settings::Settings;
+
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts an empty node that syncs every write. It is killed on drop.
 pub async fn start(
-    programs: &Path,
+    settings: &Settings,
     data: &Path,
     address: SocketAddr,
-    cache_mib: u64,
     environment: Vec<(&str, OsString)>,
 ) -> anyhow::Result<Child> {
+    let Settings { programs, kvrocks_cache, kvrocks_block, .. } = settings;
     // The load must not reach a server that already listens there.
     drop(std::net::TcpListener::bind(address).with_context(|| format!("reserve {address} for Kvrocks"))?);
     std::fs::create_dir_all(data).context("create the data directory of Kvrocks")?;
     let (configuration, log) = (data.join("kvrocks.conf"), data.join("output.log"));
     // By default it runs one script at a time, and keeps three hours of old WAL files, which would count as its storage.
-    let settings = format!(
-        "bind {}\nport {}\ndir {}\nworkers 8\nrocksdb.block_cache_size {cache_mib}\nrocksdb.write_options.sync yes\n\
-         lua-strict-key-accessing yes\nrocksdb.wal_ttl_seconds 0\nrocksdb.wal_size_limit_mb 0\n",
+    let text = format!(
+        "bind {}\nport {}\ndir {}\nworkers 8\nrocksdb.block_cache_size {kvrocks_cache}\nrocksdb.write_options.sync yes\n\
+         lua-strict-key-accessing yes\nrocksdb.wal_ttl_seconds 0\nrocksdb.wal_size_limit_mb 0\n\
+         rocksdb.block_size {kvrocks_block}\n",
         address.ip(),
         address.port(),
         data.display()
     );
-    std::fs::write(&configuration, settings).context("write the configuration of Kvrocks")?;
+    std::fs::write(&configuration, text).context("write the configuration of Kvrocks")?;
     let output = File::create(&log).context("create the log of Kvrocks")?;
     let mut command = Command::new(programs.join("kvrocks"));
     command.envs(environment);

@@ -35,6 +35,9 @@ pub struct Settings {
     /// The block cache of Kvrocks. The default is the cluster's whole memory for each copy of the data.
     #[arg(long, value_name = "MIB", default_value_t = MEMORY_PER_COPY_MIB, value_parser = clap::value_parser!(u64).range(1..))]
     pub kvrocks_cache: u64,
+    /// The block size of Kvrocks. Its own default of 16384 wastes most of its cache on scattered hot records.
+    #[arg(long, value_name = "BYTES", default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1024..))]
+    pub kvrocks_block: u64,
     /// Runs only these parts [default: all except bulk and tls].
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,

@@ -12,6 +12,7 @@ use thermocline_client::Options;
 use tokio::process::Child;
 
 use super::kvrocks;
+use super::settings::Settings;
 use crate::cluster::{Cluster, FIRST_SHARD};
 use crate::fleet::Fleet;
 use crate::tiers::dataset::MIB;
@@ -113,15 +114,14 @@ impl System {
 
     /// Starts an empty node with all its files on the slow device. Kvrocks has no setting for a second one.
     pub async fn kvrocks(
-        programs: &Path,
+        settings: &Settings,
         directory: TempDir,
         address: Ipv4Addr,
         records: u64,
-        cache_mib: u64,
     ) -> anyhow::Result<Self> {
         let (devices, data) = (Devices::create(directory.path())?, Device::Slow.directory(directory.path()));
         let address = SocketAddr::from((address, PORT));
-        let process = kvrocks::start(programs, &data, address, cache_mib, devices.environment()).await?;
+        let process = kvrocks::start(settings, &data, address, devices.environment()).await?;
         let processes = vec![process.id().context("Kvrocks has exited")?.into()];
         let servers = Servers::Kvrocks { _process: process };
         Ok(Self { name: "Kvrocks", records, redis: vec![address], servers, processes, devices, directory })
