@@ -94,8 +94,7 @@ impl Harness<'_> {
             Keys::Hot => (self.settings.length() / 2, 0.0001),
             _ => (SECOND / 4, 0.0001),
         };
-        // Kvrocks has only its block cache to fill.
-        let (start, limit) = (Instant::now(), if system.nodes().is_ok() { 20 * step } else { 4 * step });
+        let (start, limit) = (Instant::now(), 20 * step);
         loop {
             let slow_reads = self.generator.run(system, load, step).await?.slow_reads;
             if slow_reads <= cold_share || start.elapsed() >= limit {

@@ -15,6 +15,7 @@ use crate::tiers::devices::{Device, Profile, Speed};
 use crate::tiers::trace::Trace;
 
 const NO_GOAL: (&str, f64) = ("", 0.0);
+const SETTLE_LIMIT: Duration = Duration::from_secs(45);
 
 /// The device of Thermocline's slow tier, and of all files of Kvrocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +54,8 @@ impl Medium {
 
     /// Dollars per TB of data.
     fn cost(self, stored: Stored, data_bytes: u64) -> f64 {
-        let fast = (stored.fast + stored.logs) as f64 * Self::Nvme.dollars_per_terabyte();
-        (fast + stored.slow as f64 * self.dollars_per_terabyte()) / data_bytes as f64
+        let fast = (stored.fast + stored.fast_logs) as f64 * Self::Nvme.dollars_per_terabyte();
+        (fast + (stored.slow + stored.slow_logs) as f64 * self.dollars_per_terabyte()) / data_bytes as f64
     }
 }
 
@@ -155,17 +156,21 @@ impl Headline {
 
     fn report_storage(&mut self, harness: &mut Harness<'_>, [ours, theirs]: [Stored; 2]) {
         let (data_bytes, report) = (harness.settings.data_bytes(), &mut *harness.report);
-        for (name, bytes) in
-            [("fast tier", ours.fast), ("logs", ours.logs), ("slow tier", ours.slow), ("Kvrocks", theirs.slow)]
-        {
+        for (name, bytes) in [
+            ("fast tier", ours.fast),
+            ("logs", ours.fast_logs),
+            ("slow tier", ours.slow),
+            ("Kvrocks", theirs.slow),
+            ("WAL of Kvrocks", theirs.slow_logs),
+        ] {
             report.single(&format!("files per copy: {name}"), "MiB", &[(bytes / MIB) as f64], "", |_| true);
         }
         self.costs = Medium::ALL.map(|medium| [ours, theirs].map(|stored| medium.cost(stored, data_bytes)));
         for (medium, [cost, reference]) in Medium::ALL.into_iter().zip(self.costs) {
             let name = format!("storage cost per copy on {}", medium.name());
-            let tiers_only = medium.cost(Stored { logs: 0, ..ours }, data_bytes);
+            let tables = |stored: Stored| medium.cost(Stored { fast_logs: 0, slow_logs: 0, ..stored }, data_bytes);
             report.pair(&name, "$/TB", &[(cost, reference)], "", |_| true);
-            report.pair(&format!("{name}, without our logs"), "$/TB", &[(tiers_only, reference)], "", |_| true);
+            report.pair(&format!("{name}, without logs"), "$/TB", &[(tables(ours), tables(theirs))], "", |_| true);
         }
     }
 }
@@ -208,9 +213,9 @@ async fn measure(
                 set_medium(systems, medium)?;
                 samples[medium as usize][side].push(harness.generator.run(systems[side], load, length).await?);
                 set_medium(systems, Medium::Nvme)?;
-                if load.command != Command::Get {
-                    // Compactions would take CPU time from the next side.
-                    systems[side].settle(Duration::from_millis(250), length).await?;
+                // Compactions and promotions would take CPU time from the next side.
+                if !systems[side].settle(Duration::from_millis(250), SETTLE_LIMIT).await? {
+                    eprintln!("{} still writes after {SETTLE_LIMIT:?}, which slows the next run", systems[side].name);
                 }
             }
         }
@@ -227,8 +232,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fast_tier_and_the_logs_are_priced_as_nvme() {
-        let stored = Stored { fast: 10, logs: 5, slow: 120 };
+    fn tables_and_logs_have_the_price_of_their_device() {
+        let stored = Stored { fast: 10, fast_logs: 5, slow: 100, slow_logs: 20 };
         assert_eq!(Medium::ALL.map(|medium| medium.cost(stored, 100)), [405.0, 165.0, 69.0]);
     }
 }

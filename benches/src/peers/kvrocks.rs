@@ -50,3 +50,10 @@ pub async fn start(
     }
     Ok(process)
 }
+
+/// The size of the node's WAL files.
+pub fn wal_bytes(data: &Path) -> anyhow::Result<u64> {
+    let files = std::fs::read_dir(data.join("db")).context("list the files of Kvrocks")?.flatten();
+    let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+    Ok(logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum())
+}

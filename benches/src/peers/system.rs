@@ -48,8 +48,10 @@ pub struct Sizes {
 pub struct Stored {
     pub fast: u64,
     /// Thermocline's WALs and Raft logs, which are on the fast device too.
-    pub logs: u64,
+    pub fast_logs: u64,
     pub slow: u64,
+    /// The WAL of Kvrocks.
+    pub slow_logs: u64,
 }
 
 /// Thermocline's nodes.
@@ -139,18 +141,22 @@ impl System {
     }
 
     pub fn stored(&self) -> anyhow::Result<Stored> {
-        let (roots, copies) = match &self.servers {
+        let (roots, copies, slow_logs) = match &self.servers {
             Servers::Thermocline(Nodes { fleet, .. }) => {
-                (fleet.processes()?.keys().map(|node| fleet.node_folder(node)).collect::<Vec<_>>(), COPIES)
+                (fleet.processes()?.keys().map(|node| fleet.node_folder(node)).collect::<Vec<_>>(), COPIES, 0)
             }
-            Servers::Kvrocks { .. } => (vec![self.directory.path().to_owned()], 1),
+            Servers::Kvrocks { .. } => {
+                let root = self.directory.path();
+                (vec![root.to_owned()], 1, kvrocks::wal_bytes(&Device::Slow.directory(root))?)
+            }
         };
         let bytes =
             |below: fn(&Path) -> PathBuf| roots.iter().map(|root| usage(&below(root)).file_bytes).sum::<u64>() / copies;
         Ok(Stored {
             fast: bytes(|root| Device::Fast.directory(root)),
-            logs: bytes(|root| root.join(LOGS)),
-            slow: bytes(|root| Device::Slow.directory(root)),
+            fast_logs: bytes(|root| root.join(LOGS)),
+            slow: bytes(|root| Device::Slow.directory(root)).saturating_sub(slow_logs),
+            slow_logs,
         })
     }
 
