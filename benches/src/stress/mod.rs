@@ -27,6 +27,8 @@ use traffic::Traffic;
 
 /// A run is sampled this many times.
 const WINDOWS: u32 = 60;
+/// The backup starts in the first third, so that it disturbs neither of the thirds that are compared.
+const BACKUP_WINDOW: u32 = WINDOWS / 6;
 /// In a shorter run the caches are still filling, so growth and a low rate are only reported.
 const STEADY_AFTER: Duration = Duration::from_mins(10);
 const MEMORY_MIB: Tolerance = Tolerance { factor: 1.1, amount: 16.0 };
@@ -134,26 +136,29 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     };
     run.closed_loop.rate = Some(rate);
 
-    run.sample(0..WINDOWS / 2).await?;
+    run.sample(0..BACKUP_WINDOW).await?;
     let source = Arc::clone(&fleet);
-    let backup = tokio::task::spawn_blocking(move || source.back_up());
-    let second_half = run.sample(WINDOWS / 2..WINDOWS).await;
+    let backup = tokio::task::spawn_blocking(move || {
+        source.back_up().inspect_err(|error| eprintln!("the backup failed: {error:#}"))
+    });
+    let remainder = run.sample(BACKUP_WINDOW..WINDOWS).await;
     // Even after an error, so that the nodes stop before their directory is removed.
     let backup = backup.await.context("wait for the backup")?;
-    second_half?;
+    remainder?;
 
     let Run { traffic, series, failed, mean_rate, .. } = run;
     println!("\n{load:?} load for {length:?} at {mean_rate:.0} of {rate} requests/s, {failed} failed or wrong\n");
     let grown = series.judge();
-    println!("\n{}", backup?);
     traffic.check_all().await?;
     let [live, expired] = traffic.ttl_reads();
-    println!("All records are correct. Reads of records with a TTL: {live} before expiry, {expired} after.");
+    println!("\nAll records are correct. Reads of records with a TTL: {live} before expiry, {expired} after.");
+    println!("\n{}", backup?);
     ensure!(failed == 0, "{failed} requests failed or had a wrong reply under the {load:?} load");
     if length < STEADY_AFTER {
         println!("Growth and rate are not judged in a run under {STEADY_AFTER:?}.");
         return Ok(());
     }
+    ensure!(!matches!(load, Load::Mixed) || live.min(expired) > 0, "the load did not test expiry; raise --rate");
     ensure!(grown.is_empty(), "these grew under the {load:?} load: {}", grown.join("; "));
     ensure!(mean_rate >= 0.9 * f64::from(rate.get()), "the cluster served only {mean_rate:.0} of {rate} requests/s");
     Ok(())

@@ -79,7 +79,7 @@ impl Traffic {
             connections.push((address, Port::Redis(connection)));
         }
         let records = (0..records).map(|_| Mutex::default()).collect();
-        Ok(Arc::new(Self { client: client.clone(), connections, records, ttl_reads: Default::default() }))
+        Ok(Arc::new(Self { client: client.with_timeout(TIMEOUT), connections, records, ttl_reads: Default::default() }))
     }
 
     /// 95 % of the requests go to 5 % of the records. A tenth of the writes set a TTL, and the others remove it.
