@@ -1,4 +1,4 @@
-// Emulates up to three storage devices below a process (LD_PRELOAD). docs/reference/benchmarks.md describes the cost model.
+// Emulates up to three storage devices below a process (LD_PRELOAD). docs/reference/benchmark-method.md describes the cost model.
 //
 //   EMULATED_DEVICES        lines of "DEVICE GLOB"; a file is on the device of the first glob that matches its path
 //   EMULATED_DEVICES_STATE  a file that holds `struct shared`; src/tiers/devices.rs creates, reads and writes it

@@ -1,7 +1,7 @@
 //! A cluster as applications use it: several shards, ordinary connections to all nodes, and more data than cache.
 //!
 //! The parts are in [`headline`], [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`].
-//! `docs/reference/benchmarks.md` describes the method.
+//! `docs/reference/benchmark-method.md` describes the method.
 
 mod chart;
 mod cold;

@@ -1,4 +1,4 @@
-//! `make bench-tiers`: the engine against plain RocksDB on emulated devices. `docs/reference/benchmarks.md` describes the method.
+//! `make bench-tiers`: the engine against plain RocksDB on emulated devices. `docs/reference/benchmark-method.md` describes the method.
 //!
 //! [`cases`] plans jobs, a [`child`] process runs each job on the [`devices`], and [`acceptance`] and [`tables`]
 //! present the [`results`].
