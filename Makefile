@@ -18,7 +18,7 @@ NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::v
 .PHONY: help bootstrap run test test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
 	test-authority bench-authority test-edge test-recovery test-redis test-valkey bench-edge bench-capacity \
-	e2e e2e-full cluster-up cluster-down image alerts dashboards
+	e2e e2e-full cluster-up cluster-down features programs package test-install image alerts dashboards
 
 ##@ Getting started
 
@@ -45,14 +45,15 @@ endif
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
 
-test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong clocks, with their time limits; needs an idle machine
+test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
 	@scripts/build
 	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all -E \
-		'test(/^(last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)'
+		'test(/^(last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)' $(ARGS)
 
-test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length
+test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length (ARGS=FILTER)
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all --no-capture -E 'test(/^recovery::/)'
+	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all --no-capture \
+		-E 'test(/^recovery::/)' $(ARGS)
 
 test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires (ARGS=FILTER)
 	@scripts/build
@@ -74,10 +75,10 @@ test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses
 	@scripts/nextest run --locked --workspace --test layers --profile long --run-ignored all --no-capture \
 		-E 'test(/^edge::staleness::/)' $(ARGS)
 
-test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive
+test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive (ARGS=FILTER)
 	@scripts/build
 	@scripts/nextest run --locked --workspace --lib --test layers --ignore-default-filter --run-ignored all -E \
-		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)'
+		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)' $(ARGS)
 
 test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
 	@scripts/build
@@ -105,12 +106,12 @@ verify: check semver docs deny shell checker alerts dashboards ## Every static c
 format: ## rustfmt, checking only
 	@$(CARGO) fmt --all --check
 
-.PHONY: features
 features: ## The authority feature recompiles no crate but the node
 	@scripts/features
 
 lint: ## clippy, with and without validators; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
+	@$(CARGO) clippy --workspace --test core --test alone --quiet -- -D warnings
 	@$(CARGO) clippy --workspace --no-default-features --bin thermocline-node --quiet -- -D warnings
 
 docs: ## rustdoc; fails on a warning, and on a test name in the docs that does not exist
@@ -208,7 +209,6 @@ cluster-down: ## Stop that cluster and remove its files
 
 ##@ Release
 
-.PHONY: programs package test-install
 # Only the operator is built with its own features, so that the node and thermoctl of `make run` are not compiled again.
 programs: ## Build the node, thermoctl and the operator in the release profile
 	@scripts/bootstrap
