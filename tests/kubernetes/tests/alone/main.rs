@@ -1,5 +1,6 @@
 //! What touches all that runs in a Kubernetes: machines that are lost, the operator that is away, the chart that goes and comes.
 //! One after the other: `make e2e-full`, on the test cluster alone.
+#![allow(clippy::expect_used, clippy::panic)] // test helpers
 
 mod changes;
 mod chart;

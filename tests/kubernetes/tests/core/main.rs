@@ -2,6 +2,7 @@
 //!
 //! The operator is installed; each test has a namespace of its own, so they run side by side. `KUBECONFIG` names the cluster,
 //! `THERMOCLINE_IMAGE` the image of our programs.
+#![allow(clippy::expect_used, clippy::panic)] // test helpers
 
 mod admission;
 mod approval;
