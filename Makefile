@@ -15,7 +15,7 @@ DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocl
 RELEASE := $(DEMO) --package thermocline-benches
 NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
-.PHONY: help bootstrap run test test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
+.PHONY: help bootstrap run test test-slow test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
 	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
 	test-authority bench-authority test-edge test-recovery test-redis test-valkey bench-edge bench-capacity \
 	e2e e2e-full cluster-up cluster-down features programs package test-install image alerts dashboards
@@ -44,6 +44,9 @@ endif
 
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
+
+test-slow: bootstrap ## The simulations and the slow cluster tests; CI runs them after make test
+	@scripts/test --slow
 
 test-faults: bootstrap ## Sick, damaged and lost disks, last copies and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
 	@scripts/build
