@@ -45,7 +45,10 @@ impl Notes {
     fn number(&self) -> u64 {
         let path = self.0.join("number");
         let next = std::fs::read_to_string(&path).map_or(100, |text| text.parse::<u64>().unwrap() + 1);
-        std::fs::write(&path, next.to_string()).unwrap();
+        // A kill during a write in place would leave the file empty.
+        let staged = path.with_extension("new");
+        std::fs::write(&staged, next.to_string()).unwrap();
+        std::fs::rename(staged, path).unwrap();
         next
     }
 }
