@@ -63,7 +63,6 @@ fn until_user_told(control: &Control, user: &str, status: &str, words: &str) -> 
 fn start(directory: &Path, released: &Programs) -> Result<Running> {
     let site = Site::free(directory)?;
     let [kv, admin, http, peer] = site.ports;
-    // Validators need the programs of `scripts/released --authority`.
     let spec = if std::env::var_os("UPGRADE_VALIDATORS").is_some() { validators::spec() } else { with_edge() };
     let spec = spec.cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
     std::fs::write(site.manifests(), spec.manifests())?;
