@@ -183,7 +183,7 @@ fn many_files() {
         (rate, p99, for_status + idle)
     });
     let (writes, hot_reads) = (few.0 / many.0, many.1.div_duration_f64(few.1));
-    println!("slowdown with 20,000 files (at most 1.5): writes {writes:.2}, hot-read p99 {hot_reads:.2}");
+    println!("slowdown with 20,000 files: writes {writes:.2}, hot-read p99 {hot_reads:.2}");
     assert_eq!([few.2, many.2], [0, 0], "reads for a status call and while idle");
 }
 
