@@ -92,11 +92,11 @@ test-mobile: bootstrap ## Seeded scripts of mobile devices that go offline, are 
 	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
 		scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
 
-test-redis: bootstrap ## Redis clients, job queues and locks, also under faults, and linearizability (needs Node.js, Maven, micromamba)
+test-redis: bootstrap ## Redis clients, job queues and locks, also under faults, and linearizability (needs Node.js, Maven, micromamba; ARGS=redis-py)
 	@scripts/bootstrap --redis
 	@scripts/build
 	@scripts/redis-clients --lint
-	@scripts/redis-clients
+	@scripts/redis-clients $(ARGS)
 	@$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture the_redis_port
 
 ##@ Static checks
@@ -157,7 +157,7 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 	@$(TARGET)/debug/crdgen
 	@$(TARGET)/debug/thermocline-operator --rights >charts/thermocline/files/rights.yaml
 	@scripts/chart-readme
-	@THERMOCLINE_UPDATE_GENERATED=1 scripts/nextest run --locked --workspace --test-threads 1 \
+	@THERMOCLINE_UPDATE_GENERATED=1 scripts/nextest run --locked --workspace --lib --test-threads 1 \
 		-E 'test(/reference_is_up_to_date|outline_of_the_command_line/)'
 
 ##@ Long tests
