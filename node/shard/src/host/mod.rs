@@ -147,8 +147,10 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     fenced: OnceLock<ReplicaId>,
     residents: RwLock<Residents<S, C::Replica>>,
     by_start: ArcSwap<ByStart<S, C::Replica>>,
-    /// One at a time creates, starts or removes.
+    /// One at a time creates, starts or stops a replica.
     changing: tokio::sync::Mutex<()>,
+    /// Held throughout a removal, whose wipe can take minutes. It is locked before `changing`.
+    removing: tokio::sync::Mutex<()>,
     /// Bytes that the logs of all replicas may take together.
     log_room: AtomicU64,
     upkeep: Upkeep,
@@ -163,6 +165,8 @@ struct Residents<S: ShardStore, R: Replica> {
     by_id: BTreeMap<ReplicaId, Arc<Resident<S, R>>>,
     /// That did not start, or stopped by themselves.
     failed: BTreeMap<ReplicaId, (Residence, String)>,
+    /// The replica being removed. A split that is applied late can overwrite its stored marker.
+    leaving: Option<ReplicaId>,
 }
 
 impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
@@ -189,7 +193,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// When what the node knows of its replicas cannot be read.
     pub async fn open(place: HostPlace<S>, consensus: C) -> Result<Arc<Self>, HostError> {
         let (news, heard) = mpsc::unbounded_channel();
-        let residents = Residents { by_id: BTreeMap::new(), failed: BTreeMap::new() };
+        let residents = Residents { by_id: BTreeMap::new(), failed: BTreeMap::new(), leaving: None };
         let changing = tokio::sync::Mutex::new(());
         let (residents, upkeep) = (RwLock::new(residents), Upkeep::default());
         let (by_start, log_room) = (ArcSwap::default(), AtomicU64::new(u64::MAX));
@@ -203,6 +207,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             residents,
             by_start,
             changing,
+            removing: tokio::sync::Mutex::new(()),
             log_room,
             upkeep,
             evaluator: Arc::default(),
@@ -314,7 +319,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         role: Role,
         range: Option<&KeyRange>,
     ) -> Result<(), HostError> {
-        let _alone = self.changing.lock().await;
+        let _alone = self.lock_for_creation(replica, range).await?;
         if self.resident(replica).is_some() {
             return Ok(());
         }

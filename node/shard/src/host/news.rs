@@ -102,7 +102,9 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         for (replica, residence) in self.residences()? {
             let known = {
                 let residents = self.residents.read();
-                residents.by_id.contains_key(&replica) || residents.failed.contains_key(&replica)
+                residents.by_id.contains_key(&replica)
+                    || residents.failed.contains_key(&replica)
+                    || residents.leaving == Some(replica)
             };
             if !known && !residence.leaving {
                 self.start(replica, residence).await;

@@ -55,6 +55,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// Restarts a replica as the only member of its shard. The future must run to its end.
     #[doc(hidden)]
     pub async fn force_quorum(&self, replica: ReplicaId, recovery: wire::ShardRecovery) -> Result<(), ForceError> {
+        // A removal that was queued earlier would otherwise wipe the recovered replica.
+        let _removing = self.removing.lock().await;
         let _alone = self.changing.lock().await;
         let resident = self.resident(replica).filter(|resident| describe(resident).has_data);
         let resident = resident.ok_or(ForceError::NoData(replica))?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use thermocline_engine::KeyRange;
 use thermocline_engine::log::StateKey;
-use tokio::sync::oneshot;
+use tokio::sync::{MutexGuard, oneshot};
 
 use super::{Host, HostError, chain};
 use crate::machine::{
@@ -23,7 +23,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// # Errors
     /// When its data cannot be wiped or the node's records not be written; to be asked again.
     pub async fn remove(&self, replica: ReplicaId) -> Result<(), HostError> {
-        let _alone = self.changing.lock().await;
+        let _removing = self.removing.lock().await;
+        let alone = self.changing.lock().await;
         let known = self.place.store.records(&key(RESIDENT, replica))?.into_iter().next();
         let Some((_, value)) = known else { return Ok(()) };
         let residence = decode_residence(replica, value)?;
@@ -31,6 +32,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         self.record(vec![(key(RESIDENT, replica), Some(leaving))])?;
         let running = {
             let mut residents = self.residents.write();
+            residents.leaving = Some(replica);
             residents.failed.remove(&replica);
             residents.by_id.remove(&replica)
         };
@@ -40,7 +42,16 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             resident.replica().replaced().begin();
             resident.replica().stop().await;
         }
-        if let Err(error) = self.take_away(replica, residence).await {
+        // The new shard of a split, and a replica that repairs another shard, must be able to start during the wipe.
+        drop(alone);
+        let wiped = if residence.absorbed { Ok(()) } else { self.wipe(replica, residence.role).await };
+        let _alone = self.changing.lock().await;
+        self.residents.write().leaving = None;
+        let removed = match wiped {
+            Ok(()) => self.forget(replica).await,
+            failed => failed,
+        };
+        if let Err(error) = removed {
             // Tried again like one that does not start.
             let left = Residence { leaving: true, ..residence };
             self.residents.write().failed.insert(replica, (left, chain(&error)));
@@ -48,6 +59,27 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         }
         tracing::info!(replica = replica.0, shard = residence.shard.0, "removed a replica");
         Ok(())
+    }
+
+    /// Locks `changing`, after the running removal has ended if the new replica may share its id or its keys.
+    pub(super) async fn lock_for_creation(
+        &self,
+        replica: ReplicaId,
+        range: Option<&KeyRange>,
+    ) -> Result<MutexGuard<'_, ()>, HostError> {
+        let alone = self.changing.lock().await;
+        if self.resident(replica).is_some() || !self.conflicts_with_removal(replica, range)? {
+            return Ok(alone);
+        }
+        drop(alone);
+        let _removing = self.removing.lock().await;
+        Ok(self.changing.lock().await)
+    }
+
+    fn conflicts_with_removal(&self, replica: ReplicaId, range: Option<&KeyRange>) -> Result<bool, HostError> {
+        let Some(leaving) = self.residents.read().leaving else { return Ok(false) };
+        let overlaps = |stored: KeyRange| range.is_none_or(|range| range.overlaps(&stored));
+        Ok(leaving == replica || self.stored_range(leaving)?.is_some_and(overlaps))
     }
 
     /// Drops a replica that has neither entries nor state. Its vote stays in the log store, so creating it again is like a restart.
@@ -89,10 +121,8 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         }
     }
 
-    async fn take_away(&self, replica: ReplicaId, residence: Residence) -> Result<(), HostError> {
-        if !residence.absorbed {
-            self.wipe(replica, residence.role).await?;
-        }
+    /// Deletes a replica's files, log and records, and retires its id.
+    async fn forget(&self, replica: ReplicaId) -> Result<(), HostError> {
         self.delete_files(replica);
         // One that nobody ever spoke to has no vote or entry that the same number could go back on.
         let is_blank = self.place.logs.read_state(replica, StateKey::Vote).is_none()
@@ -115,9 +145,10 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// Wipes the keys that were this replica's and are no other's here: one that missed a split still had those of the shard
     /// that split off, which may be here by another way.
     async fn wipe(&self, replica: ReplicaId, role: Role) -> Result<(), HostError> {
-        let descriptor = self.place.store.records(&key(DESCRIPTOR, replica))?.into_iter().next();
-        let (Role::Data, Some((_, descriptor))) = (role, descriptor) else { return Ok(()) };
-        let range = decode_descriptor(replica, descriptor)?.range;
+        if role != Role::Data {
+            return Ok(());
+        }
+        let Some(range) = self.stored_range(replica)? else { return Ok(()) };
         // As they are stored: a node that is being opened has not started them all. Of one moment, and before the residences: of a
         // shard that splits meanwhile either the whole is among them, or both parts are.
         let descriptors = self.place.store.records(&[DESCRIPTOR])?;

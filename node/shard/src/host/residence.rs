@@ -23,6 +23,12 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         Ok(self.place.store.sync()?)
     }
 
+    /// The range in a replica's stored descriptor. A replica that has applied nothing has none.
+    pub(super) fn stored_range(&self, replica: ReplicaId) -> Result<Option<KeyRange>, HostError> {
+        let Some((_, value)) = self.place.store.records(&key(DESCRIPTOR, replica))?.pop() else { return Ok(None) };
+        Ok(Some(decode_descriptor(replica, value)?.range))
+    }
+
     /// A replica here, running or not, that stands against a new one with the keys of a range: one with data of them, where the new
     /// one has data too, and one of another shard, which has not heard yet that they went.
     pub(super) fn overlapping(&self, range: &KeyRange, new: Residence) -> Result<Option<ReplicaId>, HostError> {
@@ -31,9 +37,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             if !both_store && residence.shard == new.shard {
                 continue;
             }
-            let descriptor = self.place.store.records(&key(DESCRIPTOR, replica))?.into_iter().next();
-            let descriptor = descriptor.map(|(_, value)| decode_descriptor(replica, value)).transpose()?;
-            if descriptor.is_some_and(|known| known.range.overlaps(range)) {
+            if self.stored_range(replica)?.is_some_and(|stored| stored.overlaps(range)) {
                 return Ok(Some(replica));
             }
         }

@@ -5,4 +5,5 @@ mod changes;
 mod hosts;
 mod machines;
 mod process;
+mod slow_wipe;
 pub mod stopping;

@@ -50,6 +50,14 @@ pub struct Stopping {
     inner: Arc<MemoryStore>,
     left: Left,
     pub hashing: Arc<Hashing>,
+    pub wiping: Arc<Wiping>,
+}
+
+/// Blocks wipes while it is held.
+#[derive(Default)]
+pub struct Wiping {
+    pub held: AtomicBool,
+    pub begun: AtomicBool,
 }
 
 /// Hashes that are asked for; they wait until they are let go.
@@ -61,7 +69,7 @@ pub struct Hashing {
 
 impl Stopping {
     pub fn new(inner: Arc<MemoryStore>, left: Left) -> Self {
-        Self { inner, left, hashing: Arc::default() }
+        Self { inner, left, hashing: Arc::default(), wiping: Arc::default() }
     }
 
     fn allowed(&self) -> Result<(), EngineError> {
@@ -114,6 +122,10 @@ impl ShardStore for Stopping {
 
     /// Two writes: the range is wiped, and then there is the new data with its records.
     fn install(&self, range: &KeyRange, data: &ExportedData, records: &[CallerRecord]) -> Result<(), EngineError> {
+        while self.wiping.held.load(Ordering::SeqCst) {
+            self.wiping.begun.store(true, Ordering::SeqCst);
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(10)));
+        }
         self.allowed()?;
         self.inner.install(range, &ExportedData::Nothing, &[])?;
         self.allowed()?;
