@@ -109,7 +109,7 @@ verify: check semver docs deny shell checker alerts dashboards ## Every static c
 format: ## rustfmt, checking only
 	@$(CARGO) fmt --all --check
 
-features: ## The authority feature recompiles no crate but the node
+features: ## The authority feature recompiles no crate but the node, and the benchmarks none
 	@scripts/features
 
 lint: ## clippy, with and without validators; a warning fails
