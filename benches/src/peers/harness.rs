@@ -94,7 +94,8 @@ impl Harness<'_> {
             Keys::Hot => (self.settings.length() / 2, 0.0001),
             _ => (SECOND / 4, 0.0001),
         };
-        let (start, limit) = (Instant::now(), 20 * step);
+        let millions = system.records.div_ceil(1_000_000) as u32;
+        let (start, limit) = (Instant::now(), 20 * millions * step);
         loop {
             let slow_reads = self.generator.run(system, load, step).await?.slow_reads;
             if slow_reads <= cold_share || start.elapsed() >= limit {

@@ -23,7 +23,7 @@ pub struct Settings {
     /// The number of records. The sizes of tiers and shards follow it.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(20_000..))]
     pub records: u64,
-    /// Seconds of each measurement. Loads of SETs run up to 5 times as long, and a warm-up at most 20 times as long.
+    /// Seconds of each measurement. Loads of SETs run up to 5 times as long, and a warm-up at most 20 times per million records.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Adds a replay of this trace to the headline: one key per line, plain or as .xz, .gz or .zst.
