@@ -281,6 +281,8 @@ impl TestCluster {
                 Ok(_) => return Some(()),
                 Err(status) if misrouted(&status).is_some() => {}
                 Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => retry = true,
+                // The client's own timer fires first if the node's reply to the deadline is 10 ms late.
+                Err(status) if status.message() == tonic::TimeoutExpired(()).to_string() => retry = true,
                 Err(status) => panic!("{key}: {status:?}"),
             }
             None
