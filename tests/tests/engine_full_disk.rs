@@ -254,8 +254,15 @@ fn a_sync_of_a_full_log_does_not_fail_the_store() {
         let engine = open(devices, 0);
         put(&engine, "before", 1)?;
         devices.fill("log", 0)?;
-        put(&engine, "refused", 1).unwrap_err();
-        engine.sync().unwrap_err();
+        // RocksDB recovers in the background by switching to an empty WAL, which syncs until the next write fails.
+        let start = Instant::now();
+        loop {
+            put(&engine, "refused", 1).unwrap_err();
+            if engine.sync().is_err() {
+                break;
+            }
+            assert!(start.elapsed() < LIMIT, "no sync of the full log failed");
+        }
         assert!(!matches!(engine.health(), Health::Failed { .. }), "{:?}", engine.health());
         devices.free("log")?;
         let mut acknowledged = Acknowledged::from([("before".to_owned(), 1)]);
