@@ -251,23 +251,24 @@ fn an_injected_device_that_fills_up_loses_nothing_and_goes_on() {
 #[test]
 fn a_sync_of_a_full_log_does_not_fail_the_store() {
     let sync_when_full = |devices: &Devices| {
-        let engine = open(devices, 0);
+        let mut engine = open(devices, 0);
         put(&engine, "before", 1)?;
-        devices.fill("log", 0)?;
-        // RocksDB recovers in the background by switching to an empty WAL, which syncs until the next write fails.
+        let mut acknowledged = Acknowledged::from([("before".to_owned(), 1)]);
         let start = Instant::now();
         loop {
+            devices.fill("log", 0)?;
             put(&engine, "refused", 1).unwrap_err();
-            if engine.sync().is_err() {
-                break;
+            let synced = engine.sync();
+            assert!(!matches!(engine.health(), Health::Failed { .. }), "{:?}", engine.health());
+            devices.free("log")?;
+            engine = resumed(devices, engine, &mut acknowledged);
+            check(&engine, &acknowledged);
+            if synced.is_err() {
+                return Ok(());
             }
+            // RocksDB's background recovery switched to an empty WAL first. No write reaches that one while the device is full.
             assert!(start.elapsed() < LIMIT, "no sync of the full log failed");
         }
-        assert!(!matches!(engine.health(), Health::Failed { .. }), "{:?}", engine.health());
-        devices.free("log")?;
-        let mut acknowledged = Acknowledged::from([("before".to_owned(), 1)]);
-        check(&resumed(devices, engine, &mut acknowledged), &acknowledged);
-        Ok(())
     };
     on_devices("a_sync_of_a_full_log_does_not_fail_the_store", Kind::Injected, &DEVICES, sync_when_full).unwrap();
 }
