@@ -41,12 +41,19 @@ impl Cluster {
         spec = spec.cluster(json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}));
         spec = spec.cluster(json!({"listeners": {"redis": redis_port}}));
         std::fs::write(site.manifests(), spec.manifests())?;
-        Self::launch(spec, directory, site, redis_port)
+        let up = if spec.is_single_node() { Control::start_supervisor } else { Control::up };
+        Self::launch(spec, directory, site, redis_port, up)
     }
 
     /// Starts the cluster whose manifests are at `site`.
-    fn launch(spec: Spec, directory: TempDir, site: Site, redis_port: Option<u16>) -> Result<Self> {
-        let (supervisor, is_single_node) = (Programs::pinned_in(&site.directory)?, spec.is_single_node());
+    fn launch(
+        spec: Spec,
+        directory: TempDir,
+        site: Site,
+        redis_port: Option<u16>,
+        up: fn(&Control) -> Result<()>,
+    ) -> Result<Self> {
+        let supervisor = Programs::pinned_in(&site.directory)?;
         let mut cluster = Self {
             control: Control { name: CLUSTER, site, supervisor, environment: spec.environment.clone() },
             is_secured: spec.is_secured,
@@ -59,11 +66,7 @@ impl Cluster {
             let directory = cluster.security_directory().display().to_string();
             cluster.control.environment.push(("THERMOCLINE_SECURITY_DIR".to_owned(), directory));
         }
-        if is_single_node {
-            cluster.start_supervisor()?
-        } else {
-            cluster.up()?
-        }
+        up(&cluster)?;
         if cluster.is_secured {
             cluster.add_admin()?;
         }

@@ -19,7 +19,7 @@ use crate::{Cluster, Expected, NODES, Programs, Site};
 
 const SITE: &str = "site.json";
 const EXPECTED: &str = "expected.json";
-const LARGEST_ARCHIVE: u64 = 1_500_000;
+const LARGEST_ARCHIVE: u64 = 3_000_000;
 /// Under the range of ephemeral ports, so that no free site has them.
 const RECORDED_PORTS: [u16; 4] = [17400, 17401, 17402, 17403];
 

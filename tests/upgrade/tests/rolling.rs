@@ -102,7 +102,8 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         expected.check_records(cluster)?;
         expected.rewrite_probes(cluster)
     })?;
-    for node in NODES {
+    // A release with leases has configured them for its new cluster.
+    for node in NODES.into_iter().filter(|_| !released_features.contains_key("leases")) {
         let is_unused = |line: &str| line == r#"thermocline_read_confirmations_total{by="lease"} 0"#;
         ensure!(cluster.metrics(node)?.lines().any(is_unused), "{node} uses leases that were not configured");
     }

@@ -34,6 +34,7 @@ pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
     expiry_and_range_deletes(&mut cluster)?;
     objects(&mut cluster)?;
     backups(&mut cluster)?;
+    maintenance(&mut cluster)?;
     drain(&mut cluster)?;
     stop(&mut cluster)?;
     Ok(std::mem::take(&mut cluster.seen))
@@ -188,11 +189,20 @@ fn backups(cluster: &mut Cluster<'_>) -> Result<()> {
         "restore URL --name first",
         "del --all",
         "restore URL",
+        "verify URL",
+        "restore URL --prefix logs/ --as copy/",
+        "restore URL --prefix logs/ --replace",
+        "restore URL --prefix logs/ --replace --yes",
+        "restore URL --at 2020-01-01T00:00:00Z",
         "backup URL --name first --delete",
     ] {
         cluster.run_as(case, &mut cluster.command(&case.replace("URL", &url))?)?;
     }
     Ok(())
+}
+
+fn maintenance(cluster: &mut Cluster<'_>) -> Result<()> {
+    read_all(cluster, &["scrub", "scrub --status", "clocks", "clocks reset", "recover", "export --consistent"])
 }
 
 fn objects(cluster: &mut Cluster<'_>) -> Result<()> {

@@ -39,10 +39,6 @@ impl Clients {
         Ok(Self { database, ..Self::connect(cluster, runtime)? })
     }
 
-    pub(crate) fn supports_streams(&self) -> bool {
-        self.retried(|redis| cmd("XLEN").arg(UNMODELLED).exec(redis)).is_ok()
-    }
-
     /// Replaces whatever the key holds.
     pub(crate) fn write(&self, key: &str, entry: &Entry) -> Result<()> {
         let written = self.retried(|redis| {

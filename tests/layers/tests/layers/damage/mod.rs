@@ -21,12 +21,12 @@ use tonic::Status;
 const KEYS: usize = 1500;
 const VALUE_BYTES: usize = 1000;
 
-fn key(number: usize) -> String {
+pub(crate) fn key(number: usize) -> String {
     format!("key/{number:05}")
 }
 
 /// It does not compress, so a file has it as it is.
-fn value(number: usize) -> Bytes {
+pub(crate) fn value(number: usize) -> Bytes {
     let mut value = vec![0_u8; VALUE_BYTES];
     ChaCha8Rng::seed_from_u64(number as u64).fill(&mut value[..]);
     value.into()
@@ -75,7 +75,7 @@ fn flip(cluster: &Cluster, node: &str, tier: &str, number: usize) -> Result<Vec<
 }
 
 /// The exit code and the report of `thermoctl scrub`.
-fn scrub(cluster: &Cluster, options: &[&str]) -> Result<(Option<i32>, Value)> {
+pub(crate) fn scrub(cluster: &Cluster, options: &[&str]) -> Result<(Option<i32>, Value)> {
     let output = cluster.thermoctl(&[&["scrub"], options].concat()).output()?;
     let report = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
     Ok((output.status.code(), report))
@@ -92,11 +92,11 @@ fn await_healing(cluster: &Cluster, files: &[PathBuf]) -> Result<()> {
 }
 
 /// A generated client. It sends each request once, without a route or a request id.
-fn plain_client(cluster: &Cluster, node: &str) -> Result<KvClient<Authenticated>> {
+pub(crate) fn plain_client(cluster: &Cluster, node: &str) -> Result<KvClient<Authenticated>> {
     Ok(KvClient::new(cluster.channel(cluster.kv(node)?)?))
 }
 
-async fn get(client: &mut KvClient<Authenticated>, number: usize) -> Result<Option<Bytes>, Status> {
+pub(crate) async fn get(client: &mut KvClient<Authenticated>, number: usize) -> Result<Option<Bytes>, Status> {
     let response = client.get(v1::GetRequest { key: key(number).into(), ..Default::default() }).await?.into_inner();
     Ok(response.record.map(|record| record.value))
 }

@@ -6,7 +6,7 @@ mod cuts;
 mod export;
 mod latency;
 mod manual;
-mod point_in_time;
+pub(crate) mod point_in_time;
 mod quorum;
 mod restores;
 mod stale;

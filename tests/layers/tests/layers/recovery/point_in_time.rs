@@ -32,7 +32,7 @@ fn status(cluster: &Cluster) -> Result<Value> {
 }
 
 /// Waits for the first time from `time` on that is in a window. On an overloaded machine, cuts can be too far apart for one window.
-fn restorable_from(cluster: &Cluster, time: Timestamp) -> Result<Timestamp> {
+pub(crate) fn restorable_from(cluster: &Cluster, time: Timestamp) -> Result<Timestamp> {
     until("the window has advanced", || {
         let status = status(cluster)?;
         let parse = |time: &Value| time.as_str()?.parse::<Timestamp>().ok();

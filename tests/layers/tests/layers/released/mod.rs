@@ -1,6 +1,8 @@
-//! Data that commit aa60114 stored in format version 2 opens whole in this build. tests/upgrade/README.md describes the fixtures.
+//! Data that the releases stored in format version 2 opens whole in this build. tests/upgrade/README.md describes the fixtures.
 
+mod databases;
 mod device;
+mod quarantine;
 mod recorder;
 
 use std::collections::BTreeMap;
@@ -16,10 +18,13 @@ use thermocline_client::{KeyRange, ScanOptions};
 use thermocline_upgrade::fixture::{self, Addresses};
 use tokio::runtime::{Handle, Runtime};
 
+use self::databases::Databases;
 use crate::contents::{Clients, Contents, Edit, Kind, Peers, REGIONS, census, ensure_same, live, text};
 
 const EXPECTED: &str = "expected.json";
 const BACKUPS: &str = "backups";
+/// The repository of a continuous schedule.
+const CONTINUOUS: &str = "continuous";
 /// This key was written several times.
 const HISTORY_KEY: &str = "a/history";
 
@@ -37,6 +42,20 @@ struct Expected {
     /// The contents of each backup, by its name.
     backups: BTreeMap<String, Contents>,
     device_id: String,
+    #[serde(default)]
+    databases: Databases,
+    /// By the name of the backup.
+    #[serde(default)]
+    backup_databases: BTreeMap<String, Databases>,
+    point_in_time: Option<PointInTime>,
+}
+
+/// A state that only the change log has.
+#[derive(Debug, Serialize, Deserialize)]
+struct PointInTime {
+    time: String,
+    contents: Contents,
+    databases: Databases,
 }
 
 impl Expected {
@@ -110,7 +129,10 @@ fn check_cluster(archive: &Path, has_authority: bool) -> Result<()> {
     if has_authority {
         expected.check_authority(&peers, runtime.handle())?;
     }
-    cluster.on_both_replicas(|| expected.check_records(&clients))?;
+    cluster.on_both_replicas(|| {
+        expected.check_records(&clients)?;
+        expected.databases.check(&cluster, runtime.handle())
+    })?;
     device::check(&cluster, &expected.device_id).context("in the mobile store")?;
 
     expected.edit_everything(&clients)?;
@@ -120,10 +142,11 @@ fn check_cluster(archive: &Path, has_authority: bool) -> Result<()> {
         expected.check_authority(&peers, runtime.handle())?;
     }
     expected.check_records(&clients)?;
+    expected.databases.check(&cluster, runtime.handle())?;
     cluster.finish()
 }
 
-/// Verifies and restores each backup of a fixture's repository, and adds one to it.
+/// Verifies and restores each backup of a fixture's repository, and adds one to it. Also restores from its change log.
 fn check_backups(archive: &Path) -> Result<()> {
     let (directory, runtime) = (tempfile::tempdir()?, Runtime::new()?);
     fixture::unpack_site(archive, directory.path(), Addresses::Recorded)?;
@@ -138,6 +161,16 @@ fn check_backups(archive: &Path) -> Result<()> {
         cluster.run(&["backup", &url, "--name", name, "--verify"])?;
         cluster.run(&["restore", &url, "--name", name])?;
         clients.check(contents).with_context(|| format!("in the backup {name}"))?;
+        if let Some(databases) = expected.backup_databases.get(name) {
+            databases.check(&cluster, runtime.handle()).with_context(|| format!("in the backup {name}"))?;
+        }
+    }
+    if let Some(PointInTime { time, contents, databases }) = &expected.point_in_time {
+        let url = format!("file://{}/{CONTINUOUS}", directory.path().display());
+        cluster.run(&["verify", &url])?;
+        cluster.run(&["restore", &url, "--at", time, "--replace", "--yes"])?;
+        clients.check(contents).context("in the change log")?;
+        databases.check(&cluster, runtime.handle()).context("in the change log")?;
     }
     cluster.run(&["backup", &url, "--name", "new"])?;
     cluster.run(&["backup", &url, "--name", "1-full", "--delete"])?;
@@ -158,9 +191,26 @@ fn the_backups_of_format_2_restore_whole() -> Result<()> {
 }
 
 #[test]
+fn streams_functions_and_databases_of_0_2_0_open_whole() -> Result<()> {
+    check_cluster(&archive_of("d0e22c20"), false)
+}
+
+#[test]
+fn the_backups_and_the_change_log_of_0_2_0_restore_whole() -> Result<()> {
+    check_backups(&archive_of("d0e22c20"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_that_0_2_0_has_quarantined_stays_lost_until_it_is_deleted() -> Result<()> {
+    quarantine::check(&archive_of("d0e22c20-quarantine")).await
+}
+
+#[test]
 #[ignore = "make test-authority"]
 fn stubs_and_an_authority_store_of_format_2_open_whole_and_take_writes() -> Result<()> {
-    let archive = archive_of("aa60114-authority");
-    check_cluster(&archive, true)?;
-    check_backups(&archive)
+    for archive in ["aa60114-authority", "d0e22c20-authority"].map(archive_of) {
+        check_cluster(&archive, true)?;
+        check_backups(&archive)?;
+    }
+    Ok(())
 }

@@ -4,21 +4,28 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use layers::{Cluster, NODES, Spec, until};
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
+use serde_json::json;
 use thermocline_client::{Batch, KeyRange, ScanOptions};
 use thermocline_faults::{Signal, signal};
 use thermocline_upgrade::{Control, fixture};
 use tokio::runtime::{Handle, Runtime};
 
-use super::{BACKUPS, EXPECTED, Expected, HISTORY_KEY, check_backups, check_cluster, device};
+use super::{
+    BACKUPS, CONTINUOUS, EXPECTED, Expected, HISTORY_KEY, PointInTime, check_backups, check_cluster, device, quarantine,
+};
 use crate::archive;
-use crate::contents::{Clients, Edit, Entry, Kind, Peers, REGIONS, Transaction, Type, Value, now_ms};
+use crate::contents::{Clients, Edit, Entry, Kind, Peers, REGIONS, Transaction, now_ms, text};
+use crate::recovery::point_in_time::restorable_from;
 
 /// The expiry of the records that are live in the recording, and expired in every later test.
 pub(super) const EXPIRED_SINCE: (&str, u64) = ("2021-01-01T00:00:00Z", 1_609_459_200_000);
 /// The shards finish a decided transaction after this time, and abort the undecided one.
 const RESOLVED_AFTER: Duration = Duration::from_secs(2);
+/// A point in time has every write that was acknowledged this long before it.
+const MAX_LOSS: Duration = Duration::from_secs(10);
 
 struct Recorder<'a> {
     cluster: &'a Cluster,
@@ -51,12 +58,7 @@ impl Recorder<'_> {
         }
         for (kind, region) in Kind::all().into_iter().zip(REGIONS.iter().cycle().skip(self.stages.len())) {
             let key = format!("{region}/{stage}/{}", kind.label());
-            let mut entry = kind.generate(EXPIRED_SINCE.1, &mut self.random);
-            if let Value::Collection(of @ Type::Stream, _) = &mut entry.value
-                && !self.clients.supports_streams()
-            {
-                *of = Type::Hash;
-            }
+            let entry = kind.generate(EXPIRED_SINCE.1, &mut self.random);
             self.put(&key, entry)?;
             match kind {
                 Kind::Orphans => {
@@ -72,6 +74,7 @@ impl Recorder<'_> {
             }
         }
         self.write_batch(stage)?;
+        self.expected.databases.write(self.cluster, self.runtime, stage, &mut self.random)?;
         self.stages.push(stage);
         Ok(())
     }
@@ -120,10 +123,47 @@ impl Recorder<'_> {
         Ok(())
     }
 
+    fn url(&self, repository: &str) -> String {
+        format!("file://{}/{repository}", self.cluster.directory().display())
+    }
+
+    /// Takes a backup while a counter grows, so that it has an overlay.
     fn back_up(&mut self, name: &str) -> Result<()> {
-        let url = format!("file://{}/{BACKUPS}", self.cluster.directory().display());
-        self.cluster.run(&["backup", &url, "--name", name])?;
+        const COUNTER: &str = "a/counter";
+        let url = self.url(BACKUPS);
+        let mut backup = self.cluster.thermoctl(&["backup", &url, "--name", name]).spawn()?;
+        let mut count = 0_u64;
+        while backup.try_wait()?.is_none() {
+            count += 1;
+            self.put(COUNTER, Entry::string(count.to_string()))?;
+        }
+        ensure!(backup.wait()?.success(), "the backup has failed");
+        let manifest =
+            std::fs::read_to_string(self.cluster.directory().join(format!("{BACKUPS}/backups/{name}.json")))?;
+        ensure!(manifest.starts_with(r#"{"format":2"#), "the backup has no overlay; record again");
+
+        // Only the backup knows the count at its cut.
+        self.cluster.run(&["restore", &url, "--name", name, "--prefix", COUNTER, "--replace", "--yes"])?;
+        let restored = self.runtime.block_on(self.clients.grpc.get(COUNTER))?.context("the backup has no counter")?;
+        self.put(COUNTER, Entry::string(text(&restored.value)))?;
         self.expected.backups.insert(name.to_owned(), self.expected.contents.clone());
+        self.expected.backup_databases.insert(name.to_owned(), self.expected.databases.clone());
+        Ok(())
+    }
+
+    /// Writes a stage after the base backup of a continuous schedule.
+    fn write_to_change_log(&mut self, stage: &'static str) -> Result<()> {
+        let schedule =
+            json!({"schedule": "0 0 1 7 *", "continuous": true, "destination": {"url": self.url(CONTINUOUS)}});
+        self.cluster.apply("BackupSchedule", "always", schedule)?;
+        restorable_from(self.cluster, Timestamp::now())?;
+        self.write(stage)?;
+        let time = restorable_from(self.cluster, Timestamp::now() + MAX_LOSS)?.to_string();
+        self.cluster.run(&["delete", "tcbs", "always"])?;
+        let backups = self.cluster.directory().join(CONTINUOUS).join("backups").read_dir()?.count();
+        ensure!(backups == 1, "a later backup has the stage; record again");
+        let (contents, databases) = (self.expected.contents.clone(), self.expected.databases.clone());
+        self.expected.point_in_time = Some(PointInTime { time, contents, databases });
         Ok(())
     }
 
@@ -161,7 +201,7 @@ impl Recorder<'_> {
         }
         self.replace_in_manifests(r#""tiering":"Auto""#, r#""tiering":"Paused""#)?;
         self.back_up("1-full")?;
-        self.write("hot")?;
+        self.write_to_change_log("hot")?;
         self.back_up("2-incremental")?;
         // A restart flushes the fastest tier.
         self.cluster.run(&["local", "down"])?;
@@ -243,16 +283,21 @@ fn record(archive: &Path, has_authority: bool) -> Result<()> {
     versions.retain(|key, _| contents.contains_key(key));
     tiers.retain(|key, _| contents.contains_key(key));
     std::fs::write(cluster.directory().join(EXPECTED), serde_json::to_vec(&expected)?)?;
-    fixture::pack(&cluster.site, &[BACKUPS, device::FILE], archive)?;
+    fixture::pack(&cluster.site, &[BACKUPS, CONTINUOUS, device::FILE], archive)?;
     cluster.finish()
 }
 
-/// Records `FIXTURE_ARCHIVE`, with validators if its name ends in `-authority.tar.gz`, and opens it with the release itself.
+/// Records `FIXTURE_ARCHIVE`, whose name selects the kind of fixture, and opens it with the release itself.
 #[test]
 #[ignore = "scripts/record-fixture runs it"]
 fn record_a_fixture() -> Result<()> {
     let archive = std::env::var("FIXTURE_ARCHIVE").context("run scripts/record-fixture")?;
     ensure!(now_ms() < EXPIRED_SINCE.1, "the clock must be before {}", EXPIRED_SINCE.0);
+    if archive.ends_with("-quarantine.tar.gz") {
+        let (runtime, archive) = (Runtime::new()?, Path::new(&archive));
+        runtime.block_on(quarantine::record(archive))?;
+        return runtime.block_on(quarantine::check(archive)).context("the release cannot open it");
+    }
     let (has_authority, archive) = (archive.ends_with("-authority.tar.gz"), Path::new(&archive));
     record(archive, has_authority)?;
     check_cluster(archive, has_authority).and_then(|()| check_backups(archive)).context("the release cannot open it")
