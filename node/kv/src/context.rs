@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use thermocline_proto::replica::v1::AttemptId;
 use thermocline_proto::v1;
 use thermocline_shard::{Epoch, ShardId};
 use tokio::time::Instant;
@@ -31,6 +32,8 @@ pub struct Context {
     pub shard: Option<(ShardId, Epoch)>,
     /// A forwarded request is not forwarded again, so there are no loops.
     pub is_forwarded: bool,
+    /// The id under which the client's node can ask for the outcome of this write.
+    pub attempt: Option<AttemptId>,
     /// Allows the keys of the meta shard.
     pub own_keys: bool,
     /// The zone that the request declares. See [`client_zone`](Self::client_zone).
@@ -49,7 +52,7 @@ impl Context {
         let v1::RequestHeader { shard, epoch, forwarded, own_keys, zone, .. } = header;
         // Shard 0 is the meta shard, which no request names.
         let shard = (shard != 0).then_some((ShardId(shard), Epoch(epoch)));
-        Self { api: Api::Kv, shard, is_forwarded: forwarded, own_keys, zone, deadline }
+        Self { api: Api::Kv, shard, is_forwarded: forwarded, own_keys, zone, deadline, ..Self::default() }
     }
 
     pub const fn is_unrouted(&self) -> bool {

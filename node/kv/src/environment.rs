@@ -64,12 +64,16 @@ pub enum Feature {
     Operations,
     RequestCore,
     RedisProgramsV2,
+    NodeSessions,
 }
 
 /// The state of this node.
 pub trait Node: Send + Sync {
     /// A random number that identifies this run of the process.
     fn incarnation(&self) -> u64;
+
+    /// A number that no other session of any node has had.
+    fn new_session_id(&self) -> u64;
 
     /// The memory at which the system kills the process.
     fn memory_limit(&self) -> u64;

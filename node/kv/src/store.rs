@@ -1,7 +1,7 @@
 //! The whole cluster's records.
 //!
-//! Every method finds the shards' leaders itself and retries whatever had no effect. A write whose outcome is unknown is never
-//! repeated.
+//! Every method finds the shards' leaders itself and retries whatever had no effect. If a write's response is lost, its shard
+//! is asked for the outcome.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl Store {
     /// Serves a call that another node has forwarded.
     pub async fn serve_peer(&self, context: &Context, call: &Call) -> Result<Outcome> {
         match call {
-            Call::Coordinate(program) => Box::pin(self.coordinator.enqueue(program.clone())).await,
+            Call::Coordinate(program) => Box::pin(self.coordinator.enqueue(program.clone(), context.attempt)).await,
             Call::Prefetch(prefetch) => {
                 self.dispatcher.replicas().prefetch(&prefetch.keys);
                 Ok(Outcome::Done(0))

@@ -62,7 +62,8 @@ pub(crate) fn decode(bytes: Bytes) -> Result<wire::Effects, DecodeError> {
 #[must_use]
 pub fn new(kind: Kind, request: Option<RequestId>) -> Operation {
     let id = |id: RequestId| v1::RequestId { client: Bytes::copy_from_slice(&id.client.0), sequence: id.sequence };
-    Operation { epoch: 0, request_id: request.map(id), retry: request.is_some_and(|id| id.retry), kind: Some(kind) }
+    let (request_id, retry) = (request.map(id), request.is_some_and(|id| id.retry));
+    Operation { request_id, retry, kind: Some(kind), ..Operation::default() }
 }
 
 pub(crate) fn request_of(operation: &Operation) -> Option<RequestId> {
@@ -153,7 +154,8 @@ pub fn keys_of(update: &Update) -> impl Iterator<Item = &Bytes> + Clone {
 /// The keys that a prepare locks, with repeats.
 #[doc(hidden)]
 pub fn locked_by(prepare: &wire::Prepare) -> impl Iterator<Item = &Bytes> + Clone {
-    prepare.update.iter().flat_map(keys_of).chain(&prepare.lock_keys)
+    let with_receipts = prepare.receipts.iter().map(|receipt| &receipt.key);
+    prepare.update.iter().flat_map(keys_of).chain(&prepare.lock_keys).chain(with_receipts)
 }
 
 /// How long an operation that [`yields`] waits for its keys. That usually outlasts the locks of a committed transaction.
@@ -189,6 +191,7 @@ pub fn extent(kind: &Kind) -> Option<KeyRange> {
         Kind::Program(program) => hull(program.keys.iter()),
         Kind::SetExpiry(wire::SetExpiry { key, .. })
         | Kind::Tick(key)
+        | Kind::Resolve(wire::Resolve { key, .. })
         | Kind::Reject(wire::Reject { anchor: key, .. }) => Some(KeyRange::single(key)),
         Kind::Commit(decision) => Some(KeyRange::single(&decision.transaction.as_ref()?.anchor)),
         Kind::Abort(transaction) | Kind::Forget(transaction) => Some(KeyRange::single(&transaction.anchor)),

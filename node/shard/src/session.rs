@@ -10,6 +10,8 @@
 //!
 //! Of a client that was forgotten nothing says that: its next write begins anew, and an earlier one that was sent again after that
 //! would be applied twice. So no client is forgotten before all sendings of its writes are over ([`LONGEST_WRITE`]).
+//!
+//! `nodes` has the sessions of the nodes, which retry for the clients that send no request id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,8 +19,11 @@ use std::fmt;
 use thermocline_engine::WriteOutcome;
 use thermocline_proto::LONGEST_WRITE;
 
+pub use self::receipt::staged_receipt;
 pub use self::time::{Election, ShardTime};
 
+pub(crate) mod nodes;
+pub(crate) mod receipt;
 mod time;
 
 /// Writes that are remembered of a client. A client keeps the numbers of its writes under way closer than this.

@@ -1,17 +1,20 @@
 //! What surrounds a transaction: its memory, the order of its prepares, and its cleanup after the reply.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use thermocline_proto::LONGEST_WRITE;
+use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::{self, Obstacle, Outcome, Update, blocked};
-use thermocline_shard::session::RequestId;
+use thermocline_shard::session::{RequestId, staged_receipt};
 use thermocline_shard::transaction::{Failure, Order, Transaction};
 use tokio::sync::oneshot;
 
 use super::Coordinator;
 use crate::byte_bound::HeldBytes;
+use crate::dispatcher::receipt_key;
 use crate::{ErrorKind, KvError, Result, limits};
 
 /// The memory of a lock besides its keys and value.
@@ -31,11 +34,23 @@ pub(super) type Attempted<T> = Result<T, Failure<KvError>>;
 pub(super) struct Open {
     pub(super) transaction: Transaction,
     memory: Option<(HeldBytes, usize)>,
+    /// For each program, the id under which another node has forwarded it.
+    pub(super) attempts: Vec<Option<AttemptId>>,
 }
 
 impl Open {
     pub(super) fn new(request: Option<RequestId>) -> Self {
-        Self { transaction: Transaction::new(request), memory: None }
+        Self { transaction: Transaction::new(request), memory: None, attempts: Vec::new() }
+    }
+
+    /// Has the replies of the forwarded programs commit with their changes, in case this node fails before it responds.
+    pub(super) fn stage_receipts(&mut self, programs: &[Program], outcomes: &[Outcome], update: &Update) {
+        let writers: BTreeSet<_> = update.changes.iter().map(|change| change.step as usize).collect();
+        let receipts = writers.into_iter().filter_map(|step| {
+            let attempt = (*self.attempts.get(step)?)?;
+            Some(staged_receipt(receipt_key(programs.get(step)?)?.clone(), attempt, outcomes.get(step)?))
+        });
+        self.transaction.set_receipts(receipts.collect());
     }
 }
 
@@ -87,7 +102,7 @@ impl Coordinator {
 
     /// Replies and cleans up. `unlocked` is called once the next transaction can have the keys.
     pub(super) async fn close(&self, open: Open, reply: impl FnOnce(), unlocked: impl FnOnce()) {
-        let (Open { mut transaction, memory }, mut reply) = (open, Some(reply));
+        let (Open { mut transaction, memory, .. }, mut reply) = (open, Some(reply));
         if transaction.has_yielded() {
             self.ordered.store(ORDERED_AFTER_CONFLICT, Ordering::Relaxed);
         }

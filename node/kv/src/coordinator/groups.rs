@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thermocline_proto::replica::v1::Program;
+use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::transaction::Failure;
 use thermocline_structures::is_dynamic;
@@ -27,6 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 pub(super) struct Job {
     program: Program,
+    attempt: Option<AttemptId>,
     reply: oneshot::Sender<Result<Outcome>>,
     /// While it is queued.
     memory: Option<HeldBytes>,
@@ -44,11 +45,11 @@ enum Optimistic {
 
 impl Coordinator {
     /// Runs a program on this node, after the earlier ones with the same keys.
-    pub(crate) async fn enqueue(self: &Arc<Self>, program: Program) -> Result<Outcome> {
+    pub(crate) async fn enqueue(self: &Arc<Self>, program: Program, attempt: Option<AttemptId>) -> Result<Outcome> {
         self.reader.require_time(&program).await?;
         let (keys, (reply, replied)) = (program.keys.clone(), oneshot::channel());
         let bytes = program.code.len() + keys.len() * LOCK_OVERHEAD_BYTES;
-        let job = Job { program, reply, memory: Some(self.hold(bytes)?) };
+        let job = Job { program, attempt, reply, memory: Some(self.hold(bytes)?) };
         let groups = self.programs.lock().push(job, keys, bytes)?;
         self.start_groups(groups);
         replied.await.map_err(|_| unended())?
@@ -76,6 +77,7 @@ impl Coordinator {
     /// Runs the first jobs as one transaction, and then starts the rest.
     async fn run_jobs(self: Arc<Self>, mut jobs: Vec<Job>, release: Box<dyn FnOnce() + Send>) {
         let (programs, mut open): (Vec<_>, _) = (jobs.iter().map(|job| job.program.clone()).collect(), Open::new(None));
+        open.attempts = jobs.iter().map(|job| job.attempt).collect();
         let have_same_keys = programs.windows(2).all(|pair| pair[0].keys == pair[1].keys);
         let results: Vec<_> = match Box::pin(self.run_together(&mut open, &programs)).await {
             Ok(outcomes) => outcomes.into_iter().map(Ok).collect(),
@@ -140,6 +142,7 @@ impl Coordinator {
         let is_valid = if update.changes.is_empty() {
             self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?
         } else {
+            open.stage_receipts(programs, &outcomes, &update);
             match self.write(open, update).await? {
                 Outcome::ConditionFailed(_) => false,
                 outcome => committed(&outcome).map(|()| true)?,

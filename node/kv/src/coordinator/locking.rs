@@ -39,7 +39,10 @@ impl Coordinator {
         let (deadline, mut timeouts_ms) = (Instant::now() + RESTART_TIMEOUT, lock_timeouts_ms(evaluation_time));
         while let [timeout_ms, longer @ ..] = timeouts_ms {
             let (outcome, replies) = match self.lock_and_evaluate(open, programs, &mut keys, *timeout_ms).await? {
-                Ok(Evaluated { outcomes, update, .. }) => (self.stage_and_commit(open, &keys, update).await?, outcomes),
+                Ok(Evaluated { outcomes, update, .. }) => {
+                    open.stage_receipts(programs, &outcomes, &update);
+                    (self.stage_and_commit(open, &keys, update).await?, outcomes)
+                }
                 Err(obstacle) => (*obstacle, Vec::new()),
             };
             if outcome == blocked(Obstacle::Aborted) {

@@ -139,12 +139,12 @@ impl Coordinator {
             && let Ok(_permit) = self.forwarded.try_acquire()
         {
             let sent = Instant::now();
-            match router.try_write(&Context::default(), peer, &Call::Coordinate(program.clone())).await {
+            match self.dispatcher.coordinate_at(&Context::default(), peer, program).await {
                 Err(error) if error.kind() == ErrorKind::Unreachable => {}
                 Err(error) if error.had_no_effect() && sent.elapsed() < EARLY_FAILURE => {}
                 result => return result,
             }
         }
-        self.enqueue(program.clone()).await
+        self.enqueue(program.clone(), None).await
     }
 }

@@ -2,6 +2,8 @@
 
 mod keys;
 mod prefetch;
+mod session;
+mod tracking;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,8 @@ use tokio::sync::Semaphore;
 
 pub use self::keys::Found;
 use self::keys::Marks;
+use self::session::Session;
+pub(crate) use self::tracking::receipt_key;
 use crate::byte_bound::HeldBytes;
 use crate::environment::{Feature, Node};
 use crate::visibility::Filter;
@@ -35,13 +39,15 @@ pub struct Dispatcher {
     router: Arc<Router>,
     replicas: Replicas,
     marks: Marks,
+    session: Session,
     prefetch_calls: Arc<Semaphore>,
 }
 
 impl Dispatcher {
     pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, replicas: Replicas) -> Self {
         let prefetch_calls = Arc::new(Semaphore::new(prefetch::MAX_CALLS));
-        Self { node, router, replicas, marks: Marks::default(), prefetch_calls }
+        let session = Session::new(node.new_session_id());
+        Self { node, router, replicas, marks: Marks::default(), session, prefetch_calls }
     }
 
     pub fn router(&self) -> &Router {
@@ -55,6 +61,9 @@ impl Dispatcher {
     /// Serves a call whose keys share a shard. If they do not, the error of an unrouted request has a
     /// [`boundary`](KvError::boundary).
     pub fn dispatch<'a>(&'a self, context: &'a Context, call: &'a Call) -> BoxFuture<'a, Result<Outcome>> {
+        if self.must_track(context, call) {
+            return Box::pin(self.dispatch_tracked(context, call));
+        }
         Box::pin(async move {
             let (keys, access) = extent(context, call)?;
             let mut attempts = Attempts::new(&self.router, context, &keys, access);
@@ -183,6 +192,10 @@ impl Shards for Dispatcher {
 /// The smallest range that has a call's keys, and whether the call may change them.
 fn extent(context: &Context, call: &Call) -> Result<(KeyRange, Access)> {
     let (keys, access) = match call {
+        // It can be repeated wherever it fails.
+        Call::Operation(Operation { kind: Some(Kind::Resolve(resolve)), .. }) => {
+            (Some(KeyRange::single(&resolve.key)), Access::Read)
+        }
         Call::Operation(operation) => (operation.kind.as_ref().and_then(operation::extent), Access::Write),
         Call::Get(get) => (Some(KeyRange::single(&get.key)), Access::Read),
         Call::GetMany(many) => (operation::hull(many.keys.iter()), Access::Read),

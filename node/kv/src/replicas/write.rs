@@ -30,7 +30,7 @@ impl Replicas {
             other => return Ok(Served::Elsewhere(other.and_then(|(resident, _)| resident.replica().leader_node()))),
         };
         let put_bytes = operation.kind.as_ref().and_then(operation::put_bytes);
-        let proposal = Operation { epoch: epoch.0, ..operation.clone() };
+        let proposal = Operation { epoch: epoch.0, attempt: context.attempt, ..operation.clone() };
         let served = Box::pin(self.propose(context, &resident, keys.start(), proposal, put_bytes)).await?;
         if matches!(served, Served::Here(_)) && put_bytes.is_some() {
             let count = |keys: &mut dyn Iterator<Item = &[u8]>| self.node.count(resident.shard(), true, context, keys);

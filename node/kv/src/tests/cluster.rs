@@ -1,6 +1,7 @@
 //! One node with real shards, and no peers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -128,6 +129,11 @@ impl Topology for Cluster {
 impl Node for Cluster {
     fn incarnation(&self) -> u64 {
         7
+    }
+
+    fn new_session_id(&self) -> u64 {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        NEXT.fetch_add(1, Ordering::Relaxed)
     }
 
     fn memory_limit(&self) -> u64 {

@@ -73,6 +73,10 @@ impl Node for LocalNode {
         self.incarnation
     }
 
+    fn new_session_id(&self) -> u64 {
+        RandomState::new().hash_one(self.incarnation)
+    }
+
     fn memory_limit(&self) -> u64 {
         self.memory_limit
     }
@@ -82,6 +86,7 @@ impl Node for LocalNode {
             environment::Feature::Operations => Feature::Operations,
             environment::Feature::RequestCore => Feature::RequestCore,
             environment::Feature::RedisProgramsV2 => Feature::RedisProgramsV2,
+            environment::Feature::NodeSessions => Feature::NodeSessions,
         };
         self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))
     }

@@ -90,5 +90,6 @@ async fn serve(store: &Store, call: wire::ShardCall) -> Result<Outcome, KvError>
         Some(header) => Context::of_header(header, None),
         None => Context { zone: call.zone, ..Context::default() },
     };
-    store.serve_peer(&Context { is_forwarded: true, own_keys: false, deadline, ..context }, &kind).await
+    let context = Context { is_forwarded: true, own_keys: false, attempt: call.attempt, deadline, ..context };
+    store.serve_peer(&context, &kind).await
 }

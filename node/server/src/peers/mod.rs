@@ -38,11 +38,13 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
 pub(crate) struct PeerLinks {
     cluster: Arc<Cluster>,
     exchanges: Exchanges,
+    /// For the large writes that have an attempt id, which a unary call cannot carry.
+    large_writes: Exchanges,
 }
 
 impl PeerLinks {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, exchanges: Exchanges::default() }
+        Self { cluster, exchanges: Exchanges::default(), large_writes: Exchanges::default() }
     }
 
     /// Released nodes take `Kv` requests only as unary calls. The meta shard must not depend on the stream, and a large write would
@@ -65,7 +67,8 @@ impl Peers for PeerLinks {
     ) -> BoxFuture<'a, Result<Outcome>> {
         let (lines, timeout) = (&self.cluster.lines, deadline.saturating_duration_since(Instant::now()));
         let node_zone = &self.cluster.zone_bytes;
-        if self.needs_unary(context, call) {
+        let needs_unary = self.needs_unary(context, call);
+        if needs_unary && context.attempt.is_none() {
             return Box::pin(unary::forward(lines, node, context.forwarded_header(node_zone), call, timeout));
         }
         let (header, zone) = match context.api {
@@ -74,8 +77,9 @@ impl Peers for PeerLinks {
         };
         let timeout = timeout.saturating_sub(DEADLINE_MARGIN.min(timeout / 10));
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
-        let call = ShardCall { id: 0, kind: Some(call.clone()), zone, header, timeout_ms };
-        Box::pin(self.exchanges.call(lines, node, call))
+        let call = ShardCall { id: 0, kind: Some(call.clone()), zone, header, timeout_ms, attempt: context.attempt };
+        let exchanges = if needs_unary { &self.large_writes } else { &self.exchanges };
+        Box::pin(exchanges.call(lines, node, call))
     }
 
     fn ping(&self, node: NodeId) -> BoxFuture<'_, bool> {

@@ -14,6 +14,7 @@ use thermocline_structures::Output;
 use super::{Cause, Evaluation, Overlay, conditions, evaluate};
 use crate::operation::{Kind, Operation, Outcome, expires_at, has_session, is_dynamic, unevaluated};
 use crate::program::{RecordSource, foreign_key};
+use crate::session::receipt::{self, EXPIRED};
 
 /// The effects of a group share one log entry. It ends at this many operations, bytes of effects and replies, or program steps.
 pub(crate) const GROUP_OPERATIONS: usize = 512;
@@ -117,9 +118,10 @@ impl Context<'_> {
             }
         }
         let request_id = of.request_id.clone().filter(|_| reply.is_none() && of.kind.as_ref().is_some_and(has_session));
-        let operation = Some(Operation { epoch: of.epoch, request_id, retry: of.retry, kind: Some(kind) });
+        let has_changes = matches!(&kind, Kind::Update(update) if !update.changes.is_empty());
+        let operation = Some(Operation { request_id, kind: Some(kind), ..*of });
         let guard = wire::Guard { term: self.term, from_ms: self.now_ms, until_ms: until_ms.unwrap_or(0), follows };
-        let effect = wire::Effect { operation, guard: Some(guard), kept_versions };
+        let mut effect = wire::Effect { operation, guard: Some(guard), kept_versions, receipt: None };
         bytes += effect.encoded_len();
         if bytes > MAX_EFFECT_BYTES && of.kind.as_ref().is_some_and(is_dynamic) {
             let refusal = Evaluation::replying(Outcome::Reply(Output::refused(EFFECT_TOO_LARGE)));
@@ -128,6 +130,11 @@ impl Context<'_> {
         if bytes > MAX_EFFECT_BYTES && matches!(of.kind, Some(Kind::Program(_))) {
             // Its size still ends the group, and reserves the memory that apply needs.
             return Evaluated { effect: unevaluated(of.clone()), reply: None, bytes, undeclared };
+        }
+        if let Some(receipt) = reply.as_ref().filter(|_| has_changes && of.attempt.is_some()).and_then(receipt::of) {
+            let receipt = if bytes + receipt.encoded_len() > MAX_EFFECT_BYTES { EXPIRED } else { receipt };
+            bytes += receipt.encoded_len();
+            effect.receipt = Some(wire::Receipt { kind: Some(receipt) });
         }
         Evaluated { bytes: bytes + reply.as_ref().map_or(0, Outcome::encoded_len), effect, reply, undeclared }
     }

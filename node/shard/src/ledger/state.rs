@@ -106,6 +106,9 @@ impl LedgerState {
             Kind::Update(update) => keys_of(update).any(is_locked),
             Kind::SetExpiry(set) => is_locked(&set.key),
             Kind::Program(program) => program.keys.iter().any(is_locked),
+            Kind::Resolve(wire::Resolve { key, attempt }) => {
+                self.locks.get(key).is_some_and(|lock| lock.receipts.iter().any(|staged| staged.attempt == *attempt))
+            }
             Kind::DeleteRange(span) => range_of(span).is_some_and(|range| self.locks_in(&range).next().is_some()),
             Kind::Prepare(prepare) => {
                 let is_foreign = |lock: &wire::Lock| lock.transaction != prepare.transaction;

@@ -140,6 +140,8 @@ impl<S: ShardStore> Machine<S> {
         let ledger = records::decode_ledger(beside, &found).map_err(|source| self.wrong(source))?;
         self.recording.absorbed = frozen_head(&absorb.right, absorb.frozen_at, ledger.header.version_offset);
         self.ledger.absorb(ledger);
+        let node_sessions = records::decode_node_sessions(beside, &found).map_err(|source| self.wrong(source))?;
+        self.node_sessions.absorb(&node_sessions, self.sessions.time().millis);
         let theirs = records::decode_sessions(beside, found).map_err(|source| self.wrong(source))?;
         batch.records.extend(self.sessions.absorb(&theirs).iter().map(|write| {
             let (key, value) = records::encode_session(self.replica, write);

@@ -47,6 +47,7 @@ use crate::damage::{Damage, EntryOutcomes};
 use crate::job::{JobChange, JobKind, Jobs};
 use crate::ledger::{Ledger, LedgerState};
 use crate::operation;
+use crate::session::nodes::NodeSessions;
 use crate::session::{Election, Sessions};
 use crate::{NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
 
@@ -181,6 +182,7 @@ pub struct Machine<S> {
     /// `None` until the log has told.
     descriptor: Option<ShardDescriptor>,
     sessions: Sessions,
+    node_sessions: NodeSessions,
     /// Empty on a witness.
     ledger: LedgerState,
     published: Arc<Ledger>,
@@ -214,6 +216,9 @@ impl<S: ShardStore> Machine<S> {
         let (mut ledger, published) =
             (records::decode_ledger(replica, &sessions).map_err(wrong)?, Arc::<Ledger>::default());
         published.publish(&mut ledger, descriptor.as_ref().map(|descriptor| &descriptor.range));
+        let mut node_sessions = records::decode_node_sessions(replica, &sessions).map_err(wrong)?;
+        // The store has them already.
+        drop(node_sessions.take_changes(&[]));
         let sessions = records::decode_sessions(replica, sessions).map_err(wrong)?;
         let jobs = store.records(&key(JOBS, replica)).map_err(stored)?.into_iter().next();
         let jobs = jobs.map(|(_, value)| records::decode_jobs(replica, &value)).transpose().map_err(wrong)?;
@@ -224,6 +229,7 @@ impl<S: ShardStore> Machine<S> {
             store,
             descriptor,
             sessions,
+            node_sessions,
             ledger,
             published,
             jobs,

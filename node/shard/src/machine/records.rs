@@ -8,6 +8,7 @@ use thermocline_proto::replica::v1 as wire;
 
 use crate::job::Jobs;
 use crate::ledger::{LedgerState, is_ledger_record};
+use crate::session::nodes::{NodeSessions, is_node_record};
 use crate::session::{ClientId, Election, Sessions, ShardTime, StoredWrite, slot};
 use crate::{ReplicaId, Role, ShardDescriptor, ShardId};
 
@@ -145,11 +146,16 @@ pub(crate) fn decode_sessions(
     for (key, value) in found {
         if key == time {
             sessions.restore_time(decode_time(replica, value)?);
-        } else if !is_ledger_record(&key) {
+        } else if !is_ledger_record(&key) && !is_node_record(&key) {
             sessions.restore(decode_session(replica, &key, value)?);
         }
     }
     Ok(sessions)
+}
+
+/// The node sessions among a replica's session records.
+pub(crate) fn decode_node_sessions(replica: ReplicaId, found: &[(Bytes, Bytes)]) -> Result<NodeSessions, RecordError> {
+    NodeSessions::decode(found).map_err(|source| RecordError::Message { record: "node sessions", replica, source })
 }
 
 /// The ledger among a replica's session records.

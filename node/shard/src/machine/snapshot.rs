@@ -123,6 +123,8 @@ impl<S: ShardStore> Machine<S> {
         let kept: &[_] = if self.role == Role::Data { &snapshot.sessions } else { &[] };
         let ledger = records::decode_ledger(snapshot.of, kept)?;
         changes.extend(ledger.changed_records(&key(SESSION, into)));
+        let mut node_sessions = records::decode_node_sessions(snapshot.of, kept)?;
+        changes.extend(node_sessions.take_changes(&key(SESSION, into)));
         let leaving = self.absorbed_by(snapshot)?;
         let installed = Installed { absorbed: !leaving.is_empty() };
         changes.extend(leaving);
@@ -134,6 +136,7 @@ impl<S: ShardStore> Machine<S> {
         written.map_err(|source| SnapshotError::Store { attempt: "install a snapshot", replica: into, source })?;
         self.descriptor.clone_from(&snapshot.descriptor);
         self.sessions = sessions;
+        self.node_sessions = node_sessions;
         self.ledger.replace(ledger);
         self.published.clear_watches();
         self.publish_ledger();

@@ -81,6 +81,12 @@ impl<S: ShardStore> Machine<S> {
             }));
             batch.records.push(records::encode_time(beside, self.sessions.time().stopped()));
             batch.records.extend(ledger.changed_records(&key(records::SESSION, beside)));
+            // Only the store has the long replies.
+            let (replica, found) =
+                (self.replica, self.store.records(&key(records::SESSION, self.replica)).map_err(failed)?);
+            let mut node_sessions = records::decode_node_sessions(replica, &found)
+                .map_err(|source| MachineError::Record { replica, source })?;
+            batch.records.extend(node_sessions.take_changes(&key(records::SESSION, beside)));
         }
         Ok(())
     }

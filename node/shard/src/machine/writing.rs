@@ -41,6 +41,7 @@ impl<S: ShardStore> Machine<S> {
     pub(super) fn pass_time(&mut self, election: Election, clock_millis: u64, batch: &mut Batch) {
         if self.jobs.frozen().is_none() {
             self.sessions.pass(election, clock_millis);
+            self.node_sessions.expire(self.sessions.time().millis);
             batch.time_passed = true;
         }
     }
@@ -55,6 +56,7 @@ impl<S: ShardStore> Machine<S> {
         if self.ledger.is_active() {
             records.extend(self.ledger.changed_records(&key(SESSION, replica)));
         }
+        records.extend(self.node_sessions.take_changes(&key(SESSION, replica)));
         records.extend(time_passed.then(|| records::encode_time(replica, self.sessions.time())));
         records.extend(applied.map(|applied| (key(APPLIED, replica), Some(applied))));
         let spooled = self.recording.recorder.as_ref().zip(position).map(|(recorder, position)| {

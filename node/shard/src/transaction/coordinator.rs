@@ -60,6 +60,7 @@ type Prepared<S> = Result<Option<Outcome>, Failure<<S as Shards>::Error>>;
 pub struct Transaction {
     request: Option<RequestId>,
     timeout_ms: u64,
+    receipts: Vec<wire::StagedReceipt>,
     /// Its spans cover every prepare that may have taken effect.
     decision: wire::Decision,
     state: State,
@@ -71,6 +72,11 @@ impl Transaction {
     #[must_use]
     pub fn new(request: Option<RequestId>) -> Self {
         Self { request, timeout_ms: LOCK_TIMEOUTS_MS[0], ..Self::default() }
+    }
+
+    /// Sets the receipts that are staged with the changes. After [`lock`](Self::lock), their keys must be among the locked ones.
+    pub fn set_receipts(&mut self, receipts: Vec<wire::StagedReceipt>) {
+        self.receipts = receipts;
     }
 
     /// Whether parallel prepares met another transaction's locks.
@@ -102,7 +108,8 @@ impl Transaction {
 
     /// Starts an attempt that checks an update's conditions and stages its changes.
     pub async fn prepare<S: Shards>(&mut self, shards: &S, update: &Update, order: Order) -> Prepared<S> {
-        let whole = || Part::new(update.clone(), Vec::new());
+        let receipts = self.receipts.clone();
+        let whole = || Part::new(update.clone(), Vec::new()).with_receipts(&receipts);
         if order == Order::Parallel && !self.has_yielded {
             self.clean_up(shards).await;
             match self.prepare_all(shards, whole(), PrepareMode::Yield).await? {
@@ -138,7 +145,7 @@ impl Transaction {
     /// Stages changes to the locked keys and to their elements. `keys` must be all locked keys.
     pub async fn stage<S: Shards>(&mut self, shards: &S, keys: Vec<Bytes>, changes: Vec<Change>) -> Prepared<S> {
         let (whole, locked) = (Part::new(Update { conditions: Vec::new(), changes }, keys), self.decision.spans.len());
-        let obstacle = self.prepare_all(shards, whole, PrepareMode::Stage).await?;
+        let obstacle = self.prepare_all(shards, whole.with_receipts(&self.receipts), PrepareMode::Stage).await?;
         if obstacle.is_none() {
             // The new spans cover all locks. A former one would finish a collection's head before its elements.
             self.decision.spans.drain(..locked);

@@ -14,21 +14,27 @@ pub(super) struct Part {
     /// In key order. The changes of one key keep their order.
     changes: Vec<Change>,
     lock_keys: Vec<Bytes>,
+    receipts: Vec<wire::StagedReceipt>,
 }
 
 impl Part {
     pub(super) fn new(Update { conditions, mut changes }: Update, lock_keys: Vec<Bytes>) -> Self {
         changes.sort_by(|left, right| left.key.cmp(&right.key));
-        Self { conditions: (0..).zip(conditions).collect(), changes, lock_keys }
+        Self { conditions: (0..).zip(conditions).collect(), changes, lock_keys, receipts: Vec::new() }
+    }
+
+    pub(super) fn with_receipts(self, receipts: &[wire::StagedReceipt]) -> Self {
+        Self { receipts: receipts.to_vec(), ..self }
     }
 
     pub(super) const fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+        !self.changes.is_empty() || !self.receipts.is_empty()
     }
 
     /// Keys that include the smallest and the largest.
     fn outer_keys(&self) -> impl Iterator<Item = &Bytes> + Clone {
         let changed = self.changes.first().into_iter().chain(self.changes.last()).map(|change| &change.key);
+        let changed = changed.chain(self.receipts.iter().map(|receipt| &receipt.key));
         self.conditions.iter().map(|(_, condition)| &condition.key).chain(changed).chain(&self.lock_keys)
     }
 
@@ -44,6 +50,7 @@ impl Part {
             conditions: self.conditions.extract_if(.., |(_, condition)| condition.key < boundary).collect(),
             changes: self.changes.drain(..changes).collect(),
             lock_keys: self.lock_keys.extract_if(.., |key| *key < boundary).collect(),
+            receipts: self.receipts.extract_if(.., |receipt| receipt.key < boundary).collect(),
         }
     }
 
@@ -63,6 +70,7 @@ impl Part {
     pub(super) fn to_prepare(&self) -> wire::Prepare {
         let (condition_indexes, conditions) = self.conditions.iter().cloned().unzip();
         let update = Some(Update { conditions, changes: self.changes.clone() });
-        wire::Prepare { update, condition_indexes, lock_keys: self.lock_keys.clone(), ..wire::Prepare::default() }
+        let (lock_keys, receipts) = (self.lock_keys.clone(), self.receipts.clone());
+        wire::Prepare { update, condition_indexes, lock_keys, receipts, ..wire::Prepare::default() }
     }
 }

@@ -27,6 +27,8 @@ pub enum Feature {
     RedisProgramsV2,
     /// Nodes take part in consistent cuts.
     Cuts,
+    /// Shards keep the outcomes of the nodes' writes, so that a node can ask for one after a failover.
+    NodeSessions,
 }
 
 impl Feature {
@@ -40,6 +42,7 @@ impl Feature {
         Self::Leases,
         Self::RedisProgramsV2,
         Self::Cuts,
+        Self::NodeSessions,
     ];
 
     /// The feature's name on the wire, on disk and in metrics.
@@ -54,6 +57,7 @@ impl Feature {
             Self::Leases => "leases",
             Self::RedisProgramsV2 => "redis-programs-v2",
             Self::Cuts => "cuts",
+            Self::NodeSessions => "node-sessions",
         }
     }
 }

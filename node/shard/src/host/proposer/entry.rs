@@ -45,8 +45,8 @@ impl<R: Replica> Entries<R> {
         let has_clock = self.ledger.clock_ms() != 0
             || requests.iter().any(Request::starts_clock)
             || effects.iter().filter_map(|effect| effect.guard).any(|guard| guard.from_ms != 0);
-        // The oldest builds know only plain writes. A running clock proves that every member knows operations.
-        if !as_effects && !has_clock {
+        // The oldest builds know only plain writes. A running clock or an attempt id proves that every member knows operations.
+        if !as_effects && !has_clock && effects.iter().flat_map(|one| &one.operation).all(|one| one.attempt.is_none()) {
             return (requests, self.propose_writes(effects).await);
         }
         let (at_millis, wall_ms) = (self.steady_ms(), if has_clock { (self.wall)().max(1) } else { 0 });

@@ -1,6 +1,7 @@
 //! Applies the writes of an entry. Epochs, locks, sessions and guards are checked in memory. Only an operation that its leader has not
 //! evaluated reads the store.
 
+mod attempts;
 mod participant;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,8 @@ use crate::ReplicaId;
 use crate::evaluation::{self, Cause, Stored, failure};
 use crate::ledger::{LedgerState, transaction_key};
 use crate::operation::{self, Kind, Obstacle, Outcome, blocked, is_expired};
-use crate::session::{Admission, Election, RequestId, Sessions};
+use crate::session::nodes::NodeSessions;
+use crate::session::{Admission, Election, RequestId, Sessions, receipt};
 
 /// An unevaluated operation can write or return megabytes. Once an entry has produced this much, further ones are sent back for a
 /// retry. Replicas must agree on this number.
@@ -39,6 +41,7 @@ struct Scope<'a, S> {
     range: &'a KeyRange,
     ledger: &'a mut LedgerState,
     sessions: &'a mut Sessions,
+    node_sessions: &'a mut NodeSessions,
     batch: &'a mut Batch,
     progress: &'a mut Progress,
     request: Option<RequestId>,
@@ -87,7 +90,9 @@ impl<S: ShardStore> Machine<S> {
                 _ if is_stale => blocked(Obstacle::Locked),
                 Some(Kind::DeleteRange(_)) if !may_delete_range => blocked(Obstacle::Invalid),
                 Some(kind) if operation::is_dynamic(kind) => blocked(Obstacle::Invalid),
-                Some(Kind::Program(_) | Kind::SetExpiry(_)) if is_over_budget => blocked(Obstacle::Locked),
+                Some(Kind::Program(_) | Kind::SetExpiry(_) | Kind::Resolve(_)) if is_over_budget => {
+                    blocked(Obstacle::Locked)
+                }
                 _ => match self.operate_one(effect, self.version(index, number), batch, &mut progress) {
                     Ok(outcome) => outcome,
                     // Its sender tries again, and the leader then names the cause.
@@ -121,7 +126,15 @@ impl<S: ShardStore> Machine<S> {
         };
         let Some(version) = version else { return Ok(blocked(Obstacle::VersionsExhausted)) };
         let (replica, store, ledger, sessions) = (self.replica, &*self.store, &mut self.ledger, &mut self.sessions);
-        let mut scope = Scope { replica, store, range, ledger, sessions, batch, progress, request, version };
+        let (node_sessions, staged_before) = (&mut self.node_sessions, batch.overlay.changes.len());
+        let mut scope =
+            Scope { replica, store, range, ledger, sessions, node_sessions, batch, progress, request, version };
+        if let Some(attempt) = operation.attempt
+            && let Some(earlier) = scope.outcome_of_attempt(attempt)?
+        {
+            return Ok(earlier);
+        }
+        let only_stages = matches!(kind, Kind::Update(_) | Kind::Program(_));
         let has_session = operation::has_session(&kind);
         if has_session && let Some(earlier) = scope.earlier_outcome() {
             return Ok(earlier);
@@ -133,6 +146,13 @@ impl<S: ShardStore> Machine<S> {
         };
         if has_session {
             scope.remember(&outcome);
+        }
+        // An attempt that has changed nothing needs no receipt, because it can be repeated.
+        if let Some(attempt) = operation.attempt
+            && (!only_stages || scope.batch.overlay.changes.len() > staged_before)
+            && let Some(receipt) = effect.receipt.and_then(|receipt| receipt.kind).or_else(|| receipt::of(&outcome))
+        {
+            scope.keep_receipt(attempt, receipt);
         }
         scope.progress.is_carried_out = !matches!(outcome, Outcome::Obstacle(_));
         Ok(outcome)
@@ -159,6 +179,7 @@ impl<S: ShardStore> Scope<'_, S> {
             Kind::Update(update) => self.update(update.changes, kept_versions),
             Kind::DeleteRange(span) => self.delete_range(&span)?,
             Kind::Tick(_) => Outcome::Done(self.version),
+            Kind::Resolve(resolve) => self.resolve(resolve.attempt.unwrap_or_default())?,
             Kind::Prepare(prepare) => self.prepare(prepare),
             Kind::Commit(decision) => self.commit(decision),
             Kind::Abort(transaction) => self.abort(&transaction),

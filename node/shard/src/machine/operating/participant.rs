@@ -18,16 +18,21 @@ impl<S: ShardStore> Scope<'_, S> {
         if prepare.mode() == wire::PrepareMode::Stage && prepare.lock_keys.iter().any(is_lost) {
             return blocked(Obstacle::Aborted);
         }
-        let wire::Prepare { transaction, update, timeout_ms, lock_keys, .. } = prepare;
+        let wire::Prepare { transaction, update, timeout_ms, lock_keys, receipts, .. } = prepare;
+        if receipts.iter().filter_map(|staged| staged.attempt).any(|id| self.node_sessions.receipt(id).is_some()) {
+            return blocked(Obstacle::SessionExpired);
+        }
         let update = update.unwrap_or_default();
         if !are_storable(&update.changes, self.range) {
             return blocked(Obstacle::Invalid);
         }
         let unchanged = lock_keys.into_iter().chain(update.conditions.into_iter().map(|condition| condition.key));
-        let mut keys: BTreeMap<Bytes, (Vec<Change>, Option<Change>)> =
-            unchanged.map(|key| (key, (Vec::new(), None))).collect();
+        let mut keys: BTreeMap<Bytes, wire::Lock> = unchanged.map(|key| (key, wire::Lock::default())).collect();
+        for staged in receipts {
+            keys.entry(staged.key.clone()).or_default().receipts.push(staged);
+        }
         for change in update.changes {
-            let (earlier, last) = keys.entry(change.key.clone()).or_default();
+            let wire::Lock { earlier, change: last, .. } = keys.entry(change.key.clone()).or_default();
             earlier.extend(last.take().filter(|last| last.step < change.step));
             // Replicas must agree on the size of the locks, and older builds drop this field.
             *last = Some(Change { bulk: false, ..change });
@@ -35,15 +40,15 @@ impl<S: ShardStore> Scope<'_, S> {
         let version = self.version;
         let transaction =
             transaction.or_else(|| Some(wire::TransactionId { anchor: keys.keys().next()?.clone(), version }));
-        for (key, (earlier, change)) in keys {
+        let is_bare = |lock: &wire::Lock| lock.change.is_none() && lock.receipts.is_empty();
+        for (key, new) in keys {
             // A repeated prepare keeps the first version: the decision may already depend on it.
             let version = match self.ledger.lock_of(&key) {
                 None => version,
-                Some(lock) if lock.change.is_none() && change.is_some() => lock.version,
+                Some(lock) if is_bare(lock) && !is_bare(&new) => lock.version,
                 Some(_) => continue,
             };
-            self.ledger
-                .lock(key, wire::Lock { transaction: transaction.clone(), version, change, timeout_ms, earlier });
+            self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, timeout_ms, ..new });
         }
         Outcome::Prepared(version)
     }
@@ -91,7 +96,12 @@ impl<S: ShardStore> Scope<'_, S> {
         }
         // A lock above the decision's version comes from a delayed prepare, after the change was applied.
         let locks = keys.iter().filter_map(|key| self.ledger.unlock(key)).filter(|lock| lock.version <= finish.version);
-        let mut changes: Vec<Change> = locks.flat_map(|lock| lock.earlier.into_iter().chain(lock.change)).collect();
+        let (mut changes, mut receipts) = (Vec::new(), Vec::new());
+        for lock in locks {
+            changes.extend(lock.earlier.into_iter().chain(lock.change));
+            receipts.extend(lock.receipts.into_iter().filter_map(|staged| staged.attempt.zip(staged.receipt?.kind)));
+        }
+        receipts.into_iter().for_each(|(attempt, receipt)| self.keep_receipt(attempt, receipt));
         // Each step has a position of its own in the change feed, which needs them in order.
         changes.sort_by_key(|change| change.step);
         self.skip_to(first);

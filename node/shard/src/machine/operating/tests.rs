@@ -1,3 +1,4 @@
+mod attempts;
 mod cuts;
 mod effects;
 

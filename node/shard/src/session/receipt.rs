@@ -1,0 +1,49 @@
+//! A receipt is the outcome of a write, in the form that logs and sessions keep.
+
+use bytes::Bytes;
+use thermocline_proto::MAX_VALUE_BYTES;
+use thermocline_proto::replica::v1 as wire;
+pub(crate) use thermocline_proto::replica::v1::receipt::Kind as Receipt;
+
+use crate::operation::{Obstacle, Outcome, blocked};
+
+/// The attempt was not applied, and never will be.
+pub(crate) const FENCED: Receipt = Receipt::Obstacle(Obstacle::Aborted as i32);
+/// The attempt may have been applied, and its outcome is not kept.
+pub(crate) const EXPIRED: Receipt = Receipt::Obstacle(Obstacle::SessionExpired as i32);
+/// Leaves room for a pop of the largest element.
+const MAX_REPLY_BYTES: usize = MAX_VALUE_BYTES + (64 << 10);
+const OK: &[u8] = b"+OK\r\n";
+
+/// `None` if an operation with this outcome had no effect.
+pub(crate) fn of(outcome: &Outcome) -> Option<Receipt> {
+    Some(match outcome {
+        Outcome::Done(version) => Receipt::Done(*version),
+        Outcome::Prepared(version) => Receipt::Prepared(*version),
+        Outcome::Reply(reply) if reply.len() > MAX_REPLY_BYTES => EXPIRED,
+        Outcome::Reply(reply) if reply.chunks(OK.len()).all(|chunk| chunk == OK) => {
+            Receipt::Oks((reply.len() / OK.len()) as u32)
+        }
+        Outcome::Reply(reply) => Receipt::Reply(reply.clone()),
+        _ => return None,
+    })
+}
+
+/// The inverse of [`of`].
+pub(crate) fn outcome_of(receipt: Receipt) -> Outcome {
+    match receipt {
+        Receipt::Done(version) => Outcome::Done(version),
+        Receipt::Prepared(version) => Outcome::Prepared(version),
+        Receipt::Oks(count) => Outcome::Reply(OK.repeat(count as usize).into()),
+        Receipt::Reply(reply) => Outcome::Reply(reply),
+        Receipt::Obstacle(obstacle) => Outcome::Obstacle(obstacle),
+        Receipt::StoredBytes(_) => blocked(Obstacle::SessionExpired),
+    }
+}
+
+/// The receipt that a transaction leaves in the shard of `key` if it commits.
+#[doc(hidden)]
+#[must_use]
+pub fn staged_receipt(key: Bytes, attempt: wire::AttemptId, outcome: &Outcome) -> wire::StagedReceipt {
+    wire::StagedReceipt { key, attempt: Some(attempt), receipt: Some(wire::Receipt { kind: of(outcome) }) }
+}
