@@ -167,19 +167,22 @@ impl Cluster {
         self.check_processes()
     }
 
-    fn kill_supervisor(&self) -> Result<()> {
+    fn link_node(&self, programs: &Programs) -> Result<()> {
+        let (link, new) = (node_link(&self.site), self.site.directory.join("thermocline-node.new"));
+        std::os::unix::fs::symlink(programs.node(), &new)?;
+        Ok(fs::rename(new, link)?)
+    }
+}
+
+impl Control {
+    /// Kills the supervisor with SIGKILL. The nodes keep running.
+    pub fn kill_supervisor(&self) -> Result<()> {
         signal(self.status()?.supervisor.context("no supervisor runs")?, Signal::KILL)?;
         until("the supervisor has ended", || {
             ensure!(self.status()?.supervisor.is_none(), "it still runs");
             // Its last thread releases the lock, which can be after the process counts as ended.
             Ok(fs::File::open(self.site.state().join("supervisor.lock"))?.try_lock()?)
         })
-    }
-
-    fn link_node(&self, programs: &Programs) -> Result<()> {
-        let (link, new) = (node_link(&self.site), self.site.directory.join("thermocline-node.new"));
-        std::os::unix::fs::symlink(programs.node(), &new)?;
-        Ok(fs::rename(new, link)?)
     }
 
     fn status(&self) -> Result<Status> {

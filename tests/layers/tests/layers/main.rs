@@ -13,6 +13,7 @@ mod damage;
 mod demo;
 mod edge;
 mod expiry;
+mod failover;
 mod full_tiers;
 mod isolation;
 mod last_copy;

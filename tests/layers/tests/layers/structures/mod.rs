@@ -1,7 +1,7 @@
 //! Redis data structures against a real Valkey. `make test-valkey` installs it and runs the ignored tests.
 
 mod compare;
-mod connection;
+pub(crate) mod connection;
 mod generator;
 mod import;
 mod valkey;

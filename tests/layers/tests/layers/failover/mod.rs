@@ -1,0 +1,3 @@
+//! Clients during failovers.
+
+mod once;

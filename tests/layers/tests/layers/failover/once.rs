@@ -1,0 +1,80 @@
+//! A write takes effect exactly once, and returns its original reply, while its client's node survives.
+
+mod clients;
+
+use anyhow::{Context, Result};
+use layers::{Cluster, NODES, Spec};
+
+use self::clients::{Clients, SIDES};
+
+/// A supervisor doubles its pause before each restart of a node, and a new one starts over.
+const KILLS_PER_SUPERVISOR: usize = 8;
+
+fn start(spec: Spec) -> Result<Cluster> {
+    let cluster = Cluster::start(spec.redis())?;
+    cluster.split("m")?;
+    Ok(cluster)
+}
+
+/// Runs `faults` with the leader of a side, while clients write through the other nodes.
+fn round(cluster: &Cluster, number: usize, faults: impl FnOnce(&str, &Clients) -> Result<()>) -> Result<()> {
+    let leader = cluster.shard_of(SIDES[number % SIDES.len()])?.leader;
+    let survivors: Vec<_> = NODES.into_iter().filter(|node| *node != leader).collect();
+    Clients::run(cluster, &survivors, number, |clients| faults(&leader, clients))
+        .with_context(|| format!("round {number}"))
+}
+
+/// Every `reshape_every` kills, a shard splits, moves or merges under the same load.
+fn kill_leaders(kills: usize, reshape_every: usize) -> Result<()> {
+    let cluster = start(Spec::default())?;
+    for kill in 0..kills {
+        round(&cluster, kill, |leader, clients| {
+            cluster.kill(leader)?;
+            if kill.is_multiple_of(reshape_every) {
+                clients.progress()?;
+                reshape(&cluster, kill / reshape_every)?;
+            }
+            Ok(())
+        })?;
+        if kill % KILLS_PER_SUPERVISOR == KILLS_PER_SUPERVISOR - 1 {
+            cluster.settled_shards()?;
+            cluster.kill_supervisor()?;
+            cluster.start_supervisor()?;
+        }
+    }
+    cluster.finish()
+}
+
+fn reshape(cluster: &Cluster, number: usize) -> Result<()> {
+    // Among the clients' keys.
+    let boundary = format!("{}:R", SIDES[number / 3 % SIDES.len()]);
+    match number % 3 {
+        0 => cluster.split(&boundary),
+        1 => cluster.move_shard(&boundary),
+        _ => cluster.merge(&boundary),
+    }
+}
+
+#[test]
+fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> Result<()> {
+    kill_leaders(3, 1)
+}
+
+#[test]
+#[ignore = "long: make test-faults"]
+fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
+    kill_leaders(50, 5)
+}
+
+/// The leader wakes up with the attempts that were fenced meanwhile.
+#[test]
+fn writes_take_effect_once_when_their_leader_hangs_and_returns() -> Result<()> {
+    let cluster = start(Spec::default().without_policy())?;
+    round(&cluster, 0, |leader, clients| {
+        cluster.pause(leader)?;
+        clients.progress()?;
+        cluster.resume(leader)?;
+        cluster.settled_shards().map(drop)
+    })?;
+    cluster.finish()
+}
