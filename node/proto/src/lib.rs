@@ -7,6 +7,7 @@ use std::time::Duration;
 
 #[doc(hidden)]
 pub mod device_marker;
+mod member_fault;
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::nursery)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::use_self, clippy::or_fun_call)]

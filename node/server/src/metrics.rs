@@ -154,7 +154,7 @@ definitions! {
     REPLICAS = Gauge "thermocline_replicas" ["role"] "Running replicas on the node, by current role (leader, follower, learner or witness).";
     REPLICAS_FAILED = Gauge "thermocline_replicas_failed" [] "Failed replicas on the node. The node periodically tries to reopen each one.";
     REPLICAS_LEADERLESS = Gauge "thermocline_replicas_leaderless" [] "Replicas on the node that have no known leader, or only a witness as leader. Alert if it stays above 0, because their shards accept no writes.";
-    SHARDS_SINGLE_COPY = Gauge "thermocline_shards_single_copy" [] "Replicated shards that this node leads and whose other data replicas are all unreachable or need a snapshot.";
+    SHARDS_SINGLE_COPY = Gauge "thermocline_shards_single_copy" [] "Replicated shards that this node leads and whose other data replicas are all unreachable, slow, on a failed or full disk, or need a snapshot.";
     REPLICA_LAG = Gauge "thermocline_replica_lag_entries" [] "Largest replication lag of any member, in Raft log entries, over the shards that this node leads.";
     REPLICAS_UNHEARD = Gauge "thermocline_replicas_unheard" [] "Members that have not yet responded to their leader, over the shards that this node leads.";
     TRANSACTION_LOCKS = Gauge "thermocline_transaction_locks" [] "Keys that batches across shards have locked, over the data replicas of this node.";

@@ -2,7 +2,7 @@
 
 use thermocline_engine::Engine;
 use thermocline_proto::v1;
-use thermocline_shard::host::Resident;
+use thermocline_shard::host::{FaultKind, MemberFault, Resident};
 use thermocline_shard::job::{Job, JobEnd, JobKind, JobOutcome};
 use thermocline_shard::{ReplicaId, Role};
 
@@ -63,6 +63,7 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         },
         members_changed_at: group.members_changed_at,
         needs_snapshot: needs_snapshot.into_iter().map(|replica| replica.0).collect(),
+        faults: resident.faults().into_iter().map(member_fault).collect(),
         unreachable: group.unreachable().map(|replica| replica.0).collect(),
         bytes: bytes.map(|(tier, bytes)| v1::TierBytes { tier: (*tier).to_owned(), bytes: *bytes }).collect(),
         records: size.size.records,
@@ -77,6 +78,16 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         cold_keys: figures.cold_keys(resident.replica().id()),
         clients: figures.clients(resident.shard()).into_iter().map(zone_requests).collect(),
     }
+}
+
+fn member_fault((replica, fault): (ReplicaId, MemberFault)) -> v1::MemberFault {
+    let cause = match fault.kind {
+        FaultKind::Unreachable => v1::member_fault::Cause::Unreachable,
+        FaultKind::Slow => v1::member_fault::Cause::Slow,
+        FaultKind::DiskFull => v1::member_fault::Cause::DiskFull,
+        FaultKind::DiskFailed => v1::member_fault::Cause::DiskFailed,
+    };
+    v1::MemberFault { replica: replica.0, cause: cause.into(), seconds: fault.lasted.as_secs() }
 }
 
 fn job_under_way(running: &Job, copies: &Copies) -> v1::ShardJob {

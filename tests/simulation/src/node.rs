@@ -40,6 +40,8 @@ pub struct Node {
     pub store: Arc<Store>,
     /// What a write to its logs takes, in milliseconds.
     pub latency: u64,
+    /// The bounds of its logs, from its next start.
+    pub log_bounds: LogBounds,
     /// Whether it resolves abandoned transactions.
     pub resolves: bool,
     /// Whether its leaders use leases, and their reads.
@@ -92,6 +94,7 @@ impl Node {
             disk,
             store,
             latency,
+            log_bounds: LogBounds::default(),
             resolves: false,
             read_leases: Leases::default(),
             clock_rate: 100,
@@ -125,7 +128,7 @@ impl Node {
             logs: self.disk.clone(),
             staging: self.folder.clone(),
             pace: Pace::default(),
-            log_bounds: LogBounds::default(),
+            log_bounds: self.log_bounds,
             clock: Arc::new(move || {
                 let millis = BEGINNING + now.load(Ordering::SeqCst);
                 millis.saturating_add_signed(skew.load(Ordering::SeqCst))

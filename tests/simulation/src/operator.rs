@@ -96,7 +96,8 @@ impl Operator {
         self.begin(led, nodes, JobKind::Add { replica, node, role }, now);
     }
 
-    fn begin(&mut self, led: &Led, nodes: &BTreeMap<NodeId, Node>, kind: JobKind, now: u64) {
+    /// Starts a job.
+    pub fn begin(&mut self, led: &Led, nodes: &BTreeMap<NodeId, Node>, kind: JobKind, now: u64) {
         let job = Job {
             id: self.number(),
             kind,

@@ -64,7 +64,8 @@ impl Service {
                 // Goes on where the caller does not wait.
                 let host = Arc::clone(&self.host);
                 match tokio::spawn(async move { host.remove(replica).await }).await {
-                    Ok(removed) => removed.map(|()| Answer::Done).map_err(|error| refused(&error)),
+                    // As on a real node, a failed wipe does not look like a node that is down.
+                    Ok(removed) => removed.map(|()| Answer::Done).map_err(|error| Answer::Refused(error.to_string())),
                     Err(error) => Err(stopped(error)),
                 }
             }

@@ -464,3 +464,7 @@ mod failover;
 #[cfg(test)]
 #[path = "read_lease_test.rs"]
 mod read_lease;
+
+#[cfg(test)]
+#[path = "repair_test.rs"]
+mod repair;

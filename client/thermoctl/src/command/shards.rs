@@ -214,6 +214,14 @@ fn problems(
     problems.extend(behind.map(|member| format!("the replica on {} needs a snapshot", name(member.node))));
     let failed = told.members.iter().filter_map(|member| Some((member, failures.get(&member.replica)?)));
     problems.extend(failed.map(|(member, why)| format!("the replica on {} is not running: {why}", name(member.node))));
+    let running = told
+        .members
+        .iter()
+        .filter(|member| there.contains_key(&member.node) && !failures.contains_key(&member.replica));
+    problems.extend(running.filter_map(|member| {
+        let fault = told.fault_of(member.replica)?;
+        Some(format!("the replica on {} {}", name(member.node), fault.description()))
+    }));
     problems
 }
 

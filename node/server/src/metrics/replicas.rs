@@ -71,7 +71,10 @@ pub(super) fn single_copies(shards: &[ShardStatus]) -> usize {
 fn has_single_copy(shard: &ShardStatus) -> bool {
     let is_replicated = shard.members.iter().filter(|member| member.votes).count() > 1;
     let mut others = data_voters(shard).map(|member| member.replica).filter(|replica| *replica != shard.replica);
-    is_replicated && others.all(|other| shard.unreachable.contains(&other) || shard.needs_snapshot.contains(&other))
+    let is_out = |other| {
+        shard.fault_of(other).is_some() || shard.unreachable.contains(&other) || shard.needs_snapshot.contains(&other)
+    };
+    is_replicated && others.all(is_out)
 }
 
 fn data_voters(shard: &ShardStatus) -> impl Iterator<Item = &MemberStatus> {

@@ -16,7 +16,7 @@ use crate::command::Command;
 use crate::job::{Arrival, Job, JobChange, JobControl, JobEnd, JobOutcome};
 use crate::machine::{Applied, ShardStore};
 use crate::raft::{GroupView, HashError, Member, ProposeError};
-use crate::{Consensus, Replica, ReplicaId, Role};
+use crate::{Consensus, NodeId, Replica, ReplicaId, Role};
 
 /// How often the shards are looked at while one of them has a job ...
 const EVERY: Duration = Duration::from_millis(50);
@@ -26,6 +26,8 @@ const SELDOM: Duration = Duration::from_millis(200);
 const STEP: Duration = Duration::from_secs(120);
 /// After a step that failed.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long a job waits for the wipe of a faulty replica.
+const FAULTY_WIPE: Duration = Duration::from_secs(1);
 
 /// Why a step was not done; it is tried again.
 #[derive(Debug, thiserror::Error)]
@@ -107,6 +109,7 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
                 *begun = (job.id, Instant::now());
             }
             done.waited = begun.1.elapsed();
+            done.faulty.extend(resident.faults().into_keys());
             let step = next_step(job, &group, &done);
             if matches!(step, Step::Wait(_)) {
                 continue;
@@ -196,14 +199,8 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
                 Ok(())
             }
             Step::Clear(replica, node) => {
-                match self.asks.remove(*node, *replica).await {
-                    // A node that is gone removes it by itself when it is back: nobody speaks to the replica any more.
-                    Ok(()) | Err(AskError::Unreachable { .. }) => {
-                        self.done.cleared.insert(*replica);
-                        Ok(())
-                    }
-                    Err(refused) => Err(refused.into()),
-                }
+                self.clear(*replica, *node).await;
+                Ok(())
             }
             Step::Freeze(nodes) => self.freeze(nodes).await,
             Step::Absorb(right, replicas) => self.absorb(right, replicas).await,
@@ -235,6 +232,15 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
             // It would be refused again. What was begun for the job before is taken back; where that is nothing, it ends.
             Err(AskError::Refused { reason, .. }) => self.give_up(new, reason).await,
             Err(unreachable) => Err(unreachable.into()),
+        }
+    }
+
+    /// Asks a node once to wipe a replica that is no member. If that fails, the node retries by itself (`revival`, `sweeping`).
+    async fn clear(&mut self, replica: ReplicaId, node: NodeId) {
+        let limit = if self.done.faulty.contains(&replica) { FAULTY_WIPE } else { STEP };
+        self.done.cleared.insert(replica);
+        if let Ok(Err(error)) = tokio::time::timeout(limit, self.asks.remove(node, replica)).await {
+            tracing::warn!(job = self.job.id, replica = replica.0, %error, "a removed replica is left for its node to wipe");
         }
     }
 

@@ -4,6 +4,8 @@
 //! without that one, which is *marked*: it needs a snapshot. So a dead replica never stops writes, and no log grows without end.
 //! For one that takes entries, but too slowly, the leader slows down instead. And so it does for one that gets a copy of the shard:
 //! if the log went on without it, the copy would be of no use, and of a shard that is written much none would ever be.
+//!
+//! The log is not purged past the shard's second copy while that runs: writes wait instead. They wait for no other slow replica.
 
 use std::time::Duration;
 
@@ -105,6 +107,10 @@ pub struct Follower {
     pub votes: bool,
     /// Whether it is waited for: it votes, or a job is to give it a copy.
     pub awaited: bool,
+    /// Whether it is a data voter, and no other follower is a working one.
+    pub is_second_copy: bool,
+    /// Whether it has the fault [`Slow`](super::FaultKind::Slow).
+    pub is_slow: bool,
     /// Whether it is being sent a snapshot.
     pub copied: bool,
     /// Up to where its log is the leader's, or will be with the snapshot that it is being sent; `None`: not known.
@@ -180,8 +186,14 @@ pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower) -
     if follower.matched.is_none_or(|matched| matched < log.released) {
         return None;
     }
+    if follower.is_slow && !follower.is_second_copy {
+        return None;
+    }
     if follower.votes && advances {
         return (follower.lacks_bytes > bounds.lag_bytes).then_some(0);
+    }
+    if follower.is_second_copy && !follower.copied && (follower.is_slow || follower.silent < bounds.patience) {
+        return (follower.lacks_bytes > bounds.kept_bytes).then_some(0);
     }
     let (free, is_there) = if follower.copied {
         (bounds.kept_bytes / 2, follower.silent < bounds.patience)
@@ -195,13 +207,18 @@ pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower) -
 /// Whether a follower is down, and has used half of the log that is kept for it. A repair that starts now can end before the purge.
 pub(super) fn is_outrun(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> bool {
     let is_purged = follower.matched.is_some_and(|matched| matched < log.released);
-    follower.silent >= bounds.patience && (is_purged || follower.lacks_bytes > bounds.kept_bytes / 2)
+    !follower.is_slow
+        && follower.silent >= bounds.patience
+        && (is_purged || follower.lacks_bytes > bounds.kept_bytes / 2)
 }
 
 fn claim(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> Claim {
     let answers = follower.silent < bounds.patience;
     let advances = !follower.copied && follower.stalled < bounds.patience;
-    let is_stuck = answers && follower.lacks_bytes > 0 && follower.neglected >= bounds.stuck;
+    // A snapshot gives up the second copy, so its replacement gets a head start.
+    let keeps_copy = follower.is_slow && follower.is_second_copy && follower.matched.is_some();
+    let stuck = if keeps_copy { bounds.stuck * 2 } else { bounds.stuck };
+    let is_stuck = answers && follower.lacks_bytes > 0 && follower.neglected >= stuck;
     match follower.matched {
         Some(matched) if matched >= log.released => {
             // Where the leader slows down for it instead, nothing is written over the bound.

@@ -10,9 +10,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, is_outrun, rate_for};
+use super::member_health::{MemberFault, MemberHealth, Sample};
 use super::{Host, Resident};
 use crate::command::{Command, Release};
-use crate::fitness::Cause;
+use crate::fitness::{Cause, Fitness};
 use crate::machine::ShardStore;
 use crate::raft::GroupView;
 use crate::{Consensus, Replica, ReplicaId, Role};
@@ -23,6 +24,8 @@ const EVERY: Duration = Duration::from_millis(200);
 const AGREED: Duration = Duration::from_secs(10);
 /// After a snapshot the log keeps its larger bound for this long: the replica still lacks what was written meanwhile.
 const CATCH_UP: Duration = Duration::from_secs(120);
+/// A longer gap between two samples means that the leader was stalled, which is not its followers' fault.
+const LONGEST_GAP: Duration = Duration::from_secs(1);
 
 /// What a leader saw of its followers.
 #[derive(Default)]
@@ -34,6 +37,10 @@ struct Watch {
     /// When a snapshot was last seen under way.
     copied: Option<Instant>,
     followers: BTreeMap<ReplicaId, Seen>,
+    /// Of every member, including the leader.
+    health: BTreeMap<ReplicaId, MemberHealth>,
+    /// Whether the last decision slowed writes.
+    is_throttled: bool,
     /// Followers that the log has outrun. Each stays here until it responds: after a purge, its lag in bytes is unknown.
     outrun: BTreeSet<ReplicaId>,
 }
@@ -78,6 +85,7 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
                 watches.remove(&replica);
                 resident.slow_down(None);
                 resident.set_outrun(&BTreeSet::new());
+                resident.set_faults(BTreeMap::new());
                 continue;
             };
             let watch = watches.entry(replica).or_default();
@@ -97,16 +105,11 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             let is_copied =
                 resident.view().jobs.running().is_some() || watch.copied.is_some_and(|at| at.elapsed() < CATCH_UP);
             let bounds = &host.place.log_bounds.within(room, is_copied);
-            let mut followers = watch.look(&resident, &group, log, bounds);
-            for follower in &mut followers {
-                let node = group.members.get(&follower.replica).map(|member| member.node);
-                // Writes are not slowed for a follower whose disk is full or has failed, even if it still takes some entries.
-                if node.and_then(|node| host.fitness.of_peer(node, follower.replica)) >= Some(Cause::DiskFull) {
-                    (follower.stalled, follower.silent) = (Duration::MAX, Duration::MAX);
-                }
-            }
+            let followers = watch.look(&resident, &group, &host.fitness, log, bounds);
+            resident.set_faults(watch.faults());
             let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
             resident.slow_down(decision.rate);
+            watch.is_throttled = decision.rate.is_some();
             watch.note_outrun(&followers, log, bounds);
             resident.set_outrun(&watch.outrun);
             if decision.lets_go {
@@ -134,15 +137,64 @@ async fn let_go<S: ShardStore, R: Replica>(resident: &Resident<S, R>, upto: u64)
 
 impl Watch {
     fn note_outrun(&mut self, followers: &[Follower], log: LogFacts, bounds: &LogBounds) {
-        let stays = |follower: &Follower| follower.silent >= bounds.patience && self.outrun.contains(&follower.replica);
+        let stays = |follower: &Follower| {
+            !follower.is_slow && follower.silent >= bounds.patience && self.outrun.contains(&follower.replica)
+        };
         let outrun = followers.iter().filter(|follower| stays(follower) || is_outrun(bounds, log, follower));
         self.outrun = outrun.map(|follower| follower.replica).collect();
+    }
+
+    fn faults(&self) -> BTreeMap<ReplicaId, MemberFault> {
+        self.health.iter().filter_map(|(replica, health)| Some((*replica, health.fault()?))).collect()
+    }
+
+    fn sample_health<S: ShardStore, R: Replica>(
+        &mut self,
+        resident: &Resident<S, R>,
+        group: &GroupView,
+        fitness: &Fitness,
+        passed: Duration,
+    ) {
+        self.health.retain(|replica, _| group.members.contains_key(replica));
+        let (raft, applied) = (resident.replica(), group.applied);
+        let arrivals = resident.view().jobs.running().map(|job| job.kind.arrivals()).unwrap_or_default();
+        let common =
+            Sample { elapsed: passed.min(LONGEST_GAP), was_throttled: self.is_throttled, applied, ..Sample::default() };
+        for (&replica, member) in &group.members {
+            let matched = group.matched.get(&replica).copied().flatten();
+            let sample = if replica == group.replica {
+                Sample { matched: applied, unfit: fitness.of_local(replica), ..common }
+            } else {
+                Sample {
+                    matched: matched.unwrap_or_default(),
+                    silent: silence(&**raft, group, replica),
+                    unfit: fitness.of_peer(member.node, replica),
+                    is_rebuilding: raft.copies_to(replica).is_some()
+                        || matched.is_some_and(|matched| matched < raft.purged())
+                        || arrivals.iter().any(|new| new.replica == replica),
+                    ..common
+                }
+            };
+            self.health.entry(replica).or_default().observe(&sample);
+        }
+    }
+
+    /// The data voters beside which no other follower is a working copy.
+    fn second_copies(&self, group: &GroupView, log: LogFacts, bounds: &LogBounds) -> Vec<ReplicaId> {
+        let works = |replica: &ReplicaId| {
+            self.health.get(replica).is_some_and(|health| health.fault().is_none())
+                && group.answered_within(bounds.patience, *replica)
+                && group.matched.get(replica).is_some_and(|matched| *matched >= Some(log.released))
+        };
+        let data = group.other_data_voters(group.replica);
+        data.iter().copied().filter(|replica| !data.iter().any(|other| other != replica && works(other))).collect()
     }
 
     fn look<S: ShardStore, R: Replica>(
         &mut self,
         resident: &Resident<S, R>,
         group: &GroupView,
+        fitness: &Fitness,
         log: LogFacts,
         bounds: &LogBounds,
     ) -> Vec<Follower> {
@@ -151,6 +203,8 @@ impl Watch {
             *self = Self { term: group.term, ..Self::default() };
         }
         let passed = self.looked.replace(now).map_or(Duration::ZERO, |last| now - last);
+        self.sample_health(resident, group, fitness, passed);
+        let second_copies = self.second_copies(group, log, bounds);
         self.followers.retain(|replica, _| group.members.contains_key(replica));
         let others = group.members.keys().filter(|replica| **replica != group.replica);
         let (view, replica_log) = (resident.view(), resident.replica());
@@ -165,18 +219,23 @@ impl Watch {
             if seen.matched != matched || matched >= Some(group.last) || copied_from.is_some() {
                 *seen = Seen { matched, stalled: now, neglected: now, ..*seen };
             }
-            let installs = copied_from.is_some() && replica_log.may_install(*replica);
-            let answered_ago = group.answered_ago.get(replica).copied().unwrap_or(Duration::MAX);
-            let silent = if installs { Duration::ZERO } else { answered_ago };
+            let silent = silence(&**replica_log, group, *replica);
+            let is_slow = self.health.get(replica).is_some_and(MemberHealth::is_slow);
+            if is_slow && silent >= bounds.patience {
+                // It is in a long sync, and has not refused any entry.
+                seen.neglected = now;
+            }
             let follows = copied_from.is_none() && matched.is_some_and(|matched| matched >= log.released);
             if follows && lacks_bytes <= bounds.lag_bytes {
                 seen.slowed = Duration::ZERO;
             }
             let votes = group.votes(*replica);
-            let follower = Follower {
+            let mut follower = Follower {
                 replica: *replica,
                 votes,
                 awaited: votes || view.jobs.running().is_some_and(|job| job.fills(*replica)),
+                is_second_copy: second_copies.contains(replica),
+                is_slow,
                 copied: copied_from.is_some(),
                 matched,
                 lacks_bytes,
@@ -185,6 +244,11 @@ impl Watch {
                 silent,
                 slowed: seen.slowed,
             };
+            // Writes are not slowed for a follower whose disk is full or has failed, even if it still takes some entries.
+            let node = group.members.get(replica).map(|member| member.node);
+            if node.and_then(|node| fitness.of_peer(node, *replica)) >= Some(Cause::DiskFull) {
+                (follower.stalled, follower.silent) = (Duration::MAX, Duration::MAX);
+            }
             if rate_for(bounds, log, &follower).is_some() {
                 seen.slowed += passed;
             }
@@ -192,6 +256,14 @@ impl Watch {
         };
         others.map(look).collect()
     }
+}
+
+/// The time since a follower last responded. One that installs a snapshot cannot respond, and does not count as silent.
+fn silence(leader: &impl Replica, group: &GroupView, follower: ReplicaId) -> Duration {
+    if leader.copies_to(follower).is_some() && leader.may_install(follower) {
+        return Duration::ZERO;
+    }
+    group.answered_ago.get(&follower).copied().unwrap_or(Duration::MAX)
 }
 
 async fn say<S: ShardStore, R: Replica>(resident: Arc<Resident<S, R>>, release: Release) -> ReplicaId {

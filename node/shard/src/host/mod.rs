@@ -11,6 +11,7 @@ mod driver;
 mod fencing;
 mod log_bounds;
 mod log_keeping;
+mod member_health;
 mod merge_steps;
 mod merging;
 mod missing;
@@ -39,6 +40,8 @@ use tokio::sync::mpsc;
 pub use ask::{AskError, Asks, SendRate, SendRates};
 pub use fencing::has_replicas;
 pub use log_bounds::{Follower, LogBounds, LogDecision, LogFacts, decide};
+#[doc(hidden)]
+pub use member_health::{FaultKind, MemberFault};
 pub use merging::{FrozenShard, MergeRefusal, MergeSide, Merging, MergingError, may_merge};
 #[doc(hidden)]
 pub use proposer::SubmitError;

@@ -1,6 +1,6 @@
 //! A replica that runs on this node, as its services use it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use thermocline_structures::head_of;
 use tokio::sync::{mpsc, watch};
 
 use super::WallClock;
+use super::member_health::MemberFault;
 use super::proposer::{Proposer, Rounds, SubmitError, Waiter, WriteError};
 use crate::command::{Load, Write};
 use crate::evaluation::Evaluator;
@@ -36,6 +37,8 @@ pub struct Resident<S: ShardStore, R: Replica = RaftReplica<S>> {
     rate: watch::Sender<Option<u64>>,
     /// Of a leader: the unreachable members that its log has been purged past, or is about to be.
     outrun: Mutex<BTreeSet<ReplicaId>>,
+    /// Of a leader: the members that cannot serve.
+    faults: Mutex<BTreeMap<ReplicaId, MemberFault>>,
     /// Holds nothing: by its store a replica is named that agrees by Raft.
     store: PhantomData<fn() -> S>,
 }
@@ -53,7 +56,16 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         let stores = replica.role() == Role::Data;
         let proposer =
             stores.then(|| Proposer::with_clock(Arc::clone(&replica), rate.subscribe(), wall, evaluator, rounds));
-        Self { shard, ledger: replica.ledger(), replica, proposer, rate, outrun: Mutex::default(), store: PhantomData }
+        Self {
+            shard,
+            ledger: replica.ledger(),
+            replica,
+            proposer,
+            rate,
+            outrun: Mutex::default(),
+            faults: Mutex::default(),
+            store: PhantomData,
+        }
     }
 
     /// The shard.
@@ -139,6 +151,16 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
 
     pub(super) fn set_outrun(&self, members: &BTreeSet<ReplicaId>) {
         self.outrun.lock().clone_from(members);
+    }
+
+    pub(super) fn set_faults(&self, faults: BTreeMap<ReplicaId, MemberFault>) {
+        *self.faults.lock() = faults;
+    }
+
+    /// The members that cannot serve. Empty on a follower.
+    #[doc(hidden)]
+    pub fn faults(&self) -> BTreeMap<ReplicaId, MemberFault> {
+        self.faults.lock().clone()
     }
 
     /// The members that cannot catch up from the log. A follower knows that only of itself.
