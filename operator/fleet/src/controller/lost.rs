@@ -87,7 +87,7 @@ impl<H: Home> Controller<H> {
             return;
         }
         let what = if fenced(&self.watches.latest()).contains(name) { FENCED } else { what };
-        let others = desired.nodes.keys().map(String::as_str).filter(|other| *other != name).collect::<Vec<_>>();
+        let others = self.nodes_to_await(name, desired);
         let Err(obstacle) = self.check_removal(name, &others).await else {
             roster::strike_off(&mut self.memory.rosters, name);
             self.unstarted.remove(name);
@@ -108,6 +108,17 @@ impl<H: Home> Controller<H> {
             self.failed(Kind::StorageNode, name, "CannotStart", &why).await;
             self.unstarted.insert(name.to_owned(), why);
         }
+    }
+
+    /// The nodes that must serve before `name` is replaced. Waiting for one that is lost itself, or is down and has no replicas, would
+    /// gain nothing and might never end.
+    fn nodes_to_await<'a>(&self, name: &str, desired: &'a Desired) -> Vec<&'a str> {
+        let statuses = self.watches.latest();
+        let matters = |other: &&str| {
+            let is_lost = self.lost.contains_key(*other) || roster::is_struck_off(&self.memory.rosters, other);
+            !is_lost && (reconcile::serves(statuses.get(*other)) || self.migrations.is_counted_on(other))
+        };
+        desired.nodes.keys().map(String::as_str).filter(|other| *other != name).filter(matters).collect()
     }
 
     /// Deletes the volumes of a node that was struck off, unless a shard may need them. Returns whether the node can be forgotten.
