@@ -234,6 +234,7 @@ impl<H: Home> Controller<H> {
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         let mut concerns = [self.home.concerns(), self.layer_concerns(&objects)].concat();
         concerns.extend(self.security.concerns());
+        concerns.extend_from_slice(self.migrations.health.concerns());
         self.write_statuses(
             &objects,
             View {

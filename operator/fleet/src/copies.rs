@@ -24,7 +24,7 @@ pub(crate) fn lacking(node: &DesiredNode, told: Option<&v1::NodeStatus>, serving
         let there = |witness: bool| {
             let of_kind = shard.members.iter().filter(|member| member.votes && member.witness == witness);
             let whole = of_kind.filter(|member| !shard.needs_snapshot.contains(&member.replica));
-            whole.filter(|member| serving.contains(&member.node)).count()
+            whole.filter(|member| serving.contains(&member.node) && shard.fault_of(member.replica).is_none()).count()
         };
         shard.witness || there(false) < wanted.0 || there(true) < wanted.1
     };

@@ -136,7 +136,9 @@ impl<'a> Restarts<'a> {
     }
 
     fn has_copy(&self, leader: &v1::ShardStatus, member: &v1::MemberStatus) -> bool {
-        let follows = member.lag.is_some_and(is_near) && !leader.unreachable.contains(&member.replica);
+        let is_slow =
+            leader.fault_of(member.replica).is_some_and(|fault| fault.cause() == v1::member_fault::Cause::Slow);
+        let follows = member.lag.is_some_and(is_near) && !leader.unreachable.contains(&member.replica) && !is_slow;
         member.replica == leader.replica || (follows && !self.incomplete.contains(&member.replica))
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     Change, Effect, Forecast, Priority, Proposal, Reason, Refusal,
     change::cannot_wait,
-    fleet::{Node, Role, Shard},
+    fleet::{Replica, Role, Shard},
     ledger::{Ledger, Resource, Shift},
     placement,
     plan::Precondition,
@@ -172,7 +172,7 @@ fn members_are_sound(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> R
         Change::RemoveReplica { replica, .. } => Some(replica),
         Change::MoveReplica { replica, .. } if candidate.reason.must_happen() => Some(replica),
         Change::AddReplica { role: Role::Data, .. } if candidate.reason == Reason::NodeFailure => {
-            view.silent_data_replica(shard).map(|replica| replica.id)
+            view.missing_data_replica(shard).map(|replica| replica.id)
         }
         _ => None,
     };
@@ -181,9 +181,18 @@ fn members_are_sound(view: &View<'_>, shard: &Shard, candidate: &Candidate) -> R
     // A shard of five voters can lose two, and each repair would wait for the other.
     let repairs_with_quorum = candidate.reason == Reason::NodeFailure
         && voters().filter(|replica| view.is_sound(replica)).count() * 2 > voters().count();
-    let is_excused = |node| repairs_with_quorum && view.fleet.node(node).is_some_and(Node::is_silent);
-    let unsound =
-        voters().find(|replica| Some(replica.id) != goes && !view.is_sound(replica) && !is_excused(replica.node));
+    // A faulty replica is no substitute for a working one, however little it lags.
+    let drops_a_copy = match candidate.change {
+        Change::RemoveReplica { role, .. } => role == Role::Data && candidate.reason != Reason::NodeFailure,
+        Change::AddReplica { role, to, .. } => role == Role::Witness && shard.replica_on(to).is_some(),
+        _ => false,
+    };
+    let blocks = |replica: &Replica| match view.is_out(replica) {
+        true if drops_a_copy && replica.role == Role::Data => true,
+        true if repairs_with_quorum => false,
+        _ => !view.is_sound(replica),
+    };
+    let unsound = voters().find(|replica| Some(replica.id) != goes && blocks(replica));
     if let Some(replica) = unsound {
         return Err(Refusal::ReplicaUnsound { shard: shard.id, replica: replica.id, node: replica.node });
     }
@@ -212,8 +221,10 @@ fn within_budget(view: &View<'_>, ledger: &Ledger, policy: &Policy, candidate: &
     }
     match change {
         Change::MoveReplica { .. } | Change::AddReplica { .. } => {
-            // A node that is lost sends nothing.
-            let sends = |node: &crate::NodeId| view.fleet.node(*node).is_some_and(|node| !node.is_silent());
+            // A replica that is lost or faulty sends nothing.
+            let sends = |node: &crate::NodeId| {
+                candidate.reason != Reason::NodeFailure && view.fleet.node(*node).is_some_and(|node| !node.is_silent())
+            };
             if let Some((node, counts)) = count(from.filter(sends)) {
                 let open = if critical { counts.critical_out } else { counts.moves_out };
                 node_has(node, "outgoing moves", open, budget.moves_out)?;

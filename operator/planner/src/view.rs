@@ -174,10 +174,15 @@ impl<'a> View<'a> {
         self.fleet.converts() && lacks_witness && shard.members(Role::Data).count() == wanted.voters() as usize
     }
 
-    /// A data replica of a shard whose node is silent.
-    pub fn silent_data_replica<'s>(&self, shard: &'s Shard) -> Option<&'s Replica> {
-        let is_silent = |replica: &&Replica| self.fleet.node(replica.node).is_some_and(|node| node.is_silent());
-        shard.members(Role::Data).find(is_silent)
+    /// Whether a member cannot serve: its node is silent, or it is faulty. A faulty one may still have the whole log.
+    pub fn is_out(&self, replica: &Replica) -> bool {
+        self.fleet.trends().faulty.contains_key(&replica.id)
+            || self.fleet.node(replica.node).is_some_and(Node::is_silent)
+    }
+
+    /// The data replica that a promoted witness would stand in for.
+    pub fn missing_data_replica<'s>(&self, shard: &'s Shard) -> Option<&'s Replica> {
+        shard.members(Role::Data).filter(|replica| self.is_out(replica)).min_by_key(|replica| replica.leader)
     }
 
     /// Whether a user has recently chosen where a shard is.

@@ -11,7 +11,7 @@ use thermocline_planner::{Change, NodeId, ShardId};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change as Ask;
 
-use crate::rebalance::{Known, is_absorbed, is_lost, led};
+use crate::rebalance::{Heard, Known, faulty_for, is_absorbed, is_lost, led};
 
 /// A replica that is compared gets its entries seldom and many at once: it may lack so many.
 const COMPARED_LAG: u64 = 1024;
@@ -218,6 +218,13 @@ impl Following<'_> {
                 step.undone_for = Some(step.words.clone());
                 control.cancel = true;
             }
+            _ if !job.cut_over
+                && let Some(faulty) = faulty_arrival(known, told, job, self.lost_after) =>
+            {
+                step.words = format!("the new replica on {faulty} cannot serve: the move is rolled back");
+                step.undone_for = Some(step.words.clone());
+                control.cancel = true;
+            }
             Desired::Cancel | Desired::Pause if job.cut_over => {
                 let what = if job.kind == MERGE {
                     "shards are already merged"
@@ -261,8 +268,19 @@ impl Following<'_> {
                 step(MigrationPhase::Completed, 100, "the new replica is a voter".to_owned())
             }
             "Done" => match fresh(ended.from) {
-                Some(source) if source.status.shards.iter().any(|shard| shard.replica == ended.leaving) => {
-                    step(MigrationPhase::Running, 98, format!("removing the old replica from {}", source.name))
+                Some(source)
+                    if let Some(old) = source.status.shards.iter().find(|old| old.replica == ended.leaving) =>
+                {
+                    // An open repair would keep the next one waiting for a node that is already known to be faulty.
+                    if source.can_wipe(old) && !self.is_critical {
+                        return step(
+                            MigrationPhase::Running,
+                            98,
+                            format!("removing the old replica from {}", source.name),
+                        );
+                    }
+                    let words = format!("the membership changed; {} wipes the old replica when it can", source.name);
+                    step(MigrationPhase::Completed, 100, words)
                 }
                 Some(source) => step(
                     MigrationPhase::Completed,
@@ -296,17 +314,31 @@ const fn step(phase: MigrationPhase, progress: i32, words: String) -> Step {
     Step { phase, progress, words, ask: None, refused: None, bytes: None, undone_for: None }
 }
 
-/// A node that a new replica of a job should come to, and that is lost.
-fn lost_arrival(known: &Known, job: &v1::ShardJob, after: Duration) -> Option<NodeId> {
+/// The nodes of a job's new replicas; 0 stands for none.
+const fn targets(job: &v1::ShardJob) -> [u64; 2] {
     // Of an exchange the new witness comes to where the data replica was.
-    let witness_to = if job.leaving_witness == 0 { 0 } else { job.from };
-    [job.to, witness_to].into_iter().find(|node| is_lost(known, *node, after)).map(NodeId)
+    [job.to, if job.leaving_witness == 0 { 0 } else { job.from }]
 }
 
-/// A node that has a voter of a shard, and that is lost.
+/// A node that a new replica of a job should come to, and that is lost.
+fn lost_arrival(known: &Known, job: &v1::ShardJob, after: Duration) -> Option<NodeId> {
+    targets(job).into_iter().find(|node| is_lost(known, *node, after)).map(NodeId)
+}
+
+/// A running node whose new replica stays faulty, or cannot even be created.
+fn faulty_arrival(known: &Known, told: &v1::ShardStatus, job: &v1::ShardJob, after: Duration) -> Option<NodeId> {
+    let is_faulty = |node: &u64| match told.members.iter().find(|member| member.node == *node && !member.votes) {
+        Some(new) => faulty_for(known, told, new) > Some(after),
+        None => known.get(node).is_some_and(Heard::has_failed_disk),
+    };
+    targets(job).into_iter().find(is_faulty).map(NodeId)
+}
+
+/// The node of a voter that is lost or stays faulty.
 fn lost_voter(known: &Known, told: &v1::ShardStatus, after: Duration) -> Option<NodeId> {
-    let mut voters = told.members.iter().filter(|member| member.votes).map(|member| member.node);
-    voters.find(|node| is_lost(known, *node, after)).map(NodeId)
+    let mut voters = told.members.iter().filter(|member| member.votes);
+    let lost = voters.find(|voter| is_lost(known, voter.node, after) || faulty_for(known, told, voter) > Some(after));
+    lost.map(|voter| NodeId(voter.node))
 }
 
 /// How far a job is, by the members of its shard.

@@ -29,6 +29,7 @@ pub(crate) struct HealthReport {
 pub(crate) struct NodeHealths {
     nodes: BTreeMap<NodeId, Tracked>,
     reports: BTreeMap<String, HealthReport>,
+    concerns: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +61,7 @@ impl NodeHealths {
         let restarts = sorted(signals.iter().map(|own| own.restarts));
         let partners = partner_latencies(parts, &signals);
         self.reports.clear();
+        self.concerns.clear();
         for (node, own) in parts.nodes.iter().zip(signals) {
             let others = own.disk_latency.and_then(|own| median_of_others(&latencies, own));
             let peers = Signals {
@@ -73,6 +75,12 @@ impl NodeHealths {
             }
             tracked.impairment.observe(own, peers, now);
             tracked.follow_leaderships(node.id, &shards, now);
+            if tracked.impairment.unusable_for(now).is_some() {
+                self.concerns.push(format!(
+                    "{}: its disks are much slower than those of its peers; check them, or drain the node",
+                    node.name
+                ));
+            }
             // A node that lost its disks shares its name with its replacement.
             if !node.is_silent() || !self.reports.contains_key(&node.name) {
                 self.reports.insert(node.name.clone(), report(node, tracked.impairment.symptom()));
@@ -87,6 +95,16 @@ impl NodeHealths {
 
     pub(crate) fn impaired(&self) -> BTreeSet<NodeId> {
         self.nodes.iter().filter_map(|(node, tracked)| tracked.impairment.symptom().map(|_| *node)).collect()
+    }
+
+    /// The nodes that are too slow to keep their replicas, and for how long they have been.
+    pub(crate) fn slow_nodes(&self, now: Moment) -> BTreeMap<NodeId, Duration> {
+        self.nodes.iter().filter_map(|(node, tracked)| Some((*node, tracked.impairment.unusable_for(now)?))).collect()
+    }
+
+    /// A sentence on each of those nodes, for the condition `Degraded`.
+    pub(crate) fn concerns(&self) -> &[String] {
+        &self.concerns
     }
 
     pub(crate) fn recoveries(&self) -> BTreeMap<NodeId, Moment> {

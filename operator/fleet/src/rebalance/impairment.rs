@@ -12,6 +12,10 @@ const SLOW_PROBE: Duration = Duration::from_millis(50);
 const SLOW_FACTOR: u32 = 4;
 /// A shorter slowdown may be a compaction.
 const SLOW_FOR: Duration = Duration::from_secs(20);
+/// A slow node whose probes take longer than this is too slow to keep its replicas, ...
+const UNUSABLE_PROBE: Duration = Duration::from_millis(250);
+/// ... unless it recovers within this time, in which it loses its leaderships.
+const UNUSABLE_AFTER: Duration = Duration::from_mins(2);
 /// A node keeps restarting if it had [`RESTARTS`] more than its peers within this time.
 pub(super) const RESTART_WINDOW: Duration = Duration::from_mins(10);
 const RESTARTS: usize = 3;
@@ -42,6 +46,7 @@ pub(super) enum Symptom {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Impairment {
     slow_since: Option<Moment>,
+    unusable_since: Option<Moment>,
     /// While the node is impaired: the last symptom, and when it was seen.
     symptom: Option<(Symptom, Moment)>,
     recovered: Option<Moment>,
@@ -52,6 +57,8 @@ impl Impairment {
     pub fn observe(&mut self, own: Signals, peers: Signals, now: Moment) {
         let slow = self.slow_disk(own, peers);
         self.slow_since = slow.map(|_| self.slow_since.unwrap_or(now));
+        let is_unusable = slow.is_some() && own.disk_latency > Some(UNUSABLE_PROBE);
+        self.unusable_since = slow.and(self.unusable_since).or_else(|| is_unusable.then_some(now));
         let lasts = self.symptom.is_some() || now.left_of(SLOW_FOR, self.slow_since).is_none();
         let keeps_restarting =
             own.restarts >= peers.restarts + RESTARTS && now.left_of(RESTART_LINGERS, own.last_restart).is_some();
@@ -85,6 +92,11 @@ impl Impairment {
 
     pub fn symptom(&self) -> Option<Symptom> {
         self.symptom.map(|(symptom, _)| symptom)
+    }
+
+    /// For how long the node has been too slow to keep its replicas. Zero while it still has time to recover.
+    pub fn unusable_for(&self, now: Moment) -> Option<Duration> {
+        self.symptom.and(self.unusable_since).map(|since| now.since(since).saturating_sub(UNUSABLE_AFTER))
     }
 
     /// When the last impairment ended; `None` during one.
@@ -125,6 +137,17 @@ mod tests {
     fn a_node_that_is_slow_only_while_it_leads_is_retried_ever_later() {
         let changes = transitions(probes(2), |_, impaired| probes(if impaired { 2 } else { 450 }));
         assert_eq!(changes, [20, 50, 71, 191, 212, 692, 713, 2513, 2534]);
+    }
+
+    #[test]
+    fn only_a_very_slow_disk_costs_a_node_its_replicas() {
+        let unusable_for = |millis, seconds: u64| {
+            let mut impairment = Impairment::default();
+            (0..=seconds).for_each(|second| impairment.observe(probes(millis), probes(2), Moment(second * 1000)));
+            impairment.unusable_for(Moment(seconds * 1000)).map(|time| time.as_secs())
+        };
+        assert_eq!([10, 100, 150].map(|seconds| unusable_for(450, seconds)), [None, Some(0), Some(30)]);
+        assert_eq!(unusable_for(100, 3600), None);
     }
 
     #[test]

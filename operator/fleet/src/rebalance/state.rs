@@ -46,6 +46,16 @@ impl Heard {
     pub fn is_fresh(&self) -> bool {
         self.ago < FRESH
     }
+
+    /// Whether one of its devices hangs or returns errors.
+    pub(crate) fn has_failed_disk(&self) -> bool {
+        self.status.unfit.iter().any(|why| why.cause == "disk_failed")
+    }
+
+    /// Whether it can be expected to wipe one of its replicas that is no member any more.
+    pub(crate) fn can_wipe(&self, replica: &v1::ShardStatus) -> bool {
+        !matches!(self.status.health(), v1::Health::NotServing | v1::Health::ReadOnly) && replica.failure.is_empty()
+    }
 }
 
 /// The moves between nodes that there are objects of.
@@ -155,11 +165,11 @@ pub fn is_absorbed(known: &Known, shard: u64) -> bool {
 }
 
 /// Whether a node has nothing any more that it would have to give away: the leaders of all keys do not count on it, and it says
-/// itself that it has no replica, or nothing is to be expected of it any more, silent for `lost_after`.
+/// itself that it has no replica that it can wipe, or nothing is to be expected of it any more, silent for `lost_after`.
 #[must_use]
 pub fn is_empty(known: &Known, name: &str, lost_after: Duration) -> bool {
     let has_none = match named(known, name).and_then(|number| known.get(&number)) {
-        Some(heard) if heard.is_fresh() => heard.status.shards.is_empty(),
+        Some(heard) if heard.is_fresh() => !heard.status.shards.iter().any(|replica| heard.can_wipe(replica)),
         Some(heard) => is_lost(known, heard.status.node_id, lost_after),
         None => true,
     };

@@ -21,7 +21,7 @@ impl View<'_> {
                 }
                 // It serves, but not as declared.
                 v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => {
-                    self.tiers_full(name).or_else(unstarted)
+                    self.tiers_full(name).or_else(unstarted).or_else(|| self.slow_replica(status))
                 }
                 v1::Health::ReadOnly => self.refusing_writes(name),
                 v1::Health::NotServing => Some((Reason::NodesNotReady, status.health_reason.clone())),
@@ -39,6 +39,16 @@ impl View<'_> {
             }
             _ => None,
         }
+    }
+
+    /// Names the first shard whose leader reports the node's replica as slow.
+    fn slow_replica(&self, node: &v1::NodeStatus) -> Option<(Reason, String)> {
+        let faults = self.statuses.values().flat_map(|status| &status.shards).flat_map(|shard| &shard.faults);
+        faults.filter(|fault| fault.cause() == v1::member_fault::Cause::Slow).find_map(|fault| {
+            let shard = node.shards.iter().find(|own| own.replica == fault.replica)?.shard;
+            let advice = "check the node's disks and network, or drain it";
+            Some((Reason::NodesNotReady, format!("its replica of shard {shard} {}; {advice}", fault.description())))
+        })
     }
 
     /// The error that a node with full tiers gives its clients. It stays ready, because it serves reads and deletes.

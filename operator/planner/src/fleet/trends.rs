@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Moment, NodeId, ShardId};
+use crate::{Moment, NodeId, ReplicaId, ShardId};
 
 /// Planner inputs that no single status report shows. Internal to the controller.
 #[doc(hidden)]
@@ -10,6 +10,8 @@ use crate::{Moment, NodeId, ShardId};
 pub struct Trends {
     /// Nodes that are much slower than their peers, or keep restarting.
     pub impaired: BTreeSet<NodeId>,
+    /// Replicas that cannot serve although their nodes run, and since when that counts towards their replacement.
+    pub faulty: BTreeMap<ReplicaId, Moment>,
     /// When nodes last recovered from an impairment.
     pub recoveries: BTreeMap<NodeId, Moment>,
     /// Shards whose former leader has recovered, with that node.

@@ -1,6 +1,7 @@
 //! What the planner decides, on small fleets.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod faulty;
 mod gates;
 mod placement;
 mod promotion;

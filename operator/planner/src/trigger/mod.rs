@@ -66,7 +66,7 @@ pub(crate) fn still_needed(view: &View<'_>, ledger: &Ledger, proposal: &Proposal
     match (proposal.reason, change) {
         (Reason::Manual, _) => Ok(None),
         (Reason::NodeFailure, _) => {
-            let lost = change.from().map_or_else(|| view.silent_data_replica(shard), |node| shard.replica_on(node));
+            let lost = change.from().map_or_else(|| view.missing_data_replica(shard), |node| shard.replica_on(node));
             let verdict = lost.and_then(|replica| node_failure::is_replica_lost(view, shard, replica));
             verdict.ok_or_else(not_needed)??;
             node_failure::check_quorum(view, shard).map(|()| None)

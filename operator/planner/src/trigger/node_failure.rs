@@ -3,12 +3,14 @@
 //! too eager has lost more data than it has saved. A drain does not hold it up, for it waits itself until all members are
 //! sound; a node that is being drained is given nothing.
 //!
+//! A replica that stays faulty on a running node is lost too. It remains a member until its successor is verified.
+//!
 //! If no spare node can take a data replica, the shard's witness is promoted to one. `replication` undoes that afterwards.
 
 use std::time::Duration;
 
 use crate::{
-    Change, Effect, Figure, Priority, Reason, Refusal, RefusalKind,
+    Change, Effect, Figure, NodeId, Priority, Reason, Refusal, RefusalKind,
     admission::{self, Candidate, pool_is_open},
     fleet::{Availability, Node, Replica, Role, Shard},
     ledger::Ledger,
@@ -27,9 +29,10 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
         if view.fleet.held_count(place) == 0 {
             continue;
         }
-        let Some(verdict) = is_lost(view, place) else { continue };
-        if let Err(refusal) = verdict {
-            findings.refusals.add(refusal);
+        match is_lost(view, place) {
+            Some(Err(refusal)) => findings.refusals.add(refusal),
+            None if view.fleet.trends().faulty.is_empty() => continue,
+            _ => {}
         }
         replace_all(view, ledger, &mut findings, place);
     }
@@ -37,7 +40,7 @@ pub(super) fn find(view: &View<'_>, ledger: &mut Ledger) -> Findings {
 }
 
 /// Whether a node is lost and its members may be replaced; `None` where it is not silent at all.
-pub(super) fn is_lost(view: &View<'_>, place: usize) -> Option<Result<(), Refusal>> {
+fn is_lost(view: &View<'_>, place: usize) -> Option<Result<(), Refusal>> {
     is_lost_after(view, place, view.policy_of_node(place).triggers.node_lost_after)
 }
 
@@ -45,6 +48,11 @@ pub(super) fn is_lost(view: &View<'_>, place: usize) -> Option<Result<(), Refusa
 pub(super) fn is_replica_lost(view: &View<'_>, shard: &Shard, replica: &Replica) -> Option<Result<(), Refusal>> {
     let place = view.fleet.place_of(replica.node)?;
     let after = view.policy_of_node(place).triggers.node_lost_after;
+    if !view.fleet.nodes()[place].is_silent() {
+        // A faulty leader has found no better replica to transfer leadership to.
+        let since = view.fleet.trends().faulty.get(&replica.id).filter(|_| !replica.leader)?;
+        return (view.now.since(*since) > after).then_some(Ok(()));
+    }
     let leaves_one_copy =
         replica.role == Role::Data && replica.needs_snapshot && shard.members(Role::Data).count() == 2;
     is_lost_after(view, place, if leaves_one_copy { after.min(LAST_COPY_AFTER) } else { after })
@@ -117,7 +125,11 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
     let superfluous = match role {
         Role::Learner => true,
         // A promoted witness only stands in: its node is to become the witness again.
-        Role::Data => shard.members(Role::Data).count() > wanted.data as usize && !view.has_promoted_witness(shard),
+        Role::Data => {
+            let is_faulty = |member: &Replica| view.fleet.trends().faulty.contains_key(&member.id);
+            let copies = shard.members(Role::Data).filter(|member| member.id != id && !is_faulty(member));
+            copies.count() >= wanted.data as usize && !view.has_promoted_witness(shard)
+        }
         Role::Witness => !wanted.witness,
     };
     if superfluous {
@@ -125,13 +137,24 @@ fn replace(view: &View<'_>, ledger: &mut Ledger, shard: &Shard, replica: &Replic
         return admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::NodeFailure));
     }
     let arrival = Arrival { shard, role, leaving: Some(from), exchange: false, cannot_wait: true };
-    let change = match placement::choose(view, ledger, &arrival) {
+    let change = match spare(view, ledger, &arrival) {
         Ok(to) => Change::MoveReplica { shard: shard.id, replica: id, role, from, to, exchange: None },
         Err(no_target) if role == Role::Data && view.fleet.converts() => promotion(view, ledger, shard, no_target)?,
         Err(no_target) => return Err(no_target),
     };
     let effect = Effect { figure: Figure::Members, node: None, before: others as f64, after: others as f64 + 1.0 };
     admission::admit(view, ledger, Candidate::new(change, Priority::Critical, Reason::NodeFailure).with(effect))
+}
+
+/// The node for a replacement. A replica that still runs does not go to an impaired node, or two slow nodes would trade it for ever.
+fn spare(view: &View<'_>, ledger: &mut Ledger, arrival: &Arrival<'_>) -> Result<NodeId, Refusal> {
+    let to = placement::choose(view, ledger, arrival)?;
+    let still_runs = arrival.leaving.and_then(|node| view.fleet.node(node)).is_some_and(|node| !node.is_silent());
+    if still_runs && view.fleet.trends().impaired.contains(&to) {
+        let because = Refusal::TargetNotReady { node: to, why: "it is slow or keeps restarting" };
+        return Err(Refusal::NoTarget { shard: arrival.shard.id, because: Some(Box::new(because)) });
+    }
+    Ok(to)
 }
 
 /// The change that makes the witness's node a data replica. `no_target` says why no other node takes one.

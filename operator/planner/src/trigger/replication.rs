@@ -59,11 +59,13 @@ pub(super) fn in_the_way<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a Re
     let place = |replica: &Replica| view.fleet.place_of(replica.node);
     let is_ready = |place: usize| placement::ready(view, place, shard, true).is_ok();
     let reader = shard.members(Role::Learner).filter(|reader| place(reader).is_some_and(is_ready)).last()?;
-    let is_lost = |place| matches!(node_failure::is_lost(view, place), Some(Ok(())));
-    let must_go = |place: usize| view.fleet.nodes()[place].is_draining() || is_lost(place);
+    let must_go = |voter: &Replica| {
+        place(voter).is_some_and(|place| view.fleet.nodes()[place].is_draining())
+            || matches!(node_failure::is_replica_lost(view, shard, voter), Some(Ok(())))
+    };
     let mut voters = shard.replicas.iter().filter(|replica| replica.votes());
     let lacks_a_voter = lacks(view, shard).is_some() && !view.has_promoted_witness(shard);
-    let needs_a_place = lacks_a_voter || voters.any(|voter| place(voter).is_some_and(must_go));
+    let needs_a_place = lacks_a_voter || voters.any(must_go);
     let mut ready = view.staying[view.pool_of_shard(shard)].iter().copied().filter(|place| is_ready(*place));
     let is_free = ready.any(|place| shard.replica_on(view.fleet.nodes()[place].id).is_none());
     (needs_a_place && !is_free).then_some(reader)
@@ -94,7 +96,7 @@ pub(super) fn has_too_many<'a>(view: &View<'_>, shard: &'a Shard) -> Option<&'a 
     };
     shard.members(role).filter(|replica| !replica.leader).max_by_key(|replica| {
         let place = view.fleet.place_of(replica.node);
-        let leaves = place.is_none_or(|place| !view.fleet.nodes()[place].stays());
+        let leaves = view.is_out(replica) || place.is_none_or(|place| !view.fleet.nodes()[place].stays());
         let zone = place.map_or(0, |place| placement::members_in_zone(view, shard, Some(replica.node), place));
         (leaves, zone, replica.id)
     })

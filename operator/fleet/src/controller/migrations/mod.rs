@@ -128,6 +128,7 @@ impl Migrations {
         let used = parts.nodes.iter().map(|node| (node.id, node.tiers.iter().map(|tier| tier.used).collect()));
         scene.trends = Trends {
             impaired: self.health.impaired(),
+            faulty: rebalance::faulty_replicas(&parts.shards, &scene.known, &self.health.slow_nodes(now), now),
             recoveries: self.health.recoveries(),
             returning_leaders: self.health.returning_leaders(),
             new_shards: self.growth.new_shards(now),

@@ -73,6 +73,29 @@ fn a_move_is_completed_only_once_the_copy_that_was_replaced_is_gone() {
 }
 
 #[test]
+fn a_move_does_not_wait_for_a_sick_node_to_wipe_the_old_replica() {
+    let mut nodes =
+        known(v1::ShardStatus { ended: vec![v1::ShardJob { outcome: "Done".to_owned(), ..job() }], ..shard() });
+    nodes.get_mut(&2).unwrap().status.health = v1::Health::NotServing.into();
+    assert_eq!(following(&MOVE, Desired::Run).next(&nodes).phase, MigrationPhase::Completed);
+}
+
+#[test]
+fn a_move_to_a_node_that_stays_sick_is_rolled_back() {
+    let is_cancelled = |nodes: &Known| following(&MOVE, Desired::Run).next(nodes).undone_for.is_some();
+    let mut told = v1::ShardStatus { job: Some(job()), ..shard() };
+    let mut nodes = known(told.clone());
+    nodes.get_mut(&3).unwrap().status.unfit =
+        vec![v1::Unfitness { cause: "disk_failed".to_owned(), reason: String::new() }];
+    assert!(is_cancelled(&nodes), "the replica cannot be created");
+    told.members.push(member(12, 3, false, None));
+    for (seconds, expected) in [(29, false), (31, true)] {
+        told.faults = vec![v1::MemberFault { replica: 12, cause: v1::member_fault::Cause::DiskFull.into(), seconds }];
+        assert_eq!(is_cancelled(&known(told.clone())), expected);
+    }
+}
+
+#[test]
 fn pause_rate_and_cancel_reach_the_job_and_each_is_asked_once() {
     let mut told = shard();
     told.job = Some(job());
