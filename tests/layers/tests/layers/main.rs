@@ -27,6 +27,7 @@ mod redis_applications;
 mod redis_port;
 mod redis_shards;
 mod released;
+mod repairs;
 mod sick_disk;
 mod structures;
 mod transfer;

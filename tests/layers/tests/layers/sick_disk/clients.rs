@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES};
+use layers::Cluster;
 use parking_lot::Mutex;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
@@ -87,7 +87,7 @@ impl Clients {
     /// Connects, and lets the Rust clients learn their routes. The seeded records stay unread, and so uncached.
     pub async fn connect(cluster: &Cluster) -> Result<Self> {
         let mut clients = Self { histories: Vec::new(), connections: Vec::new(), tasks: JoinSet::new() };
-        for node in NODES {
+        for node in cluster.endpoints()?.nodes().iter().map(|node| node.name.as_str()) {
             let rust = cluster.client_of(cluster.kv(node)?).await?;
             for (prefix, _) in SHARDS {
                 rust.put(format!("{prefix}/route"), "learned").await?;

@@ -62,6 +62,8 @@ pub enum Fault {
     Hang,
     Eio,
     Full,
+    /// It transfers 256 KiB per second.
+    Congested,
     /// A write and its sync take a quarter of a second.
     Saturated,
     /// A sync, or a read or write of 4 KiB, takes 150 ms.
@@ -125,10 +127,15 @@ pub struct Fixture {
 impl Fixture {
     /// Restarts a cluster on breakable devices, with these environment variables for its nodes.
     pub fn restart(cluster: Cluster, settings: &[(&str, &str)]) -> Result<Self> {
+        Self::restart_breakable(cluster, NODES, settings)
+    }
+
+    /// As [`Self::restart`], in a larger pool. The shim has room for the devices of three nodes.
+    pub fn restart_breakable(cluster: Cluster, nodes: [&str; 3], settings: &[(&str, &str)]) -> Result<Self> {
         // The shim needs the directories to exist, so it comes with a second start.
         cluster.run(&["local", "down"])?;
         let of_node = |node: &str| Disk::DIRECTORIES.map(|directory| cluster.node_directory(node).join(directory));
-        let prefixes: Vec<PathBuf> = NODES.into_iter().flat_map(of_node).collect();
+        let prefixes: Vec<PathBuf> = nodes.into_iter().flat_map(of_node).collect();
         let faults = DeviceFaults::new(&cluster.directory().join("faults"), &prefixes)?;
         let script = cluster.directory().join("faulty-node");
         write_launcher(&script, &cluster.supervisor.node(), &faults, settings)?;
@@ -160,6 +167,7 @@ impl Fixture {
                 Fault::Hang => self.faults.0.hang(&prefix, is_on)?,
                 Fault::Eio => self.faults.0.fail(&prefix, is_on)?,
                 Fault::Full => self.faults.0.fill_up(&prefix, is_on)?,
+                Fault::Congested => self.faults.0.throttle(&prefix, is_on.then_some(256 << 10))?,
                 Fault::Saturated => self.faults.0.throttle(&prefix, is_on.then_some(32 << 10))?,
                 Fault::Slow => self.faults.0.throttle(&prefix, is_on.then_some(4096 * 1000 / 150))?,
             }

@@ -1,6 +1,6 @@
 //! A node whose disk hangs, fails or is full steps aside, says why, and heals when the disk does.
 
-mod clients;
+pub mod clients;
 pub mod fixture;
 
 use std::io::{Read, Write};
