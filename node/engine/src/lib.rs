@@ -97,8 +97,8 @@ pub use read::range_size::RangeSize;
 pub use read::scan::{Scan, ScanOptions, Snapshot};
 pub use read::value::Value;
 pub use replica::{
-    ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash,
-    RecordChange, StagedExport, TieredPage, TieredRecord, WriteObserver, checksum,
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash, Patch,
+    RecordChange, SalvagedPage, StagedExport, TieredPage, TieredRecord, WriteObserver, checksum,
 };
 pub use scrub::{FileDamage, SstFile};
 pub use stats::{

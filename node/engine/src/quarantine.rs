@@ -2,7 +2,7 @@
 //!
 //! Within such a range, the absence of a key proves nothing, and a record that the block shadowed may be outdated. Reads of both
 //! fail, and so does every scan that reaches the range. Other records in the range are served, later writes included. A range
-//! leaves the quarantine when it is wiped, installed or deleted.
+//! leaves the quarantine when it is wiped, installed, deleted or patched from another replica.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -87,8 +87,12 @@ impl Entry {
         Self { lost, outdated, deleted: Vec::new() }
     }
 
+    pub(crate) const fn range(&self) -> &KeyRange {
+        &self.lost.range
+    }
+
     /// `version` is that of the key's newest record, if it has one.
-    fn refuses(&self, key: &[u8], version: Option<u64>) -> bool {
+    pub(crate) fn refuses(&self, key: &[u8], version: Option<u64>) -> bool {
         self.lost.range.contains(key)
             && self.place_of_deleted(key).is_err()
             && version.is_none_or(|version| self.outdated.contains(key, version))
@@ -98,16 +102,13 @@ impl Entry {
         self.deleted.binary_search_by(|deleted| deleted.as_slice().cmp(key))
     }
 
+    fn part(&self, range: KeyRange) -> Self {
+        Self { lost: LostRange { range, ..self.lost.clone() }, ..self.clone() }
+    }
+
     /// The parts of it outside a range.
     fn without(&self, range: &KeyRange) -> Vec<Self> {
-        let own = &self.lost.range;
-        if !own.overlaps(range) {
-            return vec![self.clone()];
-        }
-        let before = (own.start() < range.start()).then(|| own.until_key(range.start()));
-        let after = range.end().filter(|end| own.contains(end)).map(|end| own.from_key(end));
-        let part = |range| Self { lost: LostRange { range, ..self.lost.clone() }, ..self.clone() };
-        before.into_iter().chain(after).map(part).collect()
+        self.range().without(range).into_iter().map(|range| self.part(range)).collect()
     }
 }
 
@@ -155,6 +156,25 @@ impl Quarantine {
     /// Call it after the write that has replaced the range. The WAL then keeps the two in order.
     pub(crate) fn lift(&self, database: &Database, range: &KeyRange) {
         self.relax(database, |entries| entries.iter().flat_map(|entry| entry.without(range)).collect());
+    }
+
+    /// As [`lift`](Self::lift), but only of the `known` losses. A later one may include the records that have repaired these.
+    pub(crate) fn lift_known(&self, database: &Database, known: &[LostRange], repaired: &[KeyRange]) {
+        self.relax(database, |entries| {
+            let (mut known, later): (Vec<_>, Vec<_>) =
+                entries.iter().cloned().partition(|entry| known.contains(&entry.lost));
+            for range in repaired {
+                known = known.iter().flat_map(|entry| entry.without(range)).collect();
+            }
+            [known, later].concat()
+        });
+    }
+
+    /// Gives a range the entries of the export that replaces it. Call it before the write that completes the install.
+    pub(crate) fn replace(&self, database: &Database, range: &KeyRange, new: &[Entry]) -> Result<()> {
+        self.change(database, false, |entries| {
+            entries.iter().flat_map(|entry| entry.without(range)).chain(new.iter().cloned()).collect()
+        })
     }
 
     /// Call it after the write that has deleted the keys.
@@ -232,6 +252,13 @@ impl QuarantineView<'_> {
             all.min_by_key(|lost| lost.range.start())
         };
         first.cloned()
+    }
+
+    /// Removes the entries within `range`, which the caller must then honour itself. Ranges that are added later still fail reads.
+    pub(crate) fn take(&mut self, range: &KeyRange) -> Vec<Entry> {
+        let taken = self.entries().filter_map(|entry| Some(entry.part(entry.range().intersection(range)?))).collect();
+        self.entries = Some(Arc::new(self.entries().flat_map(|entry| entry.without(range)).collect()));
+        taken
     }
 
     /// Changes whenever a range is added.

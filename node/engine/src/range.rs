@@ -105,6 +105,16 @@ impl KeyRange {
         Some(Self { start, end })
     }
 
+    /// Its parts outside the other one.
+    pub(crate) fn without(&self, other: &Self) -> Vec<Self> {
+        if !self.overlaps(other) {
+            return vec![self.clone()];
+        }
+        let before = (self.start < other.start).then(|| self.until_key(&other.start));
+        let after = other.end().filter(|end| self.contains(end)).map(|end| self.from_key(end));
+        before.into_iter().chain(after).collect()
+    }
+
     /// The smallest range that covers both.
     #[must_use]
     pub fn hull(&self, other: &Self) -> Self {

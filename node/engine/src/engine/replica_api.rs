@@ -14,8 +14,8 @@ use crate::range::KeyRange;
 use crate::read::held::HeldSnapshot;
 use crate::read::point::Record;
 use crate::replica::{
-    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, RecordChange, StagedExport,
-    TieredRecord, WriteObserver,
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, Patch, RecordChange, SalvagedPage,
+    StagedExport, TieredRecord, WriteObserver,
 };
 use crate::write::batch::{WriteOutcome, check_key};
 
@@ -182,6 +182,31 @@ impl Engine {
     /// As there, and where the export was staged by another store or is installed already.
     pub fn install_staged(&self, lease: &RangeLease, export: &StagedExport, meta: &[CallerRecord]) -> Result<()> {
         self.components.replicas.install_staged(lease, export, meta)
+    }
+
+    /// The first records of a range that this store can vouch for, for another replica's [`Patch`]. Internal to Thermocline.
+    ///
+    /// # Errors
+    /// When a block cannot be read that is not in quarantine yet.
+    #[doc(hidden)]
+    pub fn salvage(&self, range: &KeyRange) -> Result<SalvagedPage> {
+        self.components.replicas.salvage(range)
+    }
+
+    /// Starts to repair a lost range. [`Patch`] gives the protocol. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn begin_patch(&self, range: KeyRange) -> Patch {
+        self.components.replicas.begin_patch(range)
+    }
+
+    /// Repairs the start of the patch's range from another replica's page, and returns the rest of it. Internal to Thermocline.
+    ///
+    /// # Errors
+    /// When the page is of another range, the range has changed too much since the patch began, or storage fails.
+    #[doc(hidden)]
+    pub fn apply_patch(&self, patch: Patch, page: SalvagedPage) -> Result<Option<KeyRange>> {
+        self.components.replicas.apply_patch(patch, page)
     }
 
     /// The hash of what a range holds, whatever tier it is in.

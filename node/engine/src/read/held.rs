@@ -14,6 +14,7 @@ use super::Reader;
 use super::merge::TierMerge;
 use super::scan::{Reach, Scan, ScanOptions, Snapshot};
 use crate::error::Result;
+use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::replica::{Effort, LogicalHash};
 
@@ -32,6 +33,8 @@ pub struct HeldSnapshot(Held);
 pub struct RangeSnapshot {
     held: Held,
     range: KeyRange,
+    /// The lost ranges that its reads pass.
+    lost: Vec<Entry>,
 }
 
 /// The ranges of all [`RangeSnapshot`]s. Each is named here after its snapshot was taken, and no longer before that is released.
@@ -55,11 +58,24 @@ impl HeldSnapshot {
     #[must_use]
     pub fn confine(self, range: KeyRange) -> RangeSnapshot {
         self.0.borrow_owner().held_ranges.0.lock().push(range.clone());
-        RangeSnapshot { held: self.0, range }
+        RangeSnapshot { held: self.0, range, lost: Vec::new() }
     }
 }
 
 impl RangeSnapshot {
+    /// Lets an export or a hash pass the ranges in quarantine. The store that installs the export quarantines them too. Some of
+    /// their records are outdated, so they must not reach a client. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lost_ranges(mut self) -> Self {
+        self.lost.extend(self.held.with_dependent_mut(|_, snapshot| snapshot.take_lost(&self.range)));
+        self
+    }
+
+    pub(crate) fn lost(&self) -> &[Entry] {
+        &self.lost
+    }
+
     /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
     ///
     /// # Errors

@@ -21,7 +21,7 @@ use crate::format::record::{RecordKind, RecordRef};
 use crate::guard::Guard;
 use crate::limits::READAHEAD_BYTES;
 use crate::mover::Cancel;
-use crate::quarantine::QuarantineView;
+use crate::quarantine::{Entry, QuarantineView};
 use crate::range::KeyRange;
 use crate::replica::{Effort, ExportManifest, LogicalHash};
 
@@ -231,6 +231,11 @@ impl<'a> Snapshot<'a> {
     /// When a tier cannot be read.
     pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
         self.reader.logical_hash_at(self, range, Effort::Full)
+    }
+
+    /// Lets reads pass the lost ranges within `range`, and returns them.
+    pub(crate) fn take_lost(&mut self, range: &KeyRange) -> Vec<Entry> {
+        self.quarantine.take(range)
     }
 
     /// The merged view of a range, tombstones included.

@@ -136,6 +136,7 @@ impl Replicas {
             check_value(mutation.value().map_or(&[][..], |v| v.as_ref()))?;
             keys::encode_into(key, &mut key_buffer);
             let value = mutation.value().map(AsRef::as_ref);
+            self.watches.note(key);
             self.writer.loads.note(key, entry.version);
             self.storage.database.stage(rocks, &key_buffer, entry.version, value, &mut record_buffer);
             own.insert(key, value.map(|_| entry.version));

@@ -33,7 +33,7 @@ pub struct RecordChange {
 }
 
 impl RecordChange {
-    fn check(&self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
         check_key(&self.key)?;
         check_value(self.value.as_deref().unwrap_or_default())?;
         check_version(self.version)
@@ -104,12 +104,18 @@ impl Replicas {
         Ok(stripes)
     }
 
-    fn write_changes(&self, _stripes: &StripesGuard<'_>, changes: &[RecordChange], batch: &WriteBatch) -> Result<()> {
+    pub(super) fn write_changes(
+        &self,
+        _stripes: &StripesGuard<'_>,
+        changes: &[RecordChange],
+        batch: &WriteBatch,
+    ) -> Result<()> {
         let mut cached = Vec::new();
         // In reverse, so that the last change of a key is the one that finds its row.
         for change in changes.iter().rev() {
             self.locks.fences.check(&change.key)?;
             cached.extend(self.reader.row_cache.remove(&change.key).map(|vacated| (vacated, change)));
+            self.watches.note(&change.key);
             self.writer.loads.note(&change.key, change.version);
         }
         self.writer
@@ -124,7 +130,7 @@ impl Replicas {
         Ok(())
     }
 
-    fn stage_changes(
+    pub(super) fn stage_changes(
         &self,
         changes: &[RecordChange],
         tier_at: impl Fn(usize) -> usize,

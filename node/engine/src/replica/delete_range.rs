@@ -76,6 +76,7 @@ impl Replicas {
         let _writer = self.locks.stripes.write_many(&mut (0..STRIPES as u32).collect());
         self.storage.buffered.flush(&self.storage.database)?;
         self.reader.row_cache.renew(range);
+        self.watches.note_range(range);
         self.writer.loads.note_range(range, self.writer.versions.last() + 1);
         self.mover.stage_dead_range(&mut batch, range)?;
         self.storage.database.write(&batch, &self.storage.database.wal, "delete a range")

@@ -59,11 +59,21 @@ impl Export {
     /// When its size cannot be estimated, or it has lost records.
     pub fn begin(snapshot: RangeSnapshot) -> Result<Box<Self>> {
         let (reader, range) = (snapshot.reader(), snapshot.range());
-        if let Some(lost) = reader.storage.quarantine.view().first_in(range, false) {
+        if snapshot.lost().is_empty()
+            && let Some(lost) = reader.storage.quarantine.view().first_in(range, false)
+        {
             return Err(lost.error_at(lost.range.start()));
         }
-        let (packing, estimated_bytes) = (Packing::new(reader, range.clone()), reader.range_size(range)?.bytes());
+        let (packing, estimated_bytes) =
+            (Packing::new(reader, range.clone()).with_lost(snapshot.lost()), reader.range_size(range)?.bytes());
         Ok(Box::new(Self { source: Source::new(snapshot, |_| None), packing, estimated_bytes }))
+    }
+
+    /// Whether it has ranges in quarantine. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_lost_ranges(&self) -> bool {
+        self.packing.has_lost()
     }
 
     /// What its parts come to, by what the range takes in the store.

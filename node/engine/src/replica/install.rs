@@ -69,7 +69,6 @@ impl Replicas {
             Ok(()) => {
                 drop(fence);
                 self.locks.fences.lift(lease.range());
-                self.storage.quarantine.lift(&self.storage.database, lease.range());
                 self.writer.observer.replaced(lease.range());
                 Ok(())
             }
@@ -94,6 +93,7 @@ impl Replicas {
             }
         }
         self.reader.row_cache.renew(range);
+        self.watches.note_range(range);
         self.writer.loads.note_range(range, manifest.highest_version);
         // Those of one rank do not overlap, and go in together: each ingest flushes the tier and holds up all writers for a moment.
         for (number, files) in staged.files.chunk_by(|left, right| left.rank == right.rank).enumerate() {
@@ -107,6 +107,7 @@ impl Replicas {
             self.placer.heat.import(digest);
         }
         self.writer.versions.observe(&self.storage.database, manifest.highest_version)?;
+        self.storage.quarantine.replace(&self.storage.database, range, &staged.lost)?;
         let mut batch = WriteBatch::default();
         self.stage_records(&mut batch, meta_records);
         self.mover.close_journal(lease, &mut batch)?;

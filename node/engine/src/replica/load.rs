@@ -36,6 +36,7 @@ impl Replicas {
         // The lease ends here, because the write to the fastest tier may wait for an eviction.
         if let Some(lease) = lease {
             let _loading = self.locks.loading.raise(&self.locks.stripes, &range, "loaded");
+            self.watches.note_range(&range);
             self.writer.loads.note_range(&range, version);
             let loaded =
                 (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));

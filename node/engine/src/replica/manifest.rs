@@ -8,10 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::LogicalHash;
 use crate::error::{EngineError, IoContext, Result};
+use crate::quarantine::Entry;
 use crate::range::KeyRange;
 
 /// The version of the export's layout.
 pub(crate) const FORMAT: u32 = 1;
+/// That of an export with ranges in quarantine. A build that would ignore them refuses it.
+const FORMAT_WITH_LOST: u32 = 2;
 /// The manifest's file in an export's folder.
 pub(crate) const FILE: &str = "manifest.json";
 /// The heat's file.
@@ -47,7 +50,46 @@ pub struct ExportManifest {
     pub highest_version: u64,
 }
 
+/// The field that [`FORMAT_WITH_LOST`] adds to the manifest.
+#[derive(Serialize, Deserialize)]
+struct Lost {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lost: Vec<Entry>,
+}
+
+#[derive(Serialize)]
+struct Encoded {
+    #[serde(flatten)]
+    manifest: ExportManifest,
+    #[serde(flatten)]
+    lost: Lost,
+}
+
+fn corrupt(path: &Path, why: &str) -> EngineError {
+    EngineError::Invalid(format!("the export manifest {} is corrupt ({why}); export it again", path.display()))
+}
+
 impl ExportManifest {
+    pub(super) fn encode(self, lost: &[Entry]) -> Result<Vec<u8>> {
+        let manifest = if lost.is_empty() { self } else { Self { format: FORMAT_WITH_LOST, ..self } };
+        serde_json::to_vec_pretty(&Encoded { manifest, lost: Lost { lost: lost.to_vec() } })
+            .map_err(|error| EngineError::Invalid(format!("cannot encode a manifest: {error}")))
+    }
+
+    /// The ranges in quarantine of the export in `folder`, whose manifest this is.
+    pub(super) fn read_lost(&self, folder: &Path) -> Result<Vec<Entry>> {
+        if self.format != FORMAT_WITH_LOST {
+            return Ok(Vec::new());
+        }
+        let path = folder.join(FILE);
+        let bytes = fs::read(&path).on("read the export manifest", &path)?;
+        let Lost { lost } = serde_json::from_slice(&bytes).map_err(|error| corrupt(&path, &error.to_string()))?;
+        if !lost.iter().all(|entry| self.range.covers(entry.range())) {
+            return Err(corrupt(&path, "a lost range lies outside its range"));
+        }
+        Ok(lost)
+    }
+
     /// That of the export in a folder.
     ///
     /// # Errors
@@ -64,19 +106,16 @@ impl ExportManifest {
 
     /// Parses the content of the file at `path`.
     pub(crate) fn parse(bytes: &[u8], path: &Path) -> Result<Self> {
-        let corrupt = |why: &str| {
-            EngineError::Invalid(format!("the export manifest {} is corrupt ({why}); export it again", path.display()))
-        };
-        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| corrupt(&error.to_string()))?;
-        if manifest.format != FORMAT {
+        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| corrupt(path, &error.to_string()))?;
+        if ![FORMAT, FORMAT_WITH_LOST].contains(&manifest.format) {
             return Err(EngineError::Invalid(format!(
-                "the export has format {}, this version reads {FORMAT}",
+                "the export has format {}, this version reads {FORMAT} and {FORMAT_WITH_LOST}",
                 manifest.format
             )));
         }
         // Deserialization bypasses `KeyRange::new`.
         if manifest.range.end().is_some_and(|end| end < manifest.range.start()) {
-            return Err(corrupt("its range ends before it starts"));
+            return Err(corrupt(path, "its range ends before it starts"));
         }
         Ok(manifest)
     }

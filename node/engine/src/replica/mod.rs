@@ -12,8 +12,10 @@ mod load;
 mod manifest;
 mod observer;
 mod packing;
+mod patch;
 mod stage;
 mod tiered;
+mod watches;
 mod wipe;
 
 pub(crate) use apply::caller_records;
@@ -26,6 +28,7 @@ pub use hash::LogicalHash;
 pub use manifest::{ExportFile, ExportManifest};
 pub(crate) use observer::ObserverSlot;
 pub use observer::WriteObserver;
+pub use patch::{Patch, SalvagedPage};
 pub use stage::StagedExport;
 pub use tiered::{TieredPage, TieredRecord};
 
@@ -39,7 +42,7 @@ use crate::read::Reader;
 use crate::storage::Storage;
 use crate::write::Writer;
 
-/// The changes that replicas make to the store: apply, load, range delete, wipe and install.
+/// The changes that replicas make to the store: apply, load, range delete, patch, wipe and install.
 pub(crate) struct Replicas {
     storage: Arc<Storage>,
     locks: Arc<Locks>,
@@ -48,6 +51,7 @@ pub(crate) struct Replicas {
     reader: Arc<Reader>,
     writer: Arc<Writer>,
     mover: Arc<Mover>,
+    watches: watches::Watches,
 }
 
 impl Replicas {
@@ -68,6 +72,7 @@ impl Replicas {
             reader: Arc::clone(reader),
             writer: Arc::clone(writer),
             mover: Arc::clone(mover),
+            watches: watches::Watches::default(),
         }
     }
 }

@@ -7,9 +7,10 @@ use xxhash_rust::xxh3::Xxh3;
 use super::export::ExportPart;
 use super::hash::RangeHasher;
 use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
-use crate::error::{EngineError, Result};
+use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
+use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::read::Reader;
 use crate::read::merge::{Merged, TierMerge};
@@ -21,6 +22,7 @@ const FILE_BYTES: u64 = 64 << 20;
 /// An export as far as it is.
 pub(super) struct Packing {
     range: KeyRange,
+    lost: Vec<Entry>,
     /// By tier.
     open: Vec<Option<Table>>,
     /// Those that have ended and of which something is left.
@@ -56,6 +58,7 @@ impl Packing {
     pub(super) fn new(reader: &Reader, range: KeyRange) -> Self {
         Self {
             range,
+            lost: Vec::new(),
             open: reader.storage.tiers.iter().map(|_| None).collect(),
             ended: VecDeque::new(),
             files: Vec::new(),
@@ -66,6 +69,15 @@ impl Packing {
             buffer: Vec::new(),
             stage: Stage::Records,
         }
+    }
+
+    /// Lists ranges in quarantine in the manifest.
+    pub(super) fn with_lost(self, lost: &[Entry]) -> Self {
+        Self { lost: lost.to_vec(), ..self }
+    }
+
+    pub(super) const fn has_lost(&self) -> bool {
+        !self.lost.is_empty()
     }
 
     /// What of the range is not read yet.
@@ -145,8 +157,7 @@ impl Packing {
             logical_hash: self.hasher.finish(),
             highest_version: self.highest_version,
         };
-        let manifest = serde_json::to_vec_pretty(&manifest);
-        let manifest = manifest.map_err(|error| EngineError::Invalid(format!("cannot encode a manifest: {error}")))?;
+        let manifest = manifest.encode(&self.lost)?;
         let part = |file: &str, offset, content: Vec<u8>| ExportPart {
             file: file.to_owned(),
             offset,

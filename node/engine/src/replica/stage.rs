@@ -18,6 +18,7 @@ use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::lease::Leases;
+use crate::quarantine::Entry;
 use crate::rocks::TableFile;
 use crate::write::versions::check_version;
 
@@ -28,6 +29,7 @@ const SUMS_FASTER: usize = 4;
 #[derive(Debug)]
 pub struct StagedExport {
     pub(super) manifest: ExportManifest,
+    pub(super) lost: Vec<Entry>,
     /// By rank.
     pub(super) files: Vec<Staged>,
     pub(super) heat: Option<Vec<u8>>,
@@ -57,6 +59,7 @@ impl Replicas {
     pub(crate) fn stage_export(&self, folder: &Path, manifest: ExportManifest, effort: Effort) -> Result<StagedExport> {
         self.storage.database.check()?;
         check_version(manifest.highest_version)?;
+        let lost = manifest.read_lost(folder)?;
         self.admit_export(folder, &manifest)?;
         let stage = || {
             let mut breaks = Breaks::new(&self.storage, effort);
@@ -69,7 +72,7 @@ impl Replicas {
         let mut files = effort.spend(stage).on("verify", folder)??;
         files.sort_by_key(|file| file.rank);
         let heat = fs::read(folder.join(HEAT_FILE)).ok();
-        Ok(StagedExport { manifest, files, heat, store: Arc::downgrade(&self.locks.leases) })
+        Ok(StagedExport { manifest, lost, files, heat, store: Arc::downgrade(&self.locks.leases) })
     }
 
     /// Refuses an export for which a tier has no room: all of it stands beside the old range until that is dropped. What is on

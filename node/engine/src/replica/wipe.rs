@@ -45,6 +45,7 @@ impl Replicas {
 
     fn wipe_fenced(&self, lease: &RangeLease) -> Result<()> {
         let range = lease.range();
+        self.watches.note_range(range);
         self.storage.buffered.flush(&self.storage.database)?;
         self.mover.journal(lease.generation(), &JournalEntry::Wiping { range: range.clone() }, true)?;
         self.storage.environment.pass(CrashPoint::WipeJournaled)?;

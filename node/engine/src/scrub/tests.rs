@@ -1,6 +1,8 @@
 //! Real files with flipped bytes.
 #![allow(clippy::unwrap_used)]
 
+mod replicas;
+
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
