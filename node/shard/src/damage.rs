@@ -30,6 +30,7 @@ pub struct Damage {
     holds_log_next: AtomicBool,
     screens_writes: AtomicBool,
     defers_reads: AtomicBool,
+    is_unpatchable: AtomicBool,
     recent: Mutex<RecentOutcomes>,
 }
 
@@ -43,6 +44,7 @@ impl Default for Damage {
             holds_log_next: AtomicBool::new(false),
             screens_writes: AtomicBool::new(true),
             defers_reads: AtomicBool::new(false),
+            is_unpatchable: AtomicBool::new(false),
             recent: Mutex::default(),
         }
     }
@@ -89,6 +91,16 @@ impl Damage {
     /// Sets [`defers_reads`](Self::defers_reads).
     pub fn set_defers_reads(&self, defers: bool) {
         self.defers_reads.store(defers, Ordering::Relaxed);
+    }
+
+    /// Whether the other replicas have failed to supply its lost records, so that requests need not wait for them.
+    pub fn is_unpatchable(&self) -> bool {
+        self.is_unpatchable.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`is_unpatchable`](Self::is_unpatchable).
+    pub fn set_unpatchable(&self, is_unpatchable: bool) {
+        self.is_unpatchable.store(is_unpatchable, Ordering::Relaxed);
     }
 
     /// Has a follower ignore its leader's commit index while the guard lives. Raft installs only a snapshot that is ahead of that

@@ -63,26 +63,44 @@ pub(super) async fn outcomes(lines: &Lines, node: NodeId, replica: ReplicaId, in
 }
 
 impl Cluster {
-    /// Another data voter of a replica's shard that runs, and is not known to be damaged. For a follower, that must be the leader.
-    pub(crate) fn intact_peer(&self, resident: &Resident<Engine>) -> Option<(ReplicaId, NodeId)> {
+    /// The other data replicas of a replica's shard that run and can catch up. A follower knows that only of its leader.
+    pub(crate) fn current_peers(&self, resident: &Resident<Engine>) -> Vec<(ReplicaId, NodeId)> {
         let (replica, group) = (resident.replica(), resident.replica().group());
-        let candidates = if group.leads() {
+        let candidates: Vec<ReplicaId> = if group.leads() {
             // A follower that needs a snapshot could only get it from the damaged replica.
-            let (mut followers, behind) = (group.other_data_voters(group.replica), resident.needing_snapshots(&group));
-            followers.retain(|other| group.answered_within(SILENCE, *other) && !behind.contains(other));
-            followers
+            let behind = resident.needing_snapshots(&group);
+            let keeps_up = |other| group.answered_within(SILENCE, other) && !behind.contains(&other);
+            // One that reports damage may have just transferred leadership, or be in a rebuild that is bound to fail.
+            let reports_damage = |other, node| self.host.fitness().of_peer(node, other) == Some(Cause::Damaged);
+            let followers = group.members.iter().filter(|(other, _)| **other != group.replica);
+            let current = followers.filter(|(other, member)| keeps_up(**other) || reports_damage(**other, member.node));
+            current.map(|(other, _)| *other).collect()
         } else {
             group.living_leader(replica.heard_ago()).into_iter().collect()
         };
-        candidates.into_iter().find_map(|other| {
+        let with_node = |other| {
             let member = group.members.get(&other).filter(|member| member.role == Role::Data)?;
-            let cause = self.host.fitness().of_peer(member.node, other);
-            (!matches!(cause, Some(Cause::Damaged | Cause::DiskFailed))).then_some((other, member.node))
+            (self.host.fitness().of_peer(member.node, other) != Some(Cause::DiskFailed)).then_some((other, member.node))
+        };
+        candidates.into_iter().filter_map(with_node).collect()
+    }
+
+    /// A voter among the [current peers](Self::current_peers) that is not known to be damaged.
+    pub(crate) fn intact_peer(&self, resident: &Resident<Engine>) -> Option<(ReplicaId, NodeId)> {
+        let group = resident.replica().group();
+        self.current_peers(resident).into_iter().find(|&(other, node)| {
+            group.votes(other) && self.host.fitness().of_peer(node, other) != Some(Cause::Damaged)
         })
     }
 
+    /// Whether a damaged replica can expect its records from a peer, by a snapshot or by a patch.
+    pub(crate) fn is_repairable(&self, resident: &Resident<Engine>) -> bool {
+        self.intact_peer(resident).is_some()
+            || (!resident.replica().damage().is_unpatchable() && !self.current_peers(resident).is_empty())
+    }
+
     /// Judges a replica's failure to serve a request. If it could not read its data, it becomes unfit to lead. Returns whether
-    /// another replica can serve the request instead.
+    /// a retry can succeed, on another replica or after a patch.
     pub(crate) fn fails_over(&self, resident: &Resident<Engine>, error: &KvError) -> bool {
         if error.kind() != ErrorKind::Unreadable {
             return false;
@@ -91,7 +109,7 @@ impl Cluster {
         replica.damage().note_failure(error.message().to_owned());
         self.host.fitness().report_damaged(replica.id(), error.message());
         // A replica that knows no leader is in an election, perhaps the one that this has caused.
-        self.intact_peer(resident).is_some() || replica.group().leader.is_none()
+        self.is_repairable(resident) || replica.group().leader.is_none()
     }
 
     /// The error for a stream of a key's shard: UNAVAILABLE, which has its client resume, if it [fails over](Self::fails_over).

@@ -1,10 +1,12 @@
 //! Finds corrupt blocks in the node's SST files, and has the replicas that lost records rebuilt (docs/operations/scrub.md).
 //!
 //! `passes` verifies all files in turn, as `schedule` says, and `suspects` those that a read or a compaction has failed on. The engine
-//! removes the damage, and `findings` lists it. `repair` acts on damaged replicas, as `treatment` decides. `service` reports all this.
+//! removes the damage, and `findings` lists it. `repair` acts on damaged replicas, as `treatment` decides, and with
+//! `patching` where no replica is intact. `service` reports all this.
 
 mod findings;
 mod passes;
+mod patching;
 mod repair;
 mod schedule;
 mod service;

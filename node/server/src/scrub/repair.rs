@@ -1,4 +1,4 @@
-//! Watches the node's data replicas: marks the damaged ones as unfit to lead, and has them rebuilt.
+//! Watches the node's data replicas: marks the damaged ones as unfit to lead, and has them rebuilt or patched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use thermocline_shard::{NodeId, ReplicaId, Role};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::treatment::{Symptoms, Treatment, treatment};
+use super::patching::{Attempts, patch};
+use super::treatment::{Outcome, Symptoms, Treatment, treatment};
 use super::{Scrubber, damage_of, lost_by};
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -35,6 +36,7 @@ struct Case {
     /// The last treatment, and when it may be repeated.
     last: Option<(Treatment, Instant)>,
     pause: Duration,
+    patches: Attempts,
 }
 
 impl Default for Case {
@@ -47,6 +49,7 @@ impl Default for Case {
             transferred: None,
             last: None,
             pause: FIRST_PAUSE,
+            patches: Attempts::default(),
         }
     }
 }
@@ -54,8 +57,7 @@ impl Default for Case {
 struct Repairer {
     scrubber: Arc<Scrubber>,
     cases: BTreeMap<ReplicaId, Case>,
-    /// Each returns whether it has rebuilt its replica.
-    treatments: JoinSet<(ReplicaId, Treatment, bool)>,
+    treatments: JoinSet<(ReplicaId, Treatment, Outcome)>,
 }
 
 pub(super) async fn run(scrubber: Arc<Scrubber>) {
@@ -64,8 +66,8 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
         repairer.check_all().await;
         tokio::select! {
             () = tokio::time::sleep(INTERVAL) => {}
-            Some(Ok((replica, treatment, is_rebuilt))) = repairer.treatments.join_next() => {
-                repairer.end(replica, treatment, is_rebuilt);
+            Some(Ok((replica, treatment, outcome))) = repairer.treatments.join_next() => {
+                repairer.end(replica, treatment, outcome);
             }
         }
     }
@@ -107,6 +109,7 @@ impl Repairer {
                 fitness.clear_damaged(id);
             }
             damage.set_defers_reads(false);
+            damage.set_unpatchable(false);
             damage.set_screens_writes(!replica.leads() || is_irreplaceable(resident));
             return false;
         };
@@ -116,6 +119,11 @@ impl Repairer {
         damage.set_defers_reads(peer.is_some());
 
         let case = self.cases.entry(id).or_default();
+        let peers = cluster.current_peers(resident);
+        if peer.is_none() && !is_halted && !case.is_in_treatment && case.patches.reset_for(&lost, &peers) {
+            (case.last, case.pause) = (None, FIRST_PAUSE);
+        }
+        damage.set_unpatchable(is_halted || case.patches.are_futile());
         case.halted_since = case.halted_since.or(Some(now)).filter(|_| is_halted);
         // It serves nothing, so a follower that is just as unfit is the better leader.
         if leads
@@ -133,57 +141,69 @@ impl Repairer {
             was_reopened: case.was_reopened,
             leads,
             has_intact_peer: peer.is_some(),
+            has_current_peer: !peers.is_empty(),
             has_failed_disk: fitness.has(Cause::DiskFailed),
         };
         let is_due = |wanted: &Treatment| {
             let is_diagnosed =
-                *wanted == Treatment::Rebuild || case.halted_since.is_some_and(|since| now - since >= DIAGNOSIS);
+                *wanted != Treatment::Reopen || case.halted_since.is_some_and(|since| now - since >= DIAGNOSIS);
             is_diagnosed && case.last.is_none_or(|(last, due)| last != *wanted || now >= due)
         };
         let has_room = !case.is_in_treatment && self.treatments.len() < CONCURRENT_TREATMENTS;
         if let Some(treatment) = treatment(symptoms).filter(is_due).filter(|_| has_room) {
             case.is_in_treatment = true;
-            let leader = peer.filter(|_| treatment == Treatment::Rebuild);
-            let treated = treat(Arc::clone(&self.scrubber), Arc::clone(resident), leader, reason);
+            let treated = treat(Arc::clone(&self.scrubber), Arc::clone(resident), treatment, peer, reason);
             self.treatments.spawn(async move { (id, treatment, treated.await) });
         }
         known.is_some()
     }
 
-    fn end(&mut self, replica: ReplicaId, treatment: Treatment, is_rebuilt: bool) {
+    fn end(&mut self, replica: ReplicaId, treatment: Treatment, outcome: Outcome) {
         let Some(case) = self.cases.get_mut(&replica) else { return };
         (case.is_in_treatment, case.halted_since) = (false, None);
         case.was_reopened |= treatment == Treatment::Reopen;
         case.last = Some((treatment, Instant::now() + case.pause));
         case.pause = LONGEST_PAUSE.min(case.pause * 2);
-        if is_rebuilt {
+        if treatment == Treatment::Patch {
+            case.patches.record(outcome);
+        }
+        if outcome == Outcome::Repaired {
             case.failure = None;
         }
     }
 }
 
-/// Rebuilds a replica from `leader`, or else reopens it. Returns whether it was rebuilt.
 async fn treat(
     scrubber: Arc<Scrubber>,
     resident: Arc<Resident<Engine>>,
-    leader: Option<(ReplicaId, NodeId)>,
+    treatment: Treatment,
+    intact_peer: Option<(ReplicaId, NodeId)>,
     reason: String,
-) -> bool {
-    let (replica, shard) = (resident.replica().id(), resident.shard().0);
-    let Some(leader) = leader else {
-        scrubber.cluster.host.reopen(&resident).await;
-        return false;
+) -> Outcome {
+    let (replica, shard) = (resident.replica().id().0, resident.shard().0);
+    let outcome = match (treatment, intact_peer) {
+        (Treatment::Rebuild, Some(leader)) => {
+            tracing::warn!(replica, shard, reason, "rebuilding a damaged replica from its leader");
+            if let Err(status) = scrubber.cluster.rebuild(&resident, leader).await {
+                tracing::warn!(replica, shard, error = status.message(), "cannot rebuild a replica; retrying");
+                return Outcome::Failed;
+            }
+            Outcome::Repaired
+        }
+        (Treatment::Rebuild, None) => Outcome::Failed,
+        (Treatment::Patch, _) => patch(&scrubber, &resident).await,
+        (Treatment::Reopen, _) => {
+            scrubber.cluster.host.reopen(&resident).await;
+            Outcome::Unrepaired
+        }
     };
-    tracing::warn!(replica = replica.0, shard, reason, "rebuilding a damaged replica from its leader");
-    if let Err(status) = scrubber.cluster.rebuild(&resident, leader).await {
-        tracing::warn!(replica = replica.0, shard, error = status.message(), "cannot rebuild a replica; retrying");
-        return false;
+    if outcome == Outcome::Repaired {
+        // Failed reads of the data that it has replaced.
+        resident.replica().damage().take_failure();
+        scrubber.metrics.rebuilds.inc();
+        tracing::info!(replica, shard, ?treatment, "rebuilt a damaged replica");
     }
-    // Failed reads of the data that it has replaced.
-    resident.replica().damage().take_failure();
-    scrubber.metrics.rebuilds.inc();
-    tracing::info!(replica = replica.0, shard, "rebuilt a damaged replica");
-    true
+    outcome
 }
 
 /// Whether a halt of this leader would stop its shard: other members store data, so it cannot refuse an entry, and none can take over.

@@ -64,7 +64,7 @@ impl Scrubber {
             let reason = damage_of(resident, &lost);
             let condition = match reason {
                 None => v1::ReplicaCondition::Intact,
-                Some(_) if self.cluster.intact_peer(resident).is_some() => v1::ReplicaCondition::Rebuilding,
+                Some(_) if self.cluster.is_repairable(resident) => v1::ReplicaCondition::Rebuilding,
                 Some(_) => v1::ReplicaCondition::Damaged,
             };
             let (shard, reason) = (resident.shard().0, reason.unwrap_or_default());

@@ -9,6 +9,8 @@ pub(super) struct Symptoms {
     pub(super) was_reopened: bool,
     pub(super) leads: bool,
     pub(super) has_intact_peer: bool,
+    /// Another data replica can be read, even if it is damaged or does not vote.
+    pub(super) has_current_peer: bool,
     /// Its node could not store a snapshot.
     pub(super) has_failed_disk: bool,
 }
@@ -17,18 +19,39 @@ pub(super) struct Symptoms {
 pub(super) enum Treatment {
     /// Request a snapshot from the leader.
     Rebuild,
+    /// Fetch the lost ranges from the other replicas.
+    Patch,
     /// Replay the log from the last applied entry.
     Reopen,
 }
 
+/// The result of a treatment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Repaired,
+    /// It ran to its end, but has not brought back all records.
+    Unrepaired,
+    Failed,
+}
+
 /// A damaged leader with an intact follower needs nothing here: it is unfit, and transfers leadership.
 pub(super) const fn treatment(symptoms: Symptoms) -> Option<Treatment> {
-    let Symptoms { has_lost_records, is_halted, was_reopened, leads, has_intact_peer, has_failed_disk } = symptoms;
+    let Symptoms {
+        has_lost_records,
+        is_halted,
+        was_reopened,
+        leads,
+        has_intact_peer,
+        has_current_peer,
+        has_failed_disk,
+    } = symptoms;
     let needs_snapshot = has_lost_records || (is_halted && was_reopened);
     if needs_snapshot && has_intact_peer && !leads && !has_failed_disk {
         Some(Treatment::Rebuild)
     } else if is_halted {
         Some(Treatment::Reopen)
+    } else if has_lost_records && has_current_peer && !has_intact_peer && !has_failed_disk {
+        Some(Treatment::Patch)
     } else {
         None
     }

@@ -273,7 +273,7 @@ impl ShardStore for Engine {
     fn hash_later(&self, range: KeyRange, effort: Effort, done: HashDone) {
         // Before this returns: what is applied next must not be in it.
         let snapshot = match self.hold_snapshot() {
-            Ok(snapshot) => snapshot.confine(range),
+            Ok(snapshot) => snapshot.confine(range).with_lost_ranges(),
             Err(error) => return done(Err(error)),
         };
         let hash = move || {
@@ -299,7 +299,7 @@ impl ShardStore for Engine {
         }
         let data = match range(&records) {
             None => ExportedData::Nothing,
-            Some(range) => ExportedData::Stream(Export::begin(snapshot.confine(range))?),
+            Some(range) => ExportedData::Stream(Export::begin(snapshot.confine(range).with_lost_ranges())?),
         };
         Ok(Exported { records, data })
     }

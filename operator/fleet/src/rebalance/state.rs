@@ -389,11 +389,20 @@ fn tier(tier: &v1::TierStatus) -> Tier {
     }
 }
 
+fn lost_keys(replica: &v1::ShardStatus) -> BTreeSet<(&[u8], &[u8])> {
+    replica.lost_ranges.iter().map(|lost| (&lost.start[..], &lost.end[..])).collect()
+}
+
 fn shard(told: &v1::ShardStatus, pool: &str, by: &Heard, known: &Known) -> Shard {
     let member_status = |member: &v1::MemberStatus| {
         let on = known.get(&member.node)?;
         on.status.shards.iter().find(|shard| shard.replica == member.replica)
     };
+    let mut copies =
+        told.members.iter().filter(|member| !member.witness && !told.unreachable.contains(&member.replica));
+    // No repair brings back the ranges that every reachable replica has lost, so they must not keep the other keys at one copy.
+    let is_loss_shared = !told.lost_ranges.is_empty()
+        && copies.all(|member| member_status(member).is_none_or(|status| lost_keys(status) == lost_keys(told)));
     let replica = |member: &v1::MemberStatus| {
         let role = match (member.witness, member.votes && !comes_beside(told, member)) {
             (true, true) => Role::Witness,
@@ -413,8 +422,11 @@ fn shard(told: &v1::ShardStatus, pool: &str, by: &Heard, known: &Known) -> Shard
             needs_snapshot: member_status(member)
                 .into_iter()
                 .chain([told])
+                // A damaged replica lists itself.
+                .filter(|status| !is_loss_shared || status.replica != member.replica)
                 .any(|status| status.needs_snapshot.contains(&member.replica)),
-            healthy: member_status(member).is_some_and(|status| status.failure.is_empty() && status.damage.is_empty())
+            healthy: member_status(member)
+                .is_some_and(|status| status.failure.is_empty() && (status.damage.is_empty() || is_loss_shared))
                 && !told.unreachable.contains(&member.replica),
         }
     };

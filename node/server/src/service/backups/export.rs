@@ -69,13 +69,15 @@ impl BackupsService {
     }
 }
 
-/// Has the caller export a shard again if an intact replica can take over. It does so at once, so this waits for the new leader.
+/// Has the caller export a shard again if an intact replica can take over. It does so at once, so this waits for the new leader,
+/// or for the patch of this one.
 async fn after_failover(cluster: &Cluster, resident: &Resident<Engine>, status: Status) -> Status {
     if !cluster.fails_over(resident, &status.clone().into()) {
         return status;
     }
     let deadline = Instant::now() + FAILOVER;
-    while resident.replica().leads() && Instant::now() < deadline {
+    let replica = resident.replica();
+    while replica.leads() && cluster.host.fitness().is_damaged(replica.id()) && Instant::now() < deadline {
         tokio::time::sleep(FAILOVER / 100).await;
     }
     Status::unavailable(status.message())

@@ -11,7 +11,7 @@ use super::{ProposeError, RaftReplica, SnapshotError};
 use crate::ReplicaId;
 use crate::command::{Command, Release};
 use crate::damage::Damage;
-use crate::machine::{Applied, ShardStore};
+use crate::machine::{Applied, ExportedData, ShardStore};
 use crate::operation::{Outcome, answer_of};
 use crate::raft::network::{Transport, TransportError};
 use crate::raft::types::{LogId, Member, TypeConfig};
@@ -41,6 +41,9 @@ pub enum RebuildError {
     /// This replica's data is not whole either.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
+    /// The snapshot would overwrite records that only its receiver may still have.
+    #[error("the leader has lost records too")]
+    Damaged,
     /// The snapshot was not installed.
     #[error("cannot send the snapshot")]
     Transfer(#[from] TransportError),
@@ -127,6 +130,9 @@ impl<S: ShardStore> RaftReplica<S> {
         let barrier = Command::Release(Release::default());
         tokio::time::timeout(COMMIT_WAIT, self.propose(&barrier)).await.map_err(|_| RebuildError::NoQuorum)??;
         let (vote, meta, snapshot) = self.take_snapshot().await?;
+        if matches!(&snapshot.data, ExportedData::Stream(export) if export.has_lost_ranges()) {
+            return Err(RebuildError::Damaged);
+        }
         let deposed = || ProposeError::NotLeader { replica, leader: None };
         let is_own = |last: &LogId| vote.leader_id.node_id == replica && last.leader_id.term == vote.leader_id.term;
         let last = meta.last_log_id.filter(is_own).ok_or_else(deposed)?;
