@@ -91,7 +91,8 @@ impl Client {
     }
 
     /// Deletes all keys of a range, in time that does not depend on their number. Each shard's part is atomic. Returns the number
-    /// of parts. [`KeyRange::all`] deletes every record.
+    /// of parts. [`KeyRange::all`] deletes every record. Like a scan, a range with a bound leaves out Redis databases 1 to 15, scripts
+    /// and functions.
     ///
     /// # Errors
     /// After [`Error::OutcomeUnknown`], some parts may be deleted: repeat the call. Otherwise as [`write_expiring`](Self::write_expiring).

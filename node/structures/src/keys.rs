@@ -94,6 +94,16 @@ pub fn ranges(database: u8, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
     ranges
 }
 
+/// The parts of a half-open range below, under and above [`PREFIX`]. An empty `end` is the end of the user keys.
+pub fn partition(start: &[u8], end: &[u8]) -> [Option<(Bytes, Bytes)>; 3] {
+    let (mapped_start, mapped_end) = span(PREFIX);
+    let part = |from: &[u8], to: &[u8]| {
+        let (start, end) = (start.max(from), if end.is_empty() { to } else { end.min(to) });
+        (start < end).then(|| (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)))
+    };
+    [part(b"", &mapped_start), part(&mapped_start, &mapped_end), part(&mapped_end, USER_KEYS_END)]
+}
+
 /// The user keys that start with `prefix`.
 fn span(prefix: &[u8]) -> (Bytes, Bytes) {
     let (mut stem, mut end) = (prefix, Bytes::from_static(USER_KEYS_END));

@@ -1,5 +1,6 @@
 //! `scrub`: verifies the SST files of every node now, waits for the repairs, and reports the damage.
 
+mod losses;
 mod view;
 
 use std::time::Duration;

@@ -6,6 +6,7 @@ use thermocline_kv::{Context, Store};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::records_server::Records;
 use thermocline_proto::{MAX_KEY_BYTES, v1};
+use thermocline_structures::keys;
 use tonic::{Request, Response, Status};
 
 use super::kv::{request_id, update_of};
@@ -27,6 +28,27 @@ impl RecordsService {
         let result = call.await.map_err(Status::from);
         timer.finish(result.as_ref().err().map(Status::code));
         result
+    }
+
+    /// Deletes the keys that a scan lists, which leaves out the mapped keys of Redis. Only a range without bounds, or one that has
+    /// nothing else, deletes those.
+    async fn delete_listed(&self, start: &[u8], end: &[u8]) -> thermocline_kv::Result<u32> {
+        let [below, mapped, above] = keys::partition(start, end);
+        let mut listed = below.into_iter().chain(above);
+        let spares_mapped = mapped.is_some() && !(start.is_empty() && end.is_empty());
+        let Some((start, end)) = listed.next().filter(|_| spares_mapped) else {
+            return self.store.delete_range(start, end).await;
+        };
+        let mut parts = self.store.delete_range(&start, &end).await?;
+        // Hardly any key sorts above the mapped ones. Without one, the last shard needs no second entry.
+        if let Some((start, end)) = listed.next()
+            && !self.store.scan(&start, &end, false, 1, true).await.is_ok_and(|found| found.is_empty())
+        {
+            parts += self.store.delete_range(&start, &end).await.map_err(|cause| {
+                cause.kind().error(format!("only a part of the range was deleted: {}", cause.message()))
+            })?;
+        }
+        Ok(parts)
     }
 }
 
@@ -72,7 +94,7 @@ impl Records for RecordsService {
         if start.is_empty() && end.is_empty() && !all {
             return Err(Status::invalid_argument("start and end are both empty; set `all` to delete every key"));
         }
-        let shards = self.timed(Rpc::Delete, self.store.delete_range(&start, &end)).await?;
+        let shards = self.timed(Rpc::Delete, self.delete_listed(&start, &end)).await?;
         Ok(Response::new(v1::DeleteRangeResponse { shards }))
     }
 }

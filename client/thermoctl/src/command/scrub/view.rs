@@ -1,11 +1,12 @@
 //! The report of `scrub`.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use thermocline_client::NodeEndpoint;
 use thermocline_proto::v1::{DamagedFile, LostRange, ReplicaCondition, ReplicaScrub};
 
-use super::Scrubbed;
+use super::{Scrubbed, losses};
 use crate::{
     answers::Coverage,
     output::{Printer, TextField, bound, bytes},
@@ -78,13 +79,6 @@ impl RangeView {
     fn all(ranges: &[Self]) -> String {
         let one = |range: &Self| format!("[{}, {})", bound(&range.lost.start, "start"), bound(&range.lost.end, "end"));
         ranges.iter().map(one).collect::<Vec<_>>().join(" ")
-    }
-
-    fn delete_command(&self) -> String {
-        let bounds =
-            [("start", &self.lost.start), ("end", &self.lost.end)].into_iter().filter(|(_, key)| !key.is_empty());
-        let options: String = bounds.map(|(name, key)| format!(" --{name} {}", BASE64_STANDARD.encode(key))).collect();
-        format!("  thermoctl del --base64{options}")
     }
 }
 
@@ -183,16 +177,26 @@ impl ScrubView {
         let damaged = || shards().filter(|shard| shard.state == State::Damaged);
         if damaged().next().is_some() {
             lines.push(
-                "a damaged replica has no intact one to be rebuilt from; bring back any node that is down".to_owned(),
+                "a damaged replica cannot be repaired from the reachable ones; bring back any node that is down"
+                    .to_owned(),
             );
         }
+        let mut replicas: BTreeMap<u64, Vec<Vec<losses::Range>>> = BTreeMap::new();
+        for shard in shards() {
+            let lost = shard.lost_ranges.iter().map(|range| (range.lost.start.clone(), range.lost.end.clone()));
+            replicas.entry(shard.shard).or_default().push(lost.collect());
+        }
         // The meta shard's keys cannot be deleted.
-        let lost: Vec<_> = damaged().filter(|shard| shard.shard != 0).flat_map(|shard| &shard.lost_ranges).collect();
+        replicas.retain(|id, _| *id != 0 && shards().all(|shard| shard.shard != *id || shard.state == State::Damaged));
+        let lost: Vec<_> = replicas.into_values().flat_map(losses::lost_by_all).collect();
         if !lost.is_empty() {
-            lines.push(
-                "if no intact replica is left, this gives up ALL keys in the lost ranges, on every replica:".to_owned(),
-            );
-            lines.extend(lost.into_iter().map(RangeView::delete_command));
+            let finding = if self.coverage.partial {
+                "a node that did not report may still have these ranges; only if it is gone for good,"
+            } else {
+                "every replica has lost these ranges;"
+            };
+            lines.push(format!("{finding} give up ALL keys in them, on every replica, with:"));
+            lines.extend(lost.into_iter().flat_map(losses::delete_commands));
         }
         lines.join("\n")
     }

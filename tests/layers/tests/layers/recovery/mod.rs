@@ -8,5 +8,6 @@ mod latency;
 mod manual;
 pub(crate) mod point_in_time;
 mod quorum;
+mod range_deletes;
 mod restores;
 mod stale;
