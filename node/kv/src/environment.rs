@@ -19,6 +19,11 @@ pub trait Topology: Send + Sync {
     /// This node.
     fn me(&self) -> NodeId;
 
+    /// Whether the cluster may have been recovered without this node, which must then serve nothing.
+    fn may_be_fenced(&self) -> bool {
+        false
+    }
+
     /// The local replica whose range has a key.
     fn resident(&self, key: &[u8]) -> Option<Arc<Resident<Engine>>>;
 

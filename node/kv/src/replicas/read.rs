@@ -199,9 +199,10 @@ impl Replicas {
         let not_led = |key: &[u8]| self.router.unavailable("the node is not the shard's leader", key);
         let (mut permits, mut permit_of_key) = (Vec::with_capacity(keys.len()), vec![0; keys.len()]);
         let mut waiting = BTreeMap::<_, Vec<usize>>::new();
+        let may_be_fenced = self.router.topology().may_be_fenced();
         for (index, key) in keys.iter().enumerate() {
             let resident = self.router.topology().resident(key).ok_or_else(|| not_led(key))?;
-            if let Some(reading) = resident.try_begin_read(std::iter::once(key.as_ref())) {
+            if !may_be_fenced && let Some(reading) = resident.try_begin_read(std::iter::once(key.as_ref())) {
                 permit_of_key[index] = permits.len();
                 permits.push(Permit { resident, reading });
             } else {

@@ -87,6 +87,10 @@ impl Router {
 
     /// The local replica for these keys and its epoch. `None` if only another node can serve them.
     pub(crate) fn place(&self, context: &Context, keys: &KeyRange) -> Result<Option<(Arc<Resident<Engine>>, Epoch)>> {
+        if self.topology.may_be_fenced() {
+            let message = "the node was paused, and has not confirmed that it is still a member; try again";
+            return Err(self.unavailable(message, keys.start()));
+        }
         let found = match (context.shard, self.topology.resident(keys.start())) {
             (Some((shard, epoch)), Some(owner)) if owner.shard() != shard => {
                 let found = self.topology.resident_of(shard);

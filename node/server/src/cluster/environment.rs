@@ -22,6 +22,10 @@ impl Topology for Cluster {
         self.host.node()
     }
 
+    fn may_be_fenced(&self) -> bool {
+        self.pause.has_expired()
+    }
+
     fn resident(&self, key: &[u8]) -> Option<Arc<Resident<Engine>>> {
         self.host.owner(key)
     }

@@ -24,13 +24,15 @@ const EAGER: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How often a new source address is tried at once: a node may greet before it listens.
 const SOURCE_ATTEMPTS: usize = 5;
+const FENCE_ATTEMPTS: usize = 3;
+const FENCE_BACKOFF: Duration = Duration::from_millis(25);
 
 /// Greets until the token is cancelled.
 pub async fn greet(cluster: Arc<Cluster>, stop: CancellationToken) {
     stop.run_until_cancelled(join(greet_periodically(&cluster), follow_moves(&cluster))).await;
 }
 
-/// Asks all peers for their fence before any replica starts, because lost nodes may return with a quorum of their own.
+/// Asks all peers for their fence at a start or after a pause, because lost nodes may return with a quorum of their own.
 pub(super) async fn fetch_fence(book: &Book, lines: &Lines, seeds: &[String]) -> Result<(), BookError> {
     let others = book.nodes().into_iter().filter(|entry| entry.node != book.me().0);
     let mut addresses: BTreeSet<String> =
@@ -42,9 +44,18 @@ pub(super) async fn fetch_fence(book: &Book, lines: &Lines, seeds: &[String]) ->
     let own = book.node(book.me()).map(|entry| entry.peer);
     addresses.extend(seeds.iter().filter(|seed| Some(*seed) != own.as_ref()).cloned());
     let ask = |address: String| async move {
-        let mut client = lines.peer_at(&address).ok()?;
-        let answer = tokio::time::timeout(PATIENCE, client.greet(wire::GreetRequest { from: None })).await;
-        answer.ok()?.ok()?.into_inner().fence
+        // The first attempts may use a connection that the peer has closed during a pause.
+        let attempts = async {
+            for _ in 0..FENCE_ATTEMPTS {
+                let mut client = lines.peer_at(&address).ok()?;
+                if let Ok(answer) = client.greet(wire::GreetRequest { from: None }).await {
+                    return answer.into_inner().fence;
+                }
+                tokio::time::sleep(FENCE_BACKOFF).await;
+            }
+            None
+        };
+        tokio::time::timeout(PATIENCE, attempts).await.ok()?
     };
     for fence in join_all(addresses.into_iter().map(ask)).await.into_iter().flatten() {
         if book.extend_fence(&fence) {

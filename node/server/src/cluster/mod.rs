@@ -4,7 +4,8 @@
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
-//! `figures` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state).
+//! `figures` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state),
+//! `repair` and `salvage` (damaged replicas), `fence` and `pause` (nodes that a recovery has banned).
 
 mod append_codec;
 mod appending;
@@ -29,6 +30,7 @@ mod leases;
 mod limit;
 mod lines;
 mod negotiation;
+mod pause;
 #[cfg(test)]
 mod peers_test;
 mod publishing;
@@ -161,6 +163,7 @@ pub struct Cluster {
     wire: Wire,
     logs: Arc<LogStore>,
     integrity: integrity::Integrity,
+    pause: pause::PauseGuard,
     seeds: Vec<String>,
 }
 
@@ -213,6 +216,7 @@ impl Cluster {
         };
         logs.wait_with(|wait| thermocline_shard::offload::blocking(wait));
         let trusted = Arc::new(TrustedClock::new(Arc::clone(&clock), fitness, book.nodes().len() > 1));
+        let pause = pause::PauseGuard::new(Arc::clone(&clock));
         let wall = Arc::clone(&trusted);
         let place = HostPlace {
             node: book.me(),
@@ -246,6 +250,7 @@ impl Cluster {
             wire,
             logs,
             integrity,
+            pause,
             seeds: settings.seeds.clone(),
         }))
     }
@@ -264,6 +269,8 @@ impl Cluster {
         tasks.spawn(upkeep.clone().go_on("index", move || publishing::publish(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("integrity", move || integrity::watch(Arc::clone(&cluster), token.clone())));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        tasks.spawn(upkeep.clone().go_on("pauses", move || pause::watch(Arc::clone(&cluster), token.clone())));
         let (host, directory, token) = (Arc::clone(&self.host), self.directory.clone(), stop.clone());
         let sweep = move || sweeping::sweep(Arc::clone(&host), directory.clone(), token.clone());
         tasks.spawn(upkeep.clone().go_on("sweeping", sweep));

@@ -1,8 +1,11 @@
 //! `thermoctl recover` brings a cluster of three back from one node.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
@@ -250,6 +253,49 @@ async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Resul
     })?;
     let shards: Vec<layers::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
     ensure!(shards.iter().all(|shard| shard.witness().is_ok()), "deleted before re-replication: {shards:?}");
+    check(&client, ALL, "new")?;
+    cluster.finish()
+}
+
+/// The first line of a Redis reply. Empty if the connection ends first.
+fn reply(connection: &TcpStream) -> Result<String> {
+    connection.set_read_timeout(Some(Duration::from_secs(60)))?;
+    Ok(BufReader::new(connection).lines().next().and_then(Result::ok).unwrap_or_default())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: make test-recovery"]
+async fn frozen_nodes_that_wake_after_a_recovery_serve_no_request() -> Result<()> {
+    let (cluster, client) = start(Spec::default().redis()).await?;
+    // Otherwise the supervisor would stop them.
+    cluster.apply("StorageCluster", CLUSTER, json!({"pause": true}))?;
+    // Without a recovery, a pause only delays requests.
+    let mut connection = TcpStream::connect(cluster.redis(NODES[0])?)?;
+    NODES.iter().try_for_each(|node| cluster.pause(node))?;
+    connection.write_all(b"GET key00\r\n")?;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    NODES.iter().try_for_each(|node| cluster.resume(node))?;
+    assert_eq!(reply(&connection)?, "$3");
+
+    let shard = cluster.shard_of(&key(0))?;
+    let (frozen, mut connections) = ([shard.witness()?, &shard.leader], Vec::new());
+    for node in frozen.repeat(8) {
+        let mut connection = TcpStream::connect(cluster.redis(node)?)?;
+        connection.write_all(b"SET key00 old\r\n")?;
+        assert_eq!(reply(&connection)?, "+OK");
+        connections.push(connection);
+    }
+    let pids = [cluster.pid(frozen[0])?, cluster.pid(frozen[1])?];
+    recover(&cluster, &pause_others(&cluster, shard.follower()?)?)?;
+    write(&client, "new").await?;
+
+    let commands = ["SET key00 lost\r\n", "GET key01\r\n", "MGET key02 key30\r\n"];
+    for (connection, command) in connections.iter_mut().zip(commands.iter().cycle()) {
+        connection.write_all(command.as_bytes())?;
+    }
+    pids.into_iter().try_for_each(|pid| thermocline_faults::signal(pid, thermocline_faults::Signal::CONT))?;
+    let replies = connections.iter().map(reply).collect::<Result<Vec<_>>>()?;
+    ensure!(replies.iter().all(|line| line.is_empty() || line.starts_with('-')), "a fenced node served: {replies:?}");
     check(&client, ALL, "new")?;
     cluster.finish()
 }
