@@ -1,6 +1,7 @@
 //! `recover`: brings back the shards that have lost their quorum, from the surviving nodes.
 
 mod plan;
+mod restores;
 mod view;
 
 use std::{
@@ -9,13 +10,15 @@ use std::{
 };
 
 use futures::future::{join_all, try_join_all};
+use jiff::Timestamp;
 use thermocline_client::Authenticated;
-use thermocline_proto::v1::{self, recovery_client::RecoveryClient};
+use thermocline_proto::v1::{self, clocks_client::ClocksClient, recovery_client::RecoveryClient};
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use self::{
     plan::{Plan, Refusal, Replica},
+    restores::Source,
     view::View,
 };
 use super::Ended;
@@ -36,18 +39,26 @@ const SURVEY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) async fn run(context: &Context, arguments: &RecoverArguments) -> Ended {
     let (nodes, reports, plan) = Box::pin(survey(context)).await?;
     let (mut survivors, printer) = (Survivors(nodes), context.printer);
-    let mut view = View::new(&plan, &reports);
+    let source = Source::find(context, survivors.time().await);
+    let mut view = View::new(&plan, &reports, &source);
+    if let Some(confirmed) = arguments.plan.as_ref().filter(|confirmed| **confirmed != view.plan) {
+        printer.print(&view, |view| view.table(&printer))?;
+        return Err(refused(format!(
+            "the plan has changed: its digest is not {confirmed:?}; nothing was done, so review it again"
+        )));
+    }
     if plan.is_empty() {
         printer.print(&view, |view| view.table(&printer))?;
         return Ok(ExitCode::Success);
     }
     check_lost(&plan, &arguments.lost)?;
-    let names = Vec::from_iter(if plan.lost.is_empty() { plan.fenced.clone() } else { plan.lost.clone() }).join(",");
     let advice = format!(
-        "nothing was changed; if the lost nodes are stopped and cannot be brought back, pass --yes --lost {names}"
+        "nothing was changed; if the lost nodes are stopped and cannot be brought back, pass --yes --plan {}",
+        view.plan
     );
     // A survivor that is only restarting looks lost too.
-    if arguments.yes && arguments.lost.is_empty() && reports.iter().all(|report| report.replicas.is_empty()) {
+    let is_reviewed = arguments.plan.is_some() || !arguments.lost.is_empty();
+    if arguments.yes && !is_reviewed && reports.iter().all(|report| report.replicas.is_empty()) {
         printer.print(&view, |view| view.table(&printer))?;
         return Err(refused(format!("no running node has a replica, so the plan gives up all data; {advice}")));
     }
@@ -60,10 +71,11 @@ pub(super) async fn run(context: &Context, arguments: &RecoverArguments) -> Ende
     // Before any change: a second run no longer finds the ranges that this one has recreated.
     for gap in plan.gaps.iter().filter(|gap| gap.has_records()) {
         let (start, end) = (bound(&gap.start, "the first key"), bound(&gap.end, "the last key"));
-        printer.warn(&format!("the records from {start} to {end} are lost; restore them from a backup; the lost nodes' volumes stay until you delete them"));
+        let (advice, command) = (source.advice(), source.command(&gap.start, &gap.end));
+        printer.warn(&format!("the records from {start} to {end} are lost (the lost nodes' volumes stay until you delete them); {advice}:\n  {command}"));
     }
     survivors.0.retain(|node, _| !plan.fence.nodes.contains(node));
-    let unfinished = "the recovery has begun, and the same command continues it";
+    let unfinished = "the recovery has begun, and `thermoctl recover` prints the plan for the rest";
     Box::pin(survivors.recover(&plan)).await.map_err(|error| error.having_done(unfinished.to_owned()))?;
     view.recovered = true;
     let printed = printer.print(&view, |view| view.table(&printer));
@@ -123,6 +135,20 @@ async fn describe(node: &Node) -> Result<v1::Survivor, CommandError> {
 struct Survivors(BTreeMap<u64, Node>);
 
 impl Survivors {
+    /// The time by the nodes' clocks, which date the backups. This host's clock may be ahead of them.
+    async fn time(&self) -> Timestamp {
+        let clocks = self.0.values().map(|node| {
+            node.call("recover", |_| async {
+                ClocksClient::new(node.channel()?).describe_clock(v1::DescribeClockRequest {}).await
+            })
+        });
+        let times = join_all(clocks).await.into_iter().flatten().map(|clock| clock.trusted_ms.unwrap_or(clock.wall_ms));
+        times
+            .min()
+            .and_then(|time| Timestamp::from_millisecond(time.try_into().ok()?).ok())
+            .unwrap_or_else(Timestamp::now)
+    }
+
     async fn recover(&self, confirmed: &Plan) -> Result<(), CommandError> {
         for node in self.0.values() {
             let fence = confirmed.fence.clone();

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use thermocline_authority_client::signing::sha256;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 
 /// How far the lost nodes' ids, epochs and versions may be ahead of all that the survivors know.
 const ID_MARGIN: u64 = 1_000_000;
 const VERSION_MARGIN: u64 = 1 << 44;
+const DIGEST_BYTES: usize = 6;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
@@ -142,6 +144,20 @@ impl Plan {
             forced,
             gaps,
         })
+    }
+
+    /// Identifies what the plan gives up: the banned nodes, the replica that each shard continues from, and the recreated ranges.
+    /// Log positions are left out, because a leader without a quorum still appends entries.
+    pub fn digest(&self) -> String {
+        let range = |start: &[u8], end: &[u8]| format!("'{}' '{}'", start.escape_ascii(), end.escape_ascii());
+        let banned = self.fence.nodes.iter().map(|node| format!("ban {node}\n"));
+        let kept = self.forced.iter().map(|forced| {
+            let Replica { node, state } = &forced.winner;
+            format!("keep {} on {node} for {}\n", state.replica, range(&state.start, forced.end()))
+        });
+        let recreated = self.gaps.iter().map(|gap| format!("recreate {}\n", range(&gap.start, &gap.end)));
+        let text: String = banned.chain(kept).chain(recreated).collect();
+        sha256(text.as_bytes())[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     pub const fn is_empty(&self) -> bool {

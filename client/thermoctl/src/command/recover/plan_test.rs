@@ -68,3 +68,13 @@ fn nothing_is_given_up_while_a_running_node_or_a_stopped_replica_may_have_it() {
     report.peers[1].reachable = true;
     assert_eq!(Plan::new(&[report]).unwrap_err(), Refusal::Unreported("n2".into()));
 }
+
+#[test]
+fn the_digest_changes_with_what_is_given_up_and_not_with_the_log() {
+    let digest = |reports: &[v1::Survivor]| Plan::new(reports).unwrap().digest();
+    let state = data(1, b"", END, FIVE);
+    let shown = digest(&[survivor(1, vec![state.clone()])]);
+    assert_eq!(shown, digest(&[survivor(1, vec![State { last_index: 9, version: 9, ..state.clone() }])]));
+    assert_ne!(shown, digest(&[survivor(1, vec![State { has_data: false, ..state.clone() }])]));
+    assert_ne!(shown, digest(&[survivor(1, vec![state]), survivor(2, vec![])]));
+}

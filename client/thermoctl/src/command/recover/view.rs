@@ -3,13 +3,15 @@
 use serde::Serialize;
 use thermocline_proto::v1;
 
-use super::plan::Plan;
+use super::{plan::Plan, restores::Source};
 use crate::output::{Printer, bound, printable};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct View {
     pub lost: Vec<String>,
+    /// The digest for `--plan`.
+    pub plan: String,
     shards: Vec<Shard>,
     pub recovered: bool,
 }
@@ -25,10 +27,13 @@ struct Shard {
     node: String,
     survives: String,
     at_risk: &'static str,
+    /// The command that restores a recreated range.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore: Option<String>,
 }
 
 impl View {
-    pub fn new(plan: &Plan, reports: &[v1::Survivor]) -> Self {
+    pub fn new(plan: &Plan, reports: &[v1::Survivor], source: &Source) -> Self {
         let name = |node: u64| {
             reports.iter().find(|report| report.node == node).map(|report| report.name.clone()).unwrap_or_default()
         };
@@ -43,6 +48,7 @@ impl View {
                 node: name(forced.winner.node),
                 survives: format!("data up to entry {} ({unapplied} unapplied)", state.last_index),
                 at_risk: "later writes",
+                restore: None,
             }
         });
         let gaps = plan.gaps.iter().map(|gap| Shard {
@@ -53,8 +59,14 @@ impl View {
             node: name(gap.node),
             survives: "no data replica".to_owned(),
             at_risk: if gap.end.is_empty() { "no user data" } else { "all records" },
+            restore: gap.has_records().then(|| source.command(&gap.start, &gap.end)),
         });
-        Self { lost: plan.lost.iter().cloned().collect(), shards: forced.chain(gaps).collect(), recovered: false }
+        Self {
+            lost: plan.lost.iter().cloned().collect(),
+            plan: plan.digest(),
+            shards: forced.chain(gaps).collect(),
+            recovered: false,
+        }
     }
 
     pub fn table(&self, printer: &Printer) -> String {
@@ -69,6 +81,10 @@ impl View {
         };
         let header = ["SHARD", "START", "END", "ACTION", "NODE", "SURVIVES", "MAY BE LOST"];
         let lost = if self.lost.is_empty() { "already fenced".to_owned() } else { printable(&self.lost.join(", ")) };
-        format!("lost nodes: {lost}\n\n{}", printer.table(&header, self.shards.iter().map(row).collect()))
+        let table = printer.table(&header, self.shards.iter().map(row).collect());
+        let restores = self.shards.iter().filter_map(|shard| shard.restore.as_ref());
+        let restores: String = restores.map(|command| format!("  {command}\n")).collect();
+        let heading = if restores.is_empty() { "" } else { "\nafter the recovery, restore the recreated ranges:\n" };
+        format!("lost nodes: {lost}\nplan: {}\n\n{table}{heading}{restores}", self.plan)
     }
 }

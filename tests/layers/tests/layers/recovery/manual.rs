@@ -115,7 +115,8 @@ fn the_manual_leads_out_of_each_accident() -> Result<()> {
     let survivor = cluster.shard_of("users/1")?.leader;
     let lost: Vec<_> = NODES.into_iter().filter(|node| *node != survivor).collect();
     destroy(&cluster, &lost)?;
-    manual.variables.push(("LOST", lost.join(",")));
+    let plan = until("a plan is printed", || cluster.run(&["recover"]))?;
+    manual.variables.push(("PLAN", plan["plan"].as_str().context("the plan has no digest")?.to_owned()));
     manual.follow(&cluster, "Recover a quorum")?;
     check(&cluster, &survivor)?;
     cluster.finish()?;
