@@ -1,14 +1,15 @@
 //! No intact replica can be reached.
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, Spec, eventually};
+use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
+use serde_json::json;
 use thermocline_client::{Authenticated, KeyRange};
 use thermocline_proto::v1::{self, kv_client::KvClient};
 use tonic::Code;
 
 use super::{
-    KEYS, VALUE_BYTES, append, await_healing, check_all, fill, fill_both, flip, get, key, move_to, plain_client, scrub,
-    value, write_if_exists,
+    KEYS, VALUE_BYTES, advised_deletes, append, await_healing, check_all, fill, fill_both, flip, get, key, move_to,
+    plain_client, scrub, value, write_if_exists,
 };
 
 /// Waits until a key is reported as lost with its range, and returns the lost keys near it. All others must be right.
@@ -101,5 +102,49 @@ async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> 
     let client = cluster.client().await?;
     check_all(&client, None).await?;
     assert!(client.get("kez/400").await?.is_none() && client.get("kez/put").await?.is_some());
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: make test-faults"]
+async fn a_last_copy_with_a_bad_block_gets_a_second_copy_of_its_other_keys() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().without_policy())?;
+    fill_both(&cluster).await?;
+    move_to(&cluster, "warm")?;
+    let shard = cluster.shard_of("key/")?;
+    cluster.pause(shard.follower()?)?;
+    let files = flip(&cluster, &shard.leader, "warm", 400)?;
+    let lost = lost_around(&mut plain_client(&cluster, &shard.leader)?, 400).await?;
+    for disk in ["root", "tiers"] {
+        std::fs::remove_dir_all(cluster.node_directory(shard.follower()?).join(disk))?;
+    }
+    cluster.kill(shard.follower()?)?;
+    cluster.apply("MigrationPolicy", "prompt", json!({"triggers": {"nodeLostAfter": "10s"}}))?;
+
+    until("the shard has all its replicas again", || {
+        let report = cluster.run(&["shards"])?;
+        let found = report["shards"].as_array().into_iter().flatten().find(|found| found["shard"] == shard.id);
+        let found = found.context("the shard is not listed")?;
+        let count = |role: &str| {
+            found["members"].as_array().into_iter().flatten().filter(|member| member["role"] == role).count()
+        };
+        let copies: f64 = NODES.iter().flat_map(|node| cluster.metric(node, "thermocline_replicas_damaged")).sum();
+        ensure!(copies == 2.0 && found["job"].is_null() && (count("data"), count("witness")) == (2, 1), "{found}");
+        Ok(())
+    })?;
+
+    // The new copy serves alone, and passes no lost key off as absent.
+    cluster.apply("StorageCluster", CLUSTER, json!({"pause": true}))?;
+    cluster.pause(&shard.leader)?;
+    let mut plain = plain_client(&cluster, shard.witness()?)?;
+    assert_eq!(lost_around(&mut plain, 400).await?, lost);
+    for number in (0..KEYS).filter(|number| !lost.contains(number)) {
+        assert_eq!(get(&mut plain, number).await?, Some(value(number)));
+    }
+    cluster.resume(&shard.leader)?;
+
+    let delete = until("the scrub advises a delete", || advised_deletes(&cluster)?.pop().context("it does not"))?;
+    cluster.run(&Vec::from_iter(delete.split(' ')))?;
+    await_healing(&cluster, &files)?;
     cluster.finish()
 }

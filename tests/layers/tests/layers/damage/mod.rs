@@ -1,6 +1,7 @@
 //! Flipped bytes in SST files: what clients see, and how the nodes heal.
 
 mod last_copy;
+mod patch;
 mod rebuild;
 
 use std::fs::{self, File};
@@ -79,6 +80,12 @@ pub(crate) fn scrub(cluster: &Cluster, options: &[&str]) -> Result<(Option<i32>,
     let output = cluster.thermoctl(&[&["scrub"], options].concat()).output()?;
     let report = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
     Ok((output.status.code(), report))
+}
+
+/// The arguments of the `del` commands that `thermoctl scrub` prints.
+fn advised_deletes(cluster: &Cluster) -> Result<Vec<String>> {
+    let advice = String::from_utf8(cluster.thermoctl(&["scrub"]).output()?.stderr)?;
+    Ok(advice.lines().filter_map(|line| line.strip_prefix("  thermoctl ")).map(str::to_owned).collect())
 }
 
 /// Waits until the files are deleted, and no node knows of any damage.
