@@ -103,6 +103,12 @@ impl GroupView {
         self.voters.iter().any(|voters| voters.contains(&replica))
     }
 
+    /// Whether the replicas for which `counts` holds are a majority of each set of voters.
+    #[doc(hidden)]
+    pub fn is_quorum(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
+        self.voters.iter().all(|voters| voters.iter().filter(|voter| counts(**voter)).count() * 2 > voters.len())
+    }
+
     /// Whether this replica is the only voter.
     pub(super) fn votes_alone(&self) -> bool {
         self.voters.iter().flatten().all(|voter| *voter == self.replica)

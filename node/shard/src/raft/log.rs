@@ -14,6 +14,7 @@ use thermocline_engine::log::StateKey;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::election::Election;
 use super::encoding::{decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote};
 use super::log_size::LogSizes;
 use super::logs::{Durable, Logs};
@@ -43,12 +44,17 @@ pub struct ReplicaLog {
     pub(super) tail: Arc<Mutex<Tail>>,
     /// Set while an append of the fast path is not durable. It then holds openraft's callback, if openraft has the entries.
     unsynced: Arc<Mutex<Option<IOFlushed<TypeConfig>>>>,
+    pub(super) election: Arc<Election>,
 }
 
 impl ReplicaLog {
     /// The log of a replica; empty where there is none.
     #[must_use]
     pub fn new(logs: Arc<dyn Logs>, replica: ReplicaId) -> Self {
+        Self::at_pace(logs, replica, Pace::default())
+    }
+
+    pub(super) fn at_pace(logs: Arc<dyn Logs>, replica: ReplicaId, pace: Pace) -> Self {
         Self {
             logs,
             replica,
@@ -58,6 +64,7 @@ impl ReplicaLog {
             committed: CommitIndex::default(),
             tail: Arc::default(),
             unsynced: Arc::default(),
+            election: Arc::new(Election::new(replica, pace)),
         }
     }
 
@@ -169,14 +176,20 @@ impl ReplicaLog {
         self.durable(|done| self.logs.purge_to(self.replica, applied.index, mark, done)).await
     }
 
-    /// Asks the store for something and waits until it is durable.
-    pub(super) async fn durable(&self, ask: impl FnOnce(Durable)) -> io::Result<()> {
+    /// Asks the store for something at once. The result resolves when that is durable.
+    pub(super) fn durable(&self, ask: impl FnOnce(Durable)) -> impl Future<Output = io::Result<()>> {
         let (sender, receiver) = oneshot::channel();
         // A receiver that is gone no longer wants the answer.
         ask(Box::new(move |outcome| drop(sender.send(outcome))));
-        receiver
-            .await
-            .unwrap_or_else(|_| Err(io::Error::other("the Raft log store closed before the request completed")))
+        let closed = |_| Err(io::Error::other("the Raft log store closed before the request completed"));
+        async move { receiver.await.unwrap_or_else(closed) }
+    }
+
+    async fn last_log_id(&self) -> io::Result<Option<LogId>> {
+        match self.last_index() {
+            None => self.purged(),
+            Some(last) => Ok(self.read(last, last + 1).await?.last().map(|entry| entry.log_id)),
+        }
     }
 
     fn state(&self, key: StateKey) -> Option<Bytes> {
@@ -275,12 +288,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let last_purged_log_id = self.purged()?;
-        let last_log_id = match self.logs.last_index(self.replica) {
-            None => last_purged_log_id,
-            Some(last) => self.read(last, last + 1).await?.last().map(|entry| entry.log_id),
-        };
-        Ok(LogState { last_purged_log_id, last_log_id })
+        Ok(LogState { last_purged_log_id: self.purged()?, last_log_id: self.last_log_id().await? })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -289,8 +297,8 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.tail.lock().on_change().map_err(io::Error::other)?;
-        let vote = encode_vote(vote);
-        self.durable(|done| self.logs.save_state(self.replica, StateKey::Vote, vote, done)).await
+        let synced = self.durable(|done| self.logs.save_state(self.replica, StateKey::Vote, encode_vote(vote), done));
+        Box::pin(self.election.cast(*vote, synced, self.last_log_id())).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

@@ -4,13 +4,15 @@
 //! are), `log_size` (how much it is), `state_machine` (applying, snapshots), `replaced` (whether it is being replaced), `replica`
 //! (one member of a group), `freshness` (how new its state is), `group_view` (the group as it sees it), `network`,
 //! `notices` and `leisure` (what it sends, and when), `reversion` (followers whose log went back), `lease` (leader leases),
-//! `tail` (a follower's fast path).
+//! `tail` (a follower's fast path), `election` and `append_timeout` (timeouts that follow slow disks).
 //!
 //! What is durable when: votes and entries before they are answered (the log store syncs all groups together); applied state with
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
 //! up to what was synced in the state machine.
 
+mod append_timeout;
 mod apply_queue;
+mod election;
 mod encoding;
 mod freshness;
 #[cfg(any(test, fuzzing))]

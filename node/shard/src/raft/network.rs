@@ -18,6 +18,7 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
+use super::append_timeout::AppendTimeout;
 use super::leisure::Leisure;
 use super::notices::{Awaited, with_fewer_notices};
 use super::reversion::FollowerProgress;
@@ -201,6 +202,7 @@ pub struct Peer<S, T> {
     /// Set if the peer is a witness.
     standby: Option<Standby>,
     backoff: Backoff,
+    timeout: AppendTimeout,
     store: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -260,18 +262,12 @@ impl<S: ShardStore, T: Transport> RaftNetworkFactory<TypeConfig> for Network<S, 
             leisure,
             standby,
             backoff: Backoff::default(),
+            timeout: AppendTimeout::default(),
             awaited: self.awaited.clone().filter(|_| member.role == Role::Data).unwrap_or_default(),
             progress: Arc::clone(self.progress.get_or_insert_default()),
             store: std::marker::PhantomData,
         }
     }
-}
-
-/// How long entries may take to arrive. openraft allows them no more than a heartbeat: over a slow connection, or to a busy node, the
-/// same ones would be given up and sent again for ever.
-fn time_on_the_way(bytes: usize) -> Duration {
-    const SLOWEST_BYTES_PER_SECOND: f64 = 256.0 * 1024.0;
-    Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_SECOND)
 }
 
 fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {
@@ -292,7 +288,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             return Err(unreachable(TransportError::Unreachable { to: self.to, reason }).into());
         }
         let (entries, bytes) = (request.entries.len(), payload_bytes(&request.entries));
-        let within = option.hard_ttl() + time_on_the_way(bytes);
+        let within = self.timeout.of(option.hard_ttl(), bytes);
         let small = self.standby.as_ref().and_then(|_| SmallWrites::of(&request.entries));
         let (vote, previous) = (request.vote, request.prev_log_id.map(|id| id.index));
         let last = request.entries.last().map(|entry| entry.log_id.index).or(previous);
@@ -303,6 +299,7 @@ impl<S: ShardStore, T: Transport> RaftNetworkV2<TypeConfig> for Peer<S, T> {
             Some(standby) => standby.hedge.send(entries, call).await,
             None => call.await,
         };
+        self.timeout.record(sent_at.elapsed());
         match (&answer, last) {
             (Ok(AppendEntriesResponse::Success), Some(last)) => self.progress.lock().record(vote, self.to, last),
             // openraft must not see this response: it would count the follower as a part of its quorum.

@@ -62,6 +62,11 @@ impl Pace {
         self.heartbeat / 3
     }
 
+    /// The longest time that a voter adds to an election because its own sync was slow.
+    pub(super) fn slow_sync(self) -> Duration {
+        self.election * 10
+    }
+
     /// How long a follower answers heartbeats although its log sync does not finish. After that it counts as unreachable.
     pub(super) fn longest_sync(self) -> Duration {
         self.election * 25

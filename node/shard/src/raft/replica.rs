@@ -357,6 +357,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let waiting = has_failed.then(|| self.waiting_appends.try_acquire()).transpose();
         let _waiting = waiting.map_err(|_| refused())?;
         self.lease.grant(&request.vote);
+        self.log.election.observe(&request.vote);
         let from_the_start = request.prev_log_id.is_none() && self.joins && self.applied().is_none();
         let admitted = if request.entries.is_empty() { None } else { self.append_gate.try_read().ok() };
         let is_held = || admitted.is_none() || self.has_full_frozen_log() || self.damage.holds_log();
@@ -440,6 +441,7 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Ends the replica's part; its log and state stay. Nothing more is applied or installed once this returns.
     pub async fn stop(&self) {
         self.revoke_lease();
+        self.log.election.stop();
         // A call that never ends closes the fast path for good.
         self.log.tail.lock().begin_call();
         self.tasks.lock().abort_all();

@@ -1,6 +1,6 @@
-//! Applies the lease rules to every request that openraft sends, whichever timer or caller has caused it.
+//! Applies the rules of leases and elections to every request that openraft sends, whichever timer or caller has caused it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::raft::{
@@ -13,6 +13,7 @@ use crate::ReplicaId;
 use crate::fitness::Fitness;
 use crate::machine::Snapshot;
 use crate::operation::Outcome;
+use crate::raft::election::Election;
 use crate::raft::network::{Transport, TransportError};
 use crate::raft::types::{Member, SnapshotMeta, TypeConfig, Vote};
 
@@ -21,6 +22,8 @@ use crate::raft::types::{Member, SnapshotMeta, TypeConfig, Vote};
 pub(in crate::raft) struct LeaseTransport<T> {
     pub(in crate::raft) inner: T,
     pub(in crate::raft) lease: Arc<Lease>,
+    /// Weak, because the election keeps this transport.
+    pub(in crate::raft) election: Weak<Election>,
 }
 
 // A default method would hide that of `inner`.
@@ -48,6 +51,9 @@ impl<T: Transport> Transport for LeaseTransport<T> {
         pre: bool,
         within: Duration,
     ) -> Result<VoteResponse<TypeConfig>, TransportError> {
+        if pre && self.election.upgrade().is_some_and(|election| election.is_undecided()) {
+            return Err(TransportError::Unreachable { to, reason: "the last election has not ended".to_owned() });
+        }
         let is_transfer = request.leadership_transfer;
         if !self.lease.forbids_vote(is_transfer) {
             let response = self.inner.vote(to, member, request, pre, within).await?;

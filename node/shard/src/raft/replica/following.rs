@@ -28,7 +28,9 @@ impl<S: ShardStore> RaftReplica<S> {
         let is_covered = || {
             // Without a readable vote, the heartbeat waits for openraft.
             let saved = self.log.saved_vote().ok().flatten();
-            self.acknowledged.lock().covers(leader, last, saved, Instant::now(), self.pace)
+            // A new leader's heartbeats claim no entry, and must not wait for the sync of its first one.
+            (last.is_none() && saved == Some(leader) && self.log.election.has_just_synced(&leader))
+                || self.acknowledged.lock().covers(leader, last, saved, Instant::now(), self.pace)
         };
         if is_heartbeat && self.acknowledged.lock().is_recent(Instant::now(), self.pace) && is_covered() {
             if request.leader_commit.map(|id| id.index).min(last) > Some(self.log.committed.get()) {

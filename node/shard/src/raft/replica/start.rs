@@ -71,14 +71,15 @@ impl<S: ShardStore> RaftReplica<S> {
         // One that began the group has a log of its own.
         let empty = logs.last_index(replica).is_none() && logs.purged(replica).is_none();
         let joins = joins && empty && role == Role::Data && machine.applied()?.is_none();
-        let log = ReplicaLog::new(logs, replica);
+        let log = ReplicaLog::at_pace(logs, replica, pace);
         if let Some(applied) = machine.applied()? {
             log.begin_behind(applied).await.map_err(StartError::Log)?;
         }
         let sizes = log.sizes().await.map_err(StartError::ReadLog)?;
         let has_voted = log.saved_vote().map_err(StartError::ReadLog)?.is_some();
         let lease = Arc::new(Lease::new(transport.leases(), Arc::clone(&steady), pace, has_voted));
-        let transport = LeaseTransport { inner: transport, lease: Arc::clone(&lease) };
+        let transport =
+            LeaseTransport { inner: transport, lease: Arc::clone(&lease), election: Arc::downgrade(&log.election) };
         let (unheard, silent) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
         let copying = Arc::<Copying>::default();
         let leisure = Arc::<Leisure>::default();
@@ -95,6 +96,7 @@ impl<S: ShardStore> RaftReplica<S> {
         let raft = Raft::new(replica, Arc::new(config), network, log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Group(error.into()))?;
         lease.attach(raft.metrics());
+        log.election.attach(raft.metrics(), transport.clone());
         let heard = Arc::new(Mutex::new(Instant::now()));
         let followed = Arc::<Mutex<Option<Instant>>>::default();
         let needed = Arc::<Notify>::default();

@@ -26,13 +26,17 @@ impl<S: ShardStore> RaftReplica<S> {
         if !pre && self.lease.forbids_vote(is_transfer) {
             return Ok(VoteResponse::new(self.metrics.borrow_watched().vote, None, false));
         }
+        if !pre {
+            self.log.election.observe(&request.vote);
+        }
         let _call = handover::catch_up(&self.raft, &self.log).await?;
         let answer = if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await }?;
         if !pre && answer.vote_granted {
             self.lease.revoke(answer.vote.leader_id);
         }
+        let would_disrupt = pre && (self.has_live_leader() || self.log.election.is_undecided());
         // A heartbeat may have been acknowledged while the vote waited for openraft.
-        if (answer.vote_granted && self.lease.forbids_vote(is_transfer)) || (pre && self.has_live_leader()) {
+        if (answer.vote_granted && self.lease.forbids_vote(is_transfer)) || would_disrupt {
             return Ok(VoteResponse::new(answer.vote, answer.last_log_id, false));
         }
         if !answer.vote_granted && answer.last_log_id > theirs {
@@ -53,6 +57,9 @@ impl<S: ShardStore> RaftReplica<S> {
             return Err(RefusalError::AwaitsSnapshot { replica: self.replica });
         }
         let _call = handover::catch_up(&self.raft, &self.log).await?;
+        if *request.to_node_id() == self.replica {
+            self.log.election.accept_transfer(request.from_leader());
+        }
         let answer = self.raft.handle_transfer_leader(request).await;
         answer.map_err(|fatal| RefusalError::Stopped(RaftError::Fatal(fatal)))
     }
