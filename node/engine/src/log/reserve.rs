@@ -3,18 +3,21 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::error::LogError;
 use super::fault::Fault;
 
 /// Bytes accepted between two looks at the device, at most: small against any sensible reserve.
 const BYTES_PER_LOOK: u64 = 4 << 20;
+/// Appends leave one part in so many of an open reserve.
+const FLOOR_DIVISOR: u64 = 16;
 
 /// Decides whether an append still fits.
 pub(super) struct Reserve {
     folder: PathBuf,
     bytes: AtomicU64,
+    is_open: AtomicBool,
     fault: Option<Arc<dyn Fault>>,
     // What may be accepted before the next look.
     allowance: AtomicU64,
@@ -23,7 +26,13 @@ pub(super) struct Reserve {
 impl Reserve {
     /// Keeps `bytes` free on the device of `folder`.
     pub(super) fn new(folder: PathBuf, bytes: u64, fault: Option<Arc<dyn Fault>>) -> Self {
-        Self { folder, bytes: AtomicU64::new(bytes), fault, allowance: AtomicU64::new(0) }
+        Self {
+            folder,
+            bytes: AtomicU64::new(bytes),
+            is_open: AtomicBool::new(false),
+            fault,
+            allowance: AtomicU64::new(0),
+        }
     }
 
     /// Keeps so much free from now on.
@@ -34,6 +43,23 @@ impl Reserve {
         self.allowance.store(0, Ordering::SeqCst);
     }
 
+    /// Lets appends use most of the reserve, or ends that.
+    pub(super) fn set_open(&self, is_open: bool) {
+        if self.is_open.swap(is_open, Ordering::SeqCst) != is_open {
+            self.allowance.store(0, Ordering::SeqCst);
+        }
+    }
+
+    /// The bytes that appends leave free now.
+    fn floor(&self) -> u64 {
+        self.bytes.load(Ordering::SeqCst) / if self.is_open.load(Ordering::SeqCst) { FLOOR_DIVISOR } else { 1 }
+    }
+
+    /// Whether an append would be admitted, even if concurrent ones take as much as the floor first.
+    pub(super) fn fits(&self, bytes: u64) -> bool {
+        self.available().is_ok_and(|available| available.saturating_sub(bytes) > self.floor().saturating_mul(2))
+    }
+
     /// Refuses an append of so many bytes if it would go into the reserve.
     pub(super) fn admit(&self, bytes: usize) -> Result<(), LogError> {
         let bytes = bytes as u64;
@@ -41,7 +67,7 @@ impl Reserve {
         if self.allowance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
-        let reserve = self.bytes.load(Ordering::SeqCst);
+        let reserve = self.floor();
         let available = self.available().map_err(|source| LogError::Space(Arc::new(source)))?;
         let Some(free) = available.checked_sub(reserve.saturating_add(bytes)) else {
             return Err(LogError::OutOfSpace { available, reserve });

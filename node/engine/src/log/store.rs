@@ -208,6 +208,18 @@ impl LogStore {
         self.shared.reserve.set(bytes);
     }
 
+    /// Lets appends use most of the reserve, or ends that. Meanwhile the caller appends only the entries that it cannot do without.
+    #[doc(hidden)]
+    pub fn set_reserve_open(&self, is_open: bool) {
+        self.shared.reserve.set_open(is_open);
+    }
+
+    /// Whether an append of so many bytes would be admitted, with a margin for concurrent ones.
+    #[doc(hidden)]
+    pub fn fits(&self, bytes: usize) -> bool {
+        self.shared.reserve.fits(bytes as u64)
+    }
+
     /// Whether the device is above its reserve.
     pub fn has_room(&self) -> bool {
         self.shared.reserve.has_room(0)

@@ -58,7 +58,7 @@ use thermocline_node_config::MemoryBudget;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_security::Dialer;
 use thermocline_shard::feed::{Journal, JournaledLogs};
-use thermocline_shard::fitness::Fitness;
+use thermocline_shard::fitness::{Cause, Fitness};
 use thermocline_shard::host::{Host, HostError, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::Pace;
 use thermocline_shard::{Epoch, ReplicaId, ShardDescriptor, ShardId};
@@ -95,7 +95,7 @@ const META_REPLICA: ReplicaId = ReplicaId(1);
 const FIRST_REPLICA: ReplicaId = ReplicaId(2);
 const FIRST_SHARD: ShardId = ShardId(1);
 const FIRST_FREE: u64 = 16;
-/// Client writes stop this far above the log store's reserve, which leaves room for elections.
+/// Client writes stop this far above the log store's reserve, which leaves room for those in flight.
 const LOG_RESERVE_MARGIN: u64 = 8 << 20;
 /// What snapshots take together, unless a job says less.
 const SNAPSHOT_BYTES_PER_SECOND: u64 = 100 << 20;
@@ -291,6 +291,16 @@ impl Cluster {
     /// The directory of the Raft logs, and the free space under which the node counts as full.
     pub(crate) fn log_device(&self) -> (PathBuf, u64) {
         (self.logs.directory(), LogOptions::default().reserve_bytes + LOG_RESERVE_MARGIN)
+    }
+
+    /// Opens the reserve of the Raft log while the node refuses writes, for the entries that reads need.
+    pub(crate) fn set_log_reserve_open(&self, is_open: bool) {
+        self.logs.set_reserve_open(is_open);
+    }
+
+    /// Whether the Raft log is down to its reserve, which background work must leave to reads.
+    pub(crate) fn is_log_under_reserve(&self) -> bool {
+        self.host.fitness().has(Cause::DiskFull) && !self.logs.has_room()
     }
 
     /// Whether the meta group began on this node.

@@ -212,6 +212,9 @@ fn report(facade: &Facade, disks: &Disks) {
         devices.find(is_full).map(|(_, device)| format!("the device of {} {UNDER_RESERVE}", device.name))
     };
     set(fitness, Cause::DiskFull, full(true).map(|full| format!("{full}; writes are refused until space is freed")));
+    if let Some(cluster) = &facade.cluster {
+        cluster.set_log_reserve_open(fitness.has(Cause::DiskFull));
+    }
     set(fitness, Cause::TierFull, full(false).map(|full| format!("{full}; no data moves into that tier")));
 
     let health = facade.engine.health();

@@ -41,6 +41,10 @@ impl Logs for JournaledLogs {
         self.logs.has_room()
     }
 
+    fn fits(&self, bytes: usize) -> bool {
+        self.logs.fits(bytes)
+    }
+
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
         self.logs.append(replica, entries, done);
     }

@@ -78,6 +78,11 @@ impl ReplicaLog {
         self.logs.has_room()
     }
 
+    /// Whether the store would take so many bytes of entries, if need be in its reserve.
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.logs.fits(bytes)
+    }
+
     /// Whether openraft is waiting for a large append that is not overdue.
     pub(super) fn is_appending_large(&self, pace: Pace) -> bool {
         self.large_append.lock().is_some_and(|(since, bytes)| since.elapsed() < pace.longest_append(bytes))

@@ -25,6 +25,11 @@ pub trait Logs: Send + Sync + 'static {
         true
     }
 
+    /// Whether so many bytes of entries would be taken. A device without room may still have a reserve for them.
+    fn fits(&self, _bytes: usize) -> bool {
+        self.has_room()
+    }
+
     /// Appends entries, which follow each other and the last one. If they are refused, `done` is called before this returns.
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable);
 
@@ -90,6 +95,10 @@ impl Logs for LogStore {
 
     fn has_room(&self) -> bool {
         Self::has_room(self)
+    }
+
+    fn fits(&self, bytes: usize) -> bool {
+        Self::fits(self, bytes)
     }
 
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {

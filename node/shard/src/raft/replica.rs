@@ -6,6 +6,7 @@ mod confirmation;
 mod contract;
 mod errors;
 mod following;
+mod full_log;
 mod handover;
 mod letting_go;
 mod pulse;
@@ -349,8 +350,7 @@ impl<S: ShardStore> RaftReplica<S> {
         if is_superseded(&request.vote, self.term()) {
             return Err(refused());
         }
-        // A new leader's blank entry is still tried, because its reads wait for that.
-        if self.is_log_full() && payload_bytes(&request.entries) > 0 {
+        if !self.has_room_to_append(&request) {
             return Err(refused());
         }
         let has_failed = self.succession.fitness.has(Cause::DiskFailed);

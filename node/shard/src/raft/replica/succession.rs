@@ -178,19 +178,13 @@ impl<S: ShardStore> RaftReplica<S> {
         }
     }
 
-    /// Whether the log would refuse an append, which stops openraft. A replica that turns entries away before that keeps its
-    /// heartbeats going, and so the shard's reads.
-    pub(super) fn is_log_full(&self) -> bool {
-        self.succession.fitness.has(Cause::DiskFull) && !self.log.has_room()
-    }
-
     /// Proposes a command, and stops waiting for it if the replica withdraws.
     pub(super) async fn write(&self, command: EncodedCommand) -> Result<ClientWriteResponse<TypeConfig>, ProposeError> {
         let _in_flight = self.proposal_gate.read().await;
         if self.is_withdrawn() {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: self.group().leader });
         }
-        if self.is_log_full() && self.leads() {
+        if !self.has_room_to_propose(command.0.len()) && self.leads() {
             return Err(ProposeError::stopped(self.replica, io::Error::other("the device of its Raft log is full")));
         }
         if self.damage.is_halted() {
