@@ -69,5 +69,8 @@ documented! {
         Failed,
         /// The state could not be determined.
         Unknown,
+        /// A node cannot reach another running node directly. The message names both, and the node that relays their
+        /// traffic.
+        LinkBroken,
     }
 }

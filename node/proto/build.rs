@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/replica/v1/log.proto",
         "thermocline/replica/v1/operations.proto",
         "thermocline/replica/v1/redis.proto",
+        "thermocline/replica/v1/relay.proto",
         "thermocline/replica/v1/repair.proto",
         "thermocline/replica/v1/replicas.proto",
     ];

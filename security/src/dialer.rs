@@ -109,15 +109,38 @@ impl Dialer {
     /// As [`channel`](Self::channel), from a local address.
     #[must_use]
     pub fn channel_from(&self, source: Option<IpAddr>, endpoint: Endpoint) -> Channel {
-        let Some(initial) = self.tls.read().clone() else { return endpoint.local_address(source).connect_lazy() };
-        let (dialer, mut tcp) = (self.clone(), HttpConnector::new());
+        if !self.uses_tls() {
+            return endpoint.local_address(source).connect_lazy();
+        }
+        let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         tcp.set_local_address(source);
         tcp.set_connect_timeout(endpoint.get_connect_timeout());
+        self.channel_over(&endpoint, move |uri| {
+            let connecting = tcp.clone().oneshot(uri);
+            async move { connecting.await.map(TokioIo::into_inner) }
+        })
+    }
+
+    /// As [`channel`](Self::channel), over the streams that `connect` opens.
+    #[doc(hidden)]
+    pub fn channel_over<S, E, F>(&self, endpoint: &Endpoint, connect: impl Fn(Uri) -> F + Send + 'static) -> Channel
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        E: std::error::Error + Send + Sync + 'static,
+        F: Future<Output = Result<S, E>> + Send + 'static,
+    {
+        let Some(initial) = self.tls.read().clone() else {
+            return endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
+                let connecting = connect(uri);
+                async move { connecting.await.map(TokioIo::new) }
+            }));
+        };
+        let dialer = self.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            let (dialer, tcp, initial) = (dialer.clone(), tcp.clone(), initial.clone());
+            let (dialer, connecting, initial) = (dialer.clone(), connect(uri), initial.clone());
             async move {
-                let stream = tcp.oneshot(uri).await?.into_inner();
+                let stream = connecting.await?;
                 let tls = dialer.current_tls().await.unwrap_or(initial);
                 Ok::<_, BoxError>(TokioIo::new(dialer.handshake(tls, stream).await?))
             }
@@ -139,11 +162,11 @@ impl Dialer {
     }
 
     /// Starts TLS for HTTP/2, and checks the server's role.
-    pub(crate) async fn handshake(
+    pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         tls: ClientTls,
-        stream: TcpStream,
-    ) -> Result<TlsStream<TcpStream>, HandshakeError> {
+        stream: S,
+    ) -> Result<TlsStream<S>, HandshakeError> {
         let ClientTls { config, server_name, member } = tls;
         let presents_certificate = config.client_auth_cert_resolver.has_certs();
         let failed = |error: io::Error| HandshakeError::of_client(&error);

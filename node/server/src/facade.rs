@@ -181,6 +181,12 @@ impl Facade {
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),
             shards: cluster.map(|cluster| shard_status::statuses(cluster, &tiers)).unwrap_or_default(),
             round_trips: cluster.map(|cluster| cluster.trips.all()).into_iter().flatten().map(round_trip).collect(),
+            broken_links: cluster
+                .iter()
+                .flat_map(|cluster| cluster.book.links.broken())
+                .map(|(node, relay)| v1::BrokenLink { node: node.0, relay: relay.map_or(0, |relay| relay.0) })
+                .collect(),
+            isolated: cluster.is_some_and(|cluster| cluster.isolation.is_isolated()),
             node: self.node.clone(),
             version: crate::VERSION.to_owned(),
             health: health.message().into(),

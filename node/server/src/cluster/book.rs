@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::features::{self, Feature, FeatureNames, NotEnabled};
 use super::fence::Fence;
+use super::links::Links;
 
 /// The file, in the root folder.
 pub(super) const FILE: &str = "cluster.json";
@@ -124,6 +125,8 @@ pub struct Book {
     writing: Mutex<()>,
     /// The source address of each node's last greeting. Unverified, and not stored.
     callers: watch::Sender<BTreeMap<NodeId, IpAddr>>,
+    /// Not stored.
+    pub(crate) links: Links,
 }
 
 /// What is kept there, if anything, and if it is this cluster's.
@@ -157,7 +160,13 @@ impl Book {
         let new = || Kept { cluster: cluster.to_owned(), node: number, ..Kept::default() };
         let kept = Kept { version: Some(VERSION), ..read(path.clone(), cluster)?.unwrap_or_else(new) };
         write(&path, &kept)?;
-        Ok(Self { path, kept: RwLock::new(kept), writing: Mutex::default(), callers: watch::Sender::default() })
+        Ok(Self {
+            path,
+            kept: RwLock::new(kept),
+            writing: Mutex::default(),
+            callers: watch::Sender::default(),
+            links: Links::default(),
+        })
     }
 
     /// Looks whether a root folder may be used by a node of this cluster, and writes nothing.
@@ -199,6 +208,11 @@ impl Book {
     pub fn meta_nodes(&self) -> Vec<NodeId> {
         let kept = self.kept.read();
         kept.meta.iter().filter(|(_, _, witness)| !witness).map(|(_, node, _)| NodeId(*node)).collect()
+    }
+
+    /// The nodes of all members of the meta group, as far as is known.
+    pub(super) fn meta_members(&self) -> Vec<NodeId> {
+        self.kept.read().meta.iter().map(|(_, node, _)| NodeId(*node)).collect()
     }
 
     /// Writes this node itself down, with a newer revision if it has changed.
@@ -326,6 +340,7 @@ impl Book {
         wire::GreetResponse {
             clock: None,
             bounds: Vec::new(),
+            direct_peers: self.links.direct_peers().into_iter().map(|node| node.0).collect(),
             fence: kept.fence.as_ref().map(Fence::message),
             node: kept.node,
             cluster: kept.cluster.clone(),

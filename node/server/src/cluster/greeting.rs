@@ -13,6 +13,7 @@ use thermocline_shard::{NodeId, ShardId};
 use tokio_util::sync::CancellationToken;
 
 use super::book::{Book, META_INDEX_BITS, entry, message};
+use super::lines::PeerClient;
 use super::routes::with_ip;
 use super::{BookError, Cluster, Lines, NodeHost, freshness};
 
@@ -76,6 +77,7 @@ async fn greet_periodically(cluster: &Cluster) {
         let known: Vec<_> = others.iter().map(|node| greet_known(cluster, NodeId(node.node), &node.peer)).collect();
         join(join_all(known), join_all(strangers)).await;
         clock.end_round(peers(host, book));
+        cluster.isolation.update(host, book);
         let is_eager = (others.is_empty() && !seeds.is_empty()) || !clock.has_time();
         tokio::time::sleep(if is_eager { EAGER } else { EVERY }).await;
     }
@@ -92,15 +94,27 @@ fn peers(host: &NodeHost, book: &Book) -> Peers {
     }
 }
 
-/// Greets a node at its advertised address and, if that fails, at the source address of its own greetings.
+/// Greets a node at its advertised address and, if that fails, at the source address of its own greetings and then through a relay.
 async fn greet_known(cluster: &Cluster, node: NodeId, address: &str) {
     let source = || cluster.book.callers().borrow().get(&node).copied();
     let before = source();
     if greet_one(cluster, Some(node), address).await {
-        cluster.lines.use_name(node, before);
-    } else if let Some(ip) = source() {
-        try_source(cluster, node, ip).await;
+        return cluster.lines.use_name(node, before);
     }
+    if let Some(ip) = source()
+        && try_source(cluster, node, ip).await
+    {
+        return;
+    }
+    cluster.lines.use_relay(node, try_relay(cluster, node, address).await);
+}
+
+/// Returns the relay through which `node` has answered.
+async fn try_relay(cluster: &Cluster, node: NodeId, address: &str) -> Option<NodeId> {
+    let relay = cluster.book.links.next_relay(node)?;
+    let client = cluster.lines.peer_through(relay, node).ok()?;
+    // Without a sender, because the node would take the relay's address for this one's.
+    exchange(cluster, client, None, Some(node), address).await.map(|_| relay)
 }
 
 /// Tries a node's source address as soon as it changes, without waiting for the advertised name to time out.
@@ -157,16 +171,30 @@ fn note_meta(host: &NodeHost, book: &Book) {
 
 /// Greets whoever is at `address`; returns whether `node` answered.
 async fn greet_one(cluster: &Cluster, node: Option<NodeId>, address: &str) -> bool {
-    let Cluster { book, lines, trips, clock, .. } = cluster;
+    let Cluster { book, lines, .. } = cluster;
     let from = book.node(book.me()).as_ref().map(message);
-    let Ok(mut client) = lines.peer_at(address) else { return false };
+    let Ok(client) = lines.peer_at(address) else { return false };
+    let Some((node, onward)) = node.zip(exchange(cluster, client, from, node, address).await) else { return false };
+    lines.use_direct(node, onward);
+    true
+}
+
+/// Sends a greeting and takes in the response. If that is from `node`, returns the peers that it reaches directly.
+async fn exchange(
+    cluster: &Cluster,
+    mut client: PeerClient,
+    from: Option<wire::NodeRecord>,
+    node: Option<NodeId>,
+    address: &str,
+) -> Option<Vec<NodeId>> {
+    let Cluster { book, trips, clock, .. } = cluster;
     let (began, sent) = (tokio::time::Instant::now(), clock.now());
     let answered = tokio::time::timeout(PATIENCE, client.greet(wire::GreetRequest { from })).await;
     match answered {
         Ok(Ok(told)) => {
             let told = told.into_inner();
             if book.is_fenced(NodeId(told.node)) {
-                return false;
+                return None;
             }
             freshness::adopt(&cluster.host, &told.bounds, Duration::from_millis(sent.steady_ms));
             // A seed may be this node's own address.
@@ -184,10 +212,10 @@ async fn greet_one(cluster: &Cluster, node: Option<NodeId>, address: &str) -> bo
             {
                 tracing::warn!(error = crate::telemetry::chain(&error), "cannot store the fenced nodes");
             }
-            return node.is_some();
+            return node.map(|_| told.direct_peers.into_iter().map(NodeId).collect());
         }
         Ok(Err(status)) => tracing::debug!(address, %status, "a node was not greeted"),
         Err(_) => tracing::debug!(address, "a node did not answer a greeting"),
     }
-    false
+    None
 }

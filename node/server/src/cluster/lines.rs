@@ -1,4 +1,5 @@
-//! Connections to the other nodes, made when first used and again where a node has moved.
+//! Connections to the other nodes, made when first used and again where a node has moved. They pass through a relay while a link is
+//! broken.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,6 +14,7 @@ use thermocline_proto::replica::v1::feed_client::FeedClient;
 use thermocline_proto::replica::v1::redis_peers_client::RedisPeersClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
 use thermocline_proto::replica::v1::shard_calls_client::ShardCallsClient;
+use thermocline_proto::replica::v1::{Listener, TunnelTarget};
 use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::v1::cuts_client::CutsClient;
@@ -32,9 +34,10 @@ use super::book::{Book, NodeEntry};
 use super::fence::SENDER_METADATA;
 use super::lane::Lane;
 use super::routes::{Routes, with_ip};
+use super::tunnel;
 
 /// A node that does not take a connection so soon is away.
-const CONNECT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT: Duration = Duration::from_secs(2);
 /// A connection that receives nothing for this long is pinged.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -78,6 +81,20 @@ pub enum LineError {
     },
 }
 
+/// How a listener of another node is reached.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PeerPath {
+    pub(crate) address: String,
+    tunnel: Option<Tunnel>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Tunnel {
+    relay: NodeId,
+    node: NodeId,
+    listener: Listener,
+}
+
 struct Line {
     channel: Channel,
     transport: Transport,
@@ -90,7 +107,7 @@ pub struct Lines {
     cluster: MetadataValue<Ascii>,
     source: Option<IpAddr>,
     dialer: Dialer,
-    open: Arc<Mutex<BTreeMap<(String, Lane), Line>>>,
+    open: Arc<Mutex<BTreeMap<(PeerPath, Lane), Line>>>,
     routes: Arc<Routes>,
 }
 
@@ -126,8 +143,7 @@ impl Lines {
 
     /// A connection to a node. Another node that has its address by now refuses the calls.
     pub(super) fn peer_channel(&self, node: NodeId, lane: Lane) -> Result<PeerChannel, LineError> {
-        let entry = self.entry(node)?;
-        self.stamped(self.routes.resolve(node, entry.peer), Some(node), lane)
+        Ok(self.stamp(self.channel(self.path(node, Listener::Peer)?, lane)?, Some(node)))
     }
 
     /// Whoever is at an address.
@@ -135,14 +151,20 @@ impl Lines {
     /// # Errors
     /// When it is no address.
     pub fn peer_at(&self, address: &str) -> Result<PeerClient, LineError> {
-        self.stamped(address.to_owned(), None, Lane::Control).map(replicas)
+        self.greeter(PeerPath { address: address.to_owned(), tunnel: None })
     }
 
-    fn stamped(&self, address: String, node: Option<NodeId>, lane: Lane) -> Result<PeerChannel, LineError> {
-        Ok(InterceptedService::new(
-            self.channel(address, lane)?,
-            Stamp { cluster: self.cluster.clone(), node, sender: self.book.me() },
-        ))
+    /// As [`peer_at`](Self::peer_at) a node's address, through a relay.
+    pub(super) fn peer_through(&self, relay: NodeId, node: NodeId) -> Result<PeerClient, LineError> {
+        self.greeter(self.path_through(Some(relay), node, Listener::Peer)?)
+    }
+
+    fn greeter(&self, path: PeerPath) -> Result<PeerClient, LineError> {
+        Ok(replicas(self.stamp(self.channel(path, Lane::Control)?, None)))
+    }
+
+    fn stamp(&self, channel: Channel, node: Option<NodeId>) -> PeerChannel {
+        InterceptedService::new(channel, Stamp { cluster: self.cluster.clone(), node, sender: self.book.me() })
     }
 
     /// A fenced node has no address: it may still serve shards that were recovered without it.
@@ -175,9 +197,32 @@ impl Lines {
         Ok(RedisPeersClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// A token that is cancelled when `node` turns up at another IP address.
+    /// A token that is cancelled when `node` turns up at another IP address, or its relay changes.
     pub(super) fn moved(&self, node: NodeId) -> CancellationToken {
         self.routes.moved(node)
+    }
+
+    /// Dials `node` directly, as it has just answered a greeting. It reaches `onward` directly.
+    pub(super) fn use_direct(&self, node: NodeId, onward: Vec<NodeId>) {
+        if self.book.links.record_direct(node, onward) {
+            tracing::info!(node = node.0, "the link to a node works again");
+            self.forget_tunnels(node, None);
+            self.routes.cancel_streams(node);
+        }
+    }
+
+    /// Dials `node` through the relay that has just delivered a greeting, after a direct one failed. `None`: no relay did.
+    pub(super) fn use_relay(&self, node: NodeId, relay: Option<NodeId>) {
+        if self.book.links.record_failure(node, relay, tokio::time::Instant::now()) {
+            tracing::warn!(node = node.0, relay = relay.map(|relay| relay.0), "the link to a node is broken");
+            self.routes.cancel_streams(node);
+        }
+        self.forget_tunnels(node, relay);
+    }
+
+    fn forget_tunnels(&self, node: NodeId, except: Option<NodeId>) {
+        let stays = |tunnel: Tunnel| tunnel.node != node || Some(tunnel.relay) == except;
+        self.open.lock().retain(|(path, _), _| path.tunnel.is_none_or(stays));
     }
 
     /// Dials `node` at `ip`, where it has just answered a greeting.
@@ -206,7 +251,7 @@ impl Lines {
     fn disconnect(&self, node: NodeId, dialled: impl Fn(&str) -> Option<String>) {
         let Some(entry) = self.book.node(node) else { return };
         let addresses = [dialled(&entry.peer), dialled(&entry.kv), dialled(&entry.admin)];
-        self.open.lock().retain(|(address, _), _| !addresses.iter().flatten().any(|gone| gone == address));
+        self.open.lock().retain(|(path, _), _| !addresses.iter().flatten().any(|gone| *gone == path.address));
     }
 
     /// The local address of outgoing connections.
@@ -224,34 +269,30 @@ impl Lines {
     /// # Errors
     /// When it is not known where it is.
     pub fn kv(&self, node: NodeId) -> Result<KvClient<Channel>, LineError> {
-        let channel = self.channel(self.kv_address(node)?, Lane::Data)?;
+        let channel = self.channel(self.path(node, Listener::Kv)?, Lane::Data)?;
         Ok(KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// The Admin service of a node.
     pub(crate) fn admin(&self, node: NodeId) -> Result<AdminClient<Channel>, LineError> {
-        let entry = self.entry(node)?;
-        let channel = self.channel(self.routes.resolve(node, entry.admin), Lane::Bulk)?;
+        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
         Ok(AdminClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
     }
 
     /// The Cuts service of a node. Its calls do not queue behind an export.
     pub(crate) fn cuts(&self, node: NodeId) -> Result<CutsClient<Channel>, LineError> {
-        let entry = self.entry(node)?;
-        Ok(CutsClient::new(self.channel(self.routes.resolve(node, entry.admin), Lane::Data)?))
+        Ok(CutsClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
     }
 
     /// The Backups service of a node. It is on the admin port, so a slow backup shares no connection with replication.
     pub(crate) fn backups(&self, node: NodeId) -> Result<BackupsClient<Channel>, LineError> {
-        let entry = self.entry(node)?;
-        let channel = self.channel(self.routes.resolve(node, entry.admin), Lane::Bulk)?;
+        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
         Ok(BackupsClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
     }
 
     /// The Restores service of a node.
     pub(crate) fn restores(&self, node: NodeId) -> Result<RestoresClient<Channel>, LineError> {
-        let entry = self.entry(node)?;
-        Ok(RestoresClient::new(self.channel(self.routes.resolve(node, entry.admin), Lane::Data)?))
+        Ok(RestoresClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
     }
 
     /// The `host:port` at which the data plane of a node is dialled.
@@ -259,30 +300,65 @@ impl Lines {
     /// # Errors
     /// When the node's address is unknown.
     pub fn kv_address(&self, node: NodeId) -> Result<String, LineError> {
-        let entry = self.entry(node)?;
-        Ok(self.routes.resolve(node, entry.kv))
+        self.address(node, Listener::Kv)
     }
 
-    fn channel(&self, address: String, lane: Lane) -> Result<Channel, LineError> {
-        let (mut open, key) = (self.open.lock(), (address, lane));
-        let transport = self.dialer.transport();
-        if let Some(line) = open.get(&key).filter(|line| line.transport == transport) {
+    /// The `host:port` at which a listener of a node is dialled directly.
+    pub(super) fn address(&self, node: NodeId, listener: Listener) -> Result<String, LineError> {
+        let entry = self.entry(node)?;
+        let advertised = match listener {
+            Listener::Peer => entry.peer,
+            Listener::Kv => entry.kv,
+            Listener::Admin => entry.admin,
+        };
+        Ok(self.routes.resolve(node, advertised))
+    }
+
+    /// The current path to a listener of a node.
+    pub(crate) fn path(&self, node: NodeId, listener: Listener) -> Result<PeerPath, LineError> {
+        self.path_through(self.book.links.relay(node), node, listener)
+    }
+
+    fn path_through(&self, relay: Option<NodeId>, node: NodeId, listener: Listener) -> Result<PeerPath, LineError> {
+        let tunnel = relay.map(|relay| Tunnel { relay, node, listener });
+        Ok(PeerPath { address: self.address(node, listener)?, tunnel })
+    }
+
+    /// A channel of its own along a path, which connects on first use.
+    pub(crate) fn dial(&self, path: &PeerPath, endpoint: Endpoint) -> Result<Channel, LineError> {
+        let Some(Tunnel { relay, node, listener }) = path.tunnel else {
+            return Ok(self.dialer.channel_from(self.source, endpoint));
+        };
+        // Each tunnel has its own connection to the relay, so that the lanes stay apart.
+        let to_relay = endpoint_of(&self.address(relay, Listener::Peer)?, Lane::Bulk)?;
+        let to_relay = self.stamp(self.dialer.channel_from(self.source, to_relay), Some(relay));
+        let target = TunnelTarget { node: node.0, listener: listener.into() };
+        Ok(self.dialer.channel_over(&endpoint, move |_| tunnel::open(to_relay.clone(), target)))
+    }
+
+    fn channel(&self, path: PeerPath, lane: Lane) -> Result<Channel, LineError> {
+        let (key, transport) = ((path, lane), self.dialer.transport());
+        if let Some(line) = self.open.lock().get(&key).filter(|line| line.transport == transport) {
             return Ok(line.channel.clone());
         }
-        let wrong = |_| LineError::Address { address: key.0.clone() };
-        let endpoint = Endpoint::from_shared(format!("http://{}", key.0)).map_err(wrong)?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(lane.ping_timeout())
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20);
-        let channel = self.dialer.channel_from(self.source, endpoint);
-        open.insert(key, Line { channel: channel.clone(), transport });
+        // Without the lock: `routes` takes it while holding its own.
+        let channel = self.dial(&key.0, endpoint_of(&key.0.address, lane)?)?;
+        self.open.lock().insert(key, Line { channel: channel.clone(), transport });
         Ok(channel)
     }
+}
+
+fn endpoint_of(address: &str, lane: Lane) -> Result<Endpoint, LineError> {
+    let wrong = |_| LineError::Address { address: address.to_owned() };
+    Ok(Endpoint::from_shared(format!("http://{address}"))
+        .map_err(wrong)?
+        .connect_timeout(CONNECT)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(lane.ping_timeout())
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(16 << 20))
 }
 
 fn replicas(channel: PeerChannel) -> PeerClient {

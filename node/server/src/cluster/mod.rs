@@ -3,6 +3,7 @@
 //! `book` (who is where), `lines`, `lane`, `routes` (connections), `greeting` (finding each other), `wire`, `appending`,
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
+//! `links`, `tunnel`, `relay`, `isolation` (broken links),
 //! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
 //! `figures` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state),
 //! `repair` and `salvage` (damaged replicas), `fence` and `pause` (nodes that a recovery has banned).
@@ -24,16 +25,19 @@ mod freshness;
 mod greeting;
 mod hinting;
 mod integrity;
+mod isolation;
 mod journal;
 mod lane;
 mod leases;
 mod limit;
 mod lines;
+mod links;
 mod negotiation;
 mod pause;
 #[cfg(test)]
 mod peers_test;
 mod publishing;
+mod relay;
 mod repair;
 mod routes;
 mod routing;
@@ -42,6 +46,7 @@ mod salvage;
 mod sending;
 mod service;
 mod sweeping;
+mod tunnel;
 mod warming;
 mod window;
 mod wire;
@@ -78,7 +83,8 @@ pub use figures::{Figures, Named, SplitKey};
 pub(crate) use fitness::FitnessService;
 pub(crate) use journal::open_journal;
 pub use lines::Lines;
-pub(crate) use lines::{LineError, RedisPeer};
+pub(crate) use lines::{LineError, PeerPath, RedisPeer};
+pub(crate) use relay::RelayService;
 pub(crate) use repair::RepairService;
 pub use routing::Router;
 pub use rtt::RoundTrips;
@@ -160,6 +166,7 @@ pub struct Cluster {
     pub(crate) clock: Arc<TrustedClock>,
     /// The recent changes of its replicas.
     pub(crate) journal: Arc<Journal>,
+    pub(crate) isolation: isolation::Isolation,
     wire: Wire,
     logs: Arc<LogStore>,
     integrity: integrity::Integrity,
@@ -247,6 +254,7 @@ impl Cluster {
             figures: Arc::default(),
             clock: trusted,
             journal,
+            isolation: isolation::Isolation::default(),
             wire,
             logs,
             integrity,

@@ -36,9 +36,14 @@ impl Routes {
         ip.and_then(|ip| with_ip(&address, ip)).unwrap_or(address)
     }
 
-    /// A token that is cancelled when `node` turns up at another IP address.
+    /// A token that is cancelled when `node` turns up at another IP address, or its relay changes.
     pub(super) fn moved(&self, node: NodeId) -> CancellationToken {
         self.0.lock().entry(node).or_default().moved.child_token()
+    }
+
+    /// Cancels the tokens of [`moved`](Self::moved).
+    pub(super) fn cancel_streams(&self, node: NodeId) {
+        std::mem::take(&mut self.0.lock().entry(node).or_default().moved).cancel();
     }
 
     /// Dials `node` at `ip`, where it has just answered. If the node has moved, calls `disconnect` with its former address before

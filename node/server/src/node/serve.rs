@@ -13,6 +13,7 @@ use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
 use thermocline_proto::replica::v1::fitness_reports_server::FitnessReportsServer;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeersServer;
+use thermocline_proto::replica::v1::relay_server::RelayServer;
 use thermocline_proto::replica::v1::repair_server::RepairServer;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
 use thermocline_proto::replica::v1::salvage_server::SalvageServer;
@@ -45,7 +46,9 @@ use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
-use crate::cluster::{FeaturesService, FitnessService, RepairService, ReplicasService, SalvageService, only_members};
+use crate::cluster::{
+    FeaturesService, FitnessService, RelayService, RepairService, ReplicasService, SalvageService, only_members,
+};
 use crate::cuts::{CutsService, Participant};
 use crate::feed::{Feed, WatchService};
 use crate::metrics::Metered;
@@ -215,6 +218,8 @@ impl Node {
             let repair = InterceptedService::new(repair, only_ours.clone());
             let salvage = SalvageServer::new(SalvageService(Arc::clone(cluster)));
             let salvage = InterceptedService::new(salvage, only_ours.clone());
+            let relay = RelayServer::new(RelayService::new(cluster.lines.clone(), limits.peer, self.running.clone()));
+            let relay = InterceptedService::new(relay, only_ours.clone());
             let cut_peers = participant.map(|local| {
                 let peers = CutPeersServer::from_arc(local).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
                 InterceptedService::new(peers, only_ours.clone())
@@ -224,7 +229,7 @@ impl Node {
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
             let routes =
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
-            let routes = routes.add_service(fitness).add_service(repair).add_service(salvage);
+            let routes = routes.add_service(fitness).add_service(repair).add_service(salvage).add_service(relay);
             let routes = cut_peers.into_iter().fold(routes, Routes::add_service);
             self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
         }

@@ -166,6 +166,11 @@ impl<H: Home> Controller<H> {
         let names = active.map(|(name, _)| name.as_str());
         let down: Vec<&str> = names.filter(|name| !reconcile::serves(statuses.get(*name))).collect();
         let last: Vec<_> = self.migrations.last_statuses().collect();
-        last_copy::outage(statuses, &last, &down).filter(|_| self.memory.has_begun)
+        let without_isolated = || {
+            let mut connected = statuses.values().any(|status| status.isolated).then(|| statuses.clone())?;
+            connected.retain(|_, status| !status.isolated);
+            last_copy::outage(&connected, &last, &down)
+        };
+        last_copy::outage(statuses, &last, &down).or_else(without_isolated).filter(|_| self.memory.has_begun)
     }
 }

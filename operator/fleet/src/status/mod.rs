@@ -1,6 +1,7 @@
 //! What is told in the objects' status. Pure: the same view twice gives the same status, so that nothing is written.
 
 mod figures;
+mod links;
 mod moves;
 mod node;
 mod proposals;
@@ -194,6 +195,8 @@ impl View<'_> {
             Reason::NotAsDeclared
         } else if up.iter().any(|name| self.tiers_full(name).is_some()) {
             Reason::OutOfSpace
+        } else if down.is_empty() && up.iter().any(|name| self.broken_links(name).is_some()) {
+            Reason::LinkBroken
         } else {
             Reason::NodesNotReady
         };

@@ -20,9 +20,11 @@ impl View<'_> {
                     Some((Reason::NodesNotReady, format!("{}; {advice}", status.state_damage)))
                 }
                 // It serves, but not as declared.
-                v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => {
-                    self.tiers_full(name).or_else(unstarted).or_else(|| self.slow_replica(status))
-                }
+                v1::Health::Serving | v1::Health::Draining | v1::Health::Unspecified => self
+                    .tiers_full(name)
+                    .or_else(unstarted)
+                    .or_else(|| self.broken_links(name))
+                    .or_else(|| self.slow_replica(status)),
                 v1::Health::ReadOnly => self.refusing_writes(name),
                 v1::Health::NotServing => Some((Reason::NodesNotReady, status.health_reason.clone())),
             };

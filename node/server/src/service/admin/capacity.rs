@@ -21,12 +21,15 @@ pub(crate) struct CapacityService(pub(crate) Arc<Facade>);
 #[tonic::async_trait]
 impl Capacity for CapacityService {
     async fn advise(&self, request: Request<v1::AdviseRequest>) -> Answer<v1::AdviseResponse> {
-        let v1::AdviseRequest { relief_ms, remedy, leaving_ms } = request.into_inner();
+        let v1::AdviseRequest { relief_ms, remedy, leaving_ms, outage_ms } = request.into_inner();
         if remedy.len() > MAX_REMEDY_BYTES {
             return Err(Status::invalid_argument(format!("remedy is longer than {MAX_REMEDY_BYTES} bytes")));
         }
         self.0.engine.advise_capacity(relief(relief_ms), &remedy);
         *self.0.leaving_until.lock() = Some(Instant::now() + relief(leaving_ms));
+        if let Some(cluster) = &self.0.cluster {
+            cluster.isolation.set_outage(Instant::now() + relief(outage_ms));
+        }
         Ok(Response::new(v1::AdviseResponse {}))
     }
 }

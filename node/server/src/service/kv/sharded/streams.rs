@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_proto::replica::v1::Listener;
 use thermocline_security::Transport;
 use thermocline_shard::NodeId;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PeerPath};
 
 /// The bytes that an idle stream buffers on this node.
 pub(super) const STREAM_WINDOW: u32 = 128 << 10;
@@ -29,7 +30,7 @@ pub(super) type Lease = Arc<Channel>;
 /// The connections to one address.
 #[derive(Default)]
 struct Pool {
-    address: String,
+    path: PeerPath,
     transport: Transport,
     connections: Vec<Lease>,
 }
@@ -41,19 +42,19 @@ pub(super) struct ScanConnections(Mutex<BTreeMap<NodeId, Pool>>);
 impl ScanConnections {
     /// A connection with room for another stream. `None` if the node has no valid address.
     pub(super) fn lease(&self, cluster: &Cluster, node: NodeId) -> Option<Lease> {
-        let address = cluster.lines.kv_address(node).ok()?;
+        let path = cluster.lines.path(node, Listener::Kv).ok()?;
         let mut pools = self.0.lock();
         let pool = pools.entry(node).or_default();
         let transport = cluster.lines.dialer().transport();
-        if pool.address != address || pool.transport != transport {
-            *pool = Pool { address, transport, connections: Vec::new() };
+        if pool.path != path || pool.transport != transport {
+            *pool = Pool { path, transport, connections: Vec::new() };
         }
         let has_room = |connection: &&Lease| Arc::strong_count(connection) <= STREAMS_PER_CONNECTION as usize;
         if let Some(lease) = pool.connections.iter().find(has_room).cloned() {
             pool.connections.retain(|connection| Arc::strong_count(connection) > 1);
             return Some(lease);
         }
-        let endpoint = Endpoint::from_shared(format!("http://{}", pool.address))
+        let endpoint = Endpoint::from_shared(format!("http://{}", pool.path.address))
             .ok()?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
@@ -62,7 +63,7 @@ impl ScanConnections {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        let channel = cluster.lines.dialer().channel_from(cluster.lines.source(), endpoint);
+        let channel = cluster.lines.dial(&pool.path, endpoint).ok()?;
         let lease = Arc::new(channel);
         pool.connections.push(Arc::clone(&lease));
         Some(lease)
