@@ -32,6 +32,7 @@ struct Held {
     /// When the write under way is done, and how many of those that wait are in it.
     writing: Option<(u64, usize)>,
     is_full: bool,
+    is_under_reserve: bool,
     is_hung: bool,
     /// Until the next crash, as the real log store stops for good after a failed write.
     has_failed: bool,
@@ -117,6 +118,12 @@ impl Disk {
         self.held.lock().is_full = is_full;
     }
 
+    /// A device under its reserve reports no room, and still takes entries.
+    #[cfg(test)]
+    pub fn set_under_reserve(&self, is_under_reserve: bool) {
+        self.held.lock().is_under_reserve = is_under_reserve;
+    }
+
     /// A hung device takes requests, and completes none.
     pub fn set_hung(&self, is_hung: bool) {
         self.held.lock().is_hung = is_hung;
@@ -177,11 +184,16 @@ impl Logs for Disk {
     }
 
     fn has_room(&self) -> bool {
+        let held = self.held.lock();
+        !held.is_full && !held.is_under_reserve
+    }
+
+    fn fits(&self, _: usize) -> bool {
         !self.held.lock().is_full
     }
 
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
-        if !self.has_room() {
+        if self.held.lock().is_full {
             return done(Err(io::ErrorKind::StorageFull.into()));
         }
         let next = self.held.lock().now.get(&replica).and_then(Log::next);

@@ -191,6 +191,14 @@ impl Faults {
                 trace.note(now, &format!("the device of {hit} is slow"), &node.latency.to_be_bytes());
                 self.until(now, 500, 5000, Wrong::SlowDisk(hit));
             }
+            95..98 => {
+                self.counts.others += 1;
+                trace.note(now, "every device is slow", &[]);
+                for node in nodes.values_mut() {
+                    node.latency = self.chance.random_range(600..1500);
+                    self.until(now, 2000, 6000, Wrong::SlowDisk(node.id));
+                }
+            }
             _ => {}
         }
         Ok(())

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use parking_lot::Mutex;
 use thermocline_shard::NodeId;
+use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{Host, HostPlace, LogBounds, SendRates};
 use thermocline_shard::raft::{Leases, Pace};
 use thermocline_shard::transaction::Resolver;
@@ -48,6 +49,8 @@ pub struct Node {
     pub read_leases: Leases,
     /// The rate of its monotonic clock, in percent of real time.
     pub clock_rate: u64,
+    /// The faults that it knows of. Only tests report any.
+    pub fitness: Fitness,
     monotonic_micros: Arc<AtomicU64>,
     folder: PathBuf,
     network: Arc<Network>,
@@ -98,6 +101,7 @@ impl Node {
             resolves: false,
             read_leases: Leases::default(),
             clock_rate: 100,
+            fitness: Fitness::default(),
             monotonic_micros: Arc::default(),
             folder,
             network,
@@ -121,7 +125,7 @@ impl Node {
         let runtime = paused_runtime()?;
         let (now, skew) = (Arc::clone(&self.now), Arc::clone(&self.skew));
         let steady = Arc::clone(&self.monotonic_micros);
-        let wire = Wire::new(self.id, Arc::clone(&self.network), self.read_leases.clone());
+        let wire = Wire::new(self.id, Arc::clone(&self.network), self.read_leases.clone(), self.fitness.clone());
         let place = HostPlace {
             node: self.id,
             store: Arc::clone(&self.store),

@@ -10,6 +10,7 @@ use openraft::raft::{
 };
 use thermocline_engine::{KeyRange, LogicalHash};
 use thermocline_shard::command::{Freeze, Thaw};
+use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{AskError, Asks, FrozenShard, Index, Indexed};
 use thermocline_shard::machine::Snapshot;
 use thermocline_shard::raft::{Leases, Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
@@ -29,12 +30,13 @@ pub struct Wire {
     from: NodeId,
     network: Arc<Network>,
     leases: Leases,
+    fitness: Fitness,
 }
 
 impl Wire {
     /// From a node.
-    pub const fn new(from: NodeId, network: Arc<Network>, leases: Leases) -> Self {
-        Self { from, network, leases }
+    pub const fn new(from: NodeId, network: Arc<Network>, leases: Leases, fitness: Fitness) -> Self {
+        Self { from, network, leases, fitness }
     }
 
     async fn send(&self, to: ReplicaId, node: NodeId, call: Call, within: Duration) -> Result<Answer, TransportError> {
@@ -102,6 +104,10 @@ fn unexpected(to: ReplicaId, answer: &Answer) -> TransportError {
 }
 
 impl Transport for Wire {
+    fn fitness(&self) -> Fitness {
+        self.fitness.clone()
+    }
+
     fn leases(&self) -> Option<Leases> {
         Some(self.leases.clone())
     }

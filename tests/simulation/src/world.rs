@@ -462,6 +462,10 @@ fn broken(error: &anyhow::Error) -> Violation {
 mod failover;
 
 #[cfg(test)]
+#[path = "outage_test.rs"]
+mod outage;
+
+#[cfg(test)]
 #[path = "read_lease_test.rs"]
 mod read_lease;
 

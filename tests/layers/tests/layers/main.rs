@@ -21,6 +21,7 @@ mod leases;
 mod lost_state;
 mod mobile;
 mod model;
+mod outages;
 mod pools;
 mod recovery;
 mod redis_applications;
