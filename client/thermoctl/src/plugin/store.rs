@@ -135,13 +135,19 @@ fn is_active(object: &&Value) -> bool {
     object["metadata"]["labels"][thermocline_crds::v1alpha1::LAYER_LABEL].is_null()
 }
 
-/// The first pod that is ready.
+/// The first pod that is ready, or else the first that has started: the survivor of a lost quorum may not be ready.
 fn ready(pods: &Value) -> Option<&str> {
     let is_ready = |pod: &&Value| {
         let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         conditions.into_iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
     };
-    pods["items"].as_array()?.iter().filter(is_active).find(is_ready)?["metadata"]["name"].as_str()
+    let has_started = |pod: &&Value| {
+        let mut containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
+        // The status of a pod on an unreachable host still shows its containers as ready.
+        containers.any(|container| container["started"] == true && container["ready"] == false)
+    };
+    let active = || pods["items"].as_array().into_iter().flatten().filter(is_active);
+    active().find(is_ready).or_else(|| active().find(has_started))?["metadata"]["name"].as_str()
 }
 
 #[cfg(test)]
@@ -178,5 +184,8 @@ mod tests {
         let pod = |name: &str, status: &str| json!({"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": status}]}});
         assert_eq!(ready(&json!({"items": [pod("a", "False"), pod("b", "True")]})), Some("b"));
         assert_eq!(ready(&json!({"items": [pod("a", "False")]})), None);
+        let mut survivor = pod("b", "False");
+        survivor["status"]["containerStatuses"] = json!([{"started": true, "ready": false}]);
+        assert_eq!(ready(&json!({"items": [pod("a", "False"), survivor]})), Some("b"));
     }
 }
