@@ -168,8 +168,8 @@ async fn call(line: Arc<KvLine>, writes: Vec<Unsent>, answered: oneshot::Sender<
     let told = async {
         // A lower limit of the client is for records. It must not turn the outcomes of applied writes into refusals.
         let mut kv = line.kv().max_decoding_message_size(RESPONSE_BYTES);
-        let mut outcomes = kv.write_many(request).await?.into_inner();
-        while let Some(message) = outcomes.message().await? {
+        let mut outcomes = unless_abandoned(&mut answers, kv.write_many(request)).await?.into_inner();
+        while let Some(message) = unless_abandoned(&mut answers, outcomes.message()).await? {
             for outcome in message.outcomes {
                 if let Some(answer) = answers.get_mut(outcome.index as usize).and_then(Option::take) {
                     // A receiver that is gone no longer wants its answer.
@@ -191,6 +191,24 @@ async fn call(line: Arc<KvLine>, writes: Vec<Unsent>, answered: oneshot::Sender<
         Err(_elapsed) => Status::deadline_exceeded("the node did not respond in time"),
     };
     answers.into_iter().flatten().for_each(|answer| drop(answer.send(Err(status.clone()))));
+}
+
+/// Waits for a step of a call, unless the callers of all its unanswered writes have gone. Ending the call cancels them at the node.
+async fn unless_abandoned<T>(
+    answers: &mut [Option<oneshot::Sender<Answered>>],
+    step: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let has_unanswered = answers.iter().any(Option::is_some);
+    let abandoned = async {
+        for answer in answers.iter_mut().flatten() {
+            answer.closed().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = step => result,
+        () = abandoned, if has_unanswered => Err(Status::cancelled("no caller waits for the writes")),
+    }
 }
 
 /// An outcome as if the write had been a call of its own.

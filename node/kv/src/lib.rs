@@ -29,6 +29,7 @@ pub mod cold;
 mod context;
 mod coordinator;
 pub mod deadlines;
+pub mod delay;
 mod dispatcher;
 pub mod environment;
 mod error;

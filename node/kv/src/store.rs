@@ -14,6 +14,7 @@ use thermocline_shard::session::RequestId;
 use thermocline_shard::transaction::{Failure, Shards};
 use thermocline_structures::{elements_end, elements_start, split_point};
 
+use crate::admission::until;
 use crate::coordinator::{Coordinator, Isolation, error_of};
 use crate::environment::{Feature, Node, Peers, Topology};
 use crate::visibility::{Archive, ArchiveReader, STUBS_PER_FETCH, is_stub};
@@ -184,7 +185,9 @@ impl Store {
             {
                 // During an upgrade, the batch is refused as older nodes refuse it.
                 self.dispatcher.await_feature(Feature::Operations).await.map_err(|_| error)?;
-                write_response(&Box::pin(self.coordinator.commit(update, request)).await?)
+                let committed = until(context.deadline, Box::pin(self.coordinator.commit(update, request))).await;
+                let late = "the transaction did not end before the deadline; it may still take effect";
+                write_response(&committed.ok_or_else(|| ErrorKind::DeadlineExceeded.error(late))??)
             }
             (result, _) => write_response(&result?),
         }

@@ -85,6 +85,13 @@ pub trait Storage: Send + Sync {
         self.run(keys, code, read_only)
     }
 
+    /// Whether a call of the current task has been delayed since the last query: it waits for a retry or an election. Such a call yields
+    /// before it goes on, and dropping it cancels it.
+    #[doc(hidden)]
+    fn take_delay(&self) -> bool {
+        false
+    }
+
     /// The attempts of cross-shard programs that a concurrent write has invalidated within this storage.
     fn conflicts(&self) -> u64 {
         0

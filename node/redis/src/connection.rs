@@ -2,25 +2,29 @@
 //!
 //! Commands stop running while the output is full. Reading goes on meanwhile, because many clients write a whole pipeline before
 //! they read any reply.
+//!
+//! The end of the input may be a half-close, so the commands before it still run. If one of them is delayed, it is dropped with all
+//! later ones: its client may have timed out, and have written the same keys through another connection since.
 
 use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use bytes::Buf;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
+use crate::Storage;
 use crate::error::Result;
+use crate::input::{Input, LARGE_READ_BYTES, ReadLimit};
 use crate::memory::{ALLOWANCE, Reservation};
 use crate::parser::{Malformed, Parser};
 use crate::session::Session;
 
-/// The size of a read after one that filled its buffer, and the most input that is parsed ahead.
-const LARGE_READ_BYTES: usize = 128 << 10;
 /// The most input that is read behind a blocked command. A disconnect behind more than this goes unnoticed.
 const PARKED_INPUT_BYTES: usize = 1 << 20;
 /// A client is disconnected after this long without progress in the middle of a reply or a command.
@@ -41,10 +45,8 @@ pub(crate) struct Connection {
     command_memory: Reservation,
     /// Held from the start of a large command until it has run.
     admission: Option<OwnedSemaphorePermit>,
-    input: BytesMut,
-    input_memory: Reservation,
-    expects_more: bool,
-    has_input_ended: bool,
+    input: Input,
+    storage: Arc<dyn Storage>,
     needs_flush: bool,
 }
 
@@ -55,10 +57,8 @@ impl Connection {
             parser: Parser::default(),
             command_memory: session.frontend.pool.reservation(ALLOWANCE),
             admission: None,
-            input: BytesMut::new(),
-            input_memory: session.frontend.pool.reservation(ALLOWANCE),
-            expects_more: false,
-            has_input_ended: false,
+            input: Input::new(Arc::clone(&session.frontend.pool), Arc::clone(&session.frontend.statistics)),
+            storage: Arc::clone(&session.frontend.storage),
             needs_flush: false,
             session,
         }
@@ -75,14 +75,14 @@ impl Connection {
         let mut closed = pin!(self.session.client.closed.clone().cancelled_owned());
         loop {
             self.work().await;
-            if self.has_input_ended {
+            if self.input.has_ended {
                 self.session.abandon_parked();
             }
             // The socket usually takes all replies at once, which saves a round of this loop.
             let _ = poll_fn(|context| Poll::Ready(self.poll_write(context))).await?;
             let is_sending = self.needs_flush || !self.session.output.unsent().is_empty();
-            let is_idle = self.input.is_empty() && !self.session.has_queue();
-            let is_done = self.session.has_quit || (self.has_input_ended && is_idle);
+            let is_idle = self.input.buffer.is_empty() && !self.session.has_queue();
+            let is_done = self.session.has_quit || (self.input.has_ended && is_idle);
             if self.session.is_over() || (is_done && !is_sending) {
                 return Ok(());
             }
@@ -108,7 +108,9 @@ impl Connection {
             self.parse();
         }
         let had_commands = self.session.has_queue();
-        self.session.run_queue().await;
+        if !self.run_unless_abandoned().await {
+            return self.session.abandon_queue();
+        }
         if self.session.is_parked() {
             self.admission = None;
         }
@@ -126,11 +128,26 @@ impl Connection {
         }
     }
 
+    /// Runs the queued commands. Returns `false` if they were dropped, because one was delayed and the input has ended.
+    async fn run_unless_abandoned(&mut self) -> bool {
+        let (limit, mut is_delayed) = (self.read_limit(), false);
+        let mut running = pin!(self.session.run_queue());
+        poll_fn(|context| {
+            if is_delayed && self.input.poll_end(&mut self.stream, limit, context).is_ready() {
+                return Poll::Ready(false);
+            }
+            let polled = running.as_mut().poll(context);
+            is_delayed |= self.storage.take_delay();
+            polled.map(|()| true)
+        })
+        .await
+    }
+
     /// Reserves the memory of the incomplete command.
     async fn reserve_command(&mut self) -> Result<()> {
         let held = self.parser.held_bytes();
         if held > ALLOWANCE && self.command_memory.bytes() <= ALLOWANCE && self.admission.is_none() {
-            self.release_input();
+            self.input.release();
             self.admission = Box::pin(self.session.frontend.pool.admit(held)).await;
         }
         self.command_memory.resize(held).await
@@ -146,20 +163,20 @@ impl Connection {
 
     fn parse(&mut self) {
         self.parser.is_restricted = !self.session.is_logged_in();
-        let available = self.input.len().min(LARGE_READ_BYTES);
-        let mut rest = &self.input[..available];
+        let available = self.input.buffer.len().min(LARGE_READ_BYTES);
+        let mut rest = &self.input.buffer[..available];
         while !rest.is_empty() && self.session.wants_commands() {
             match self.parser.parse(&mut rest) {
                 Ok(Some(request)) => self.session.enqueue(request),
                 Ok(None) => {}
                 Err(Malformed(reason)) => {
                     self.session.enqueue(Err(format!("ERR Protocol error: {reason}").into()));
-                    self.has_input_ended = true;
-                    return self.input.clear();
+                    self.input.has_ended = true;
+                    return self.input.buffer.clear();
                 }
             }
         }
-        self.input.advance(available - rest.len());
+        self.input.buffer.advance(available - rest.len());
     }
 
     /// Ready once bytes have moved in either direction, or there is work to do.
@@ -167,7 +184,7 @@ impl Connection {
         let has_written = self.poll_write(context)?.is_ready();
         let can_work = !self.session.output.is_full() && !self.session.has_quit;
         let has_commands =
-            can_work && !self.session.is_parked() && (!self.input.is_empty() || self.session.has_queue());
+            can_work && !self.session.is_parked() && (!self.input.buffer.is_empty() || self.session.has_queue());
         let has_input = has_commands || self.poll_read(context)?.is_ready();
         let has_messages = can_work && self.session.poll_messages(context).is_ready();
         // All input is read first: if it ends, the client is gone and must not pop an element.
@@ -191,53 +208,17 @@ impl Connection {
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let was_large = self.expects_more;
-        ready!(self.poll_read_once(context))?;
-        // A pipeline that is a little longer than the small buffer would otherwise run as two batches.
-        if self.expects_more && !was_large {
-            let _ = self.poll_read_once(context)?;
-        }
-        Poll::Ready(Ok(()))
+        let limit = self.read_limit();
+        self.input.poll_read(&mut self.stream, limit, context)
     }
 
-    fn poll_read_once(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Some(size) = self.reserve_input() else { return Poll::Pending };
-        let polled = pin!(self.stream.read_buf(&mut (&mut self.input).limit(size))).poll(context)?;
-        self.expects_more = polled == Poll::Ready(size);
-        self.release_input();
-        let read = ready!(polled);
-        self.has_input_ended = read == 0;
-        self.session.frontend.statistics.received_bytes.add(read);
-        Poll::Ready(Ok(()))
-    }
-
-    /// Makes room for the next read and returns its size. `None`: the client must read its replies first.
-    fn reserve_input(&mut self) -> Option<usize> {
-        if self.has_input_ended {
-            return None;
-        }
-        let pool = &self.session.frontend.pool;
-        let limit = match &self.session {
+    fn read_limit(&self) -> ReadLimit {
+        let bytes = match &self.session {
             session if session.is_parked() => PARKED_INPUT_BYTES,
-            session if session.is_logged_in() => ALLOWANCE.max(pool.limit / 2),
+            session if session.is_logged_in() => ALLOWANCE.max(session.frontend.pool.limit / 2),
             _ => ALLOWANCE,
         };
-        // The input of connections that wait for admission must not fill the pool.
-        let reads_ahead = self.expects_more && (self.admission.is_some() || pool.used() < pool.limit / 2);
-        let preferred = if reads_ahead { LARGE_READ_BYTES } else { ALLOWANCE };
-        let size = [preferred, ALLOWANCE].into_iter().find(|size| {
-            let peak = self.input_memory.bytes().max(self.input.len() + size);
-            self.input.len() + size <= limit && self.input_memory.try_resize(peak)
-        })?;
-        self.input.reserve(size);
-        Some(size)
-    }
-
-    fn release_input(&mut self) {
-        if self.input.is_empty() && self.input_memory.bytes() > ALLOWANCE {
-            self.input = BytesMut::new();
-            self.input_memory.try_resize(0);
-        }
+        ReadLimit { bytes, is_admitted: self.admission.is_some() }
     }
 
     /// Closing a socket with unread input resets it, which can discard the last replies. So the input is drained first.

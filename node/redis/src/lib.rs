@@ -14,6 +14,7 @@ mod cursors;
 mod error;
 mod frontend;
 mod hub;
+mod input;
 mod key_counts;
 mod keyspace;
 mod libraries;

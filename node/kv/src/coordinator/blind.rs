@@ -11,8 +11,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::Coordinator;
-use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, timed_out, unended};
+use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, timed_out};
 use super::queue::{GROUP_BYTES, Group};
+use super::reply::Reply;
 use crate::Result;
 
 /// The next group starts after this long even if an unavailable shard stalls the current one.
@@ -25,7 +26,7 @@ const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Write {
     changes: Vec<Change>,
     /// `None`: the group had no effect, perhaps because of another write.
-    reply: oneshot::Sender<Option<Result<()>>>,
+    reply: Reply<Option<Result<()>>>,
 }
 
 /// The changes of a group, with one step for each write. They start at 1, so that a shard stores all its locks in one record.
@@ -40,12 +41,12 @@ impl Coordinator {
             |change: &Change| change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + LOCK_OVERHEAD_BYTES;
         let bytes: usize = changes.iter().map(size).sum();
         if bytes <= GROUP_BYTES / 2 && self.has_request_core() {
-            let (reply, replied) = oneshot::channel();
+            let (reply, replied) = Reply::channel(self.dispatcher.router());
             // With one key for all, any writes can share a group.
             let groups =
                 self.blind_writes.lock().push(Write { changes: changes.clone(), reply }, vec![Bytes::new()], bytes)?;
             self.start_writes(groups);
-            if let Some(result) = replied.await.map_err(|_| unended())? {
+            if let Some(result) = replied.await? {
                 return result;
             }
         }
@@ -70,9 +71,14 @@ impl Coordinator {
     }
 
     /// Dropping `turn` starts the next group.
-    async fn write_together(&self, jobs: Vec<Write>, turn: oneshot::Sender<()>) {
+    async fn write_together(&self, mut jobs: Vec<Write>, turn: oneshot::Sender<()>) {
+        jobs.retain(|write| !write.reply.is_closed());
+        if jobs.is_empty() {
+            return;
+        }
         let (writes, replies): (Vec<_>, Vec<_>) = jobs.into_iter().map(|write| (write.changes, write.reply)).unzip();
         let (update, mut open) = (Update { conditions: Vec::new(), changes: in_steps(writes) }, Open::new(None));
+        open.transaction.serve(replies.iter().map(Reply::caller));
         let result = match Box::pin(self.write_once(&mut open, update)).await {
             Ok(()) => Some(Ok(())),
             Err(failure @ Failure::Unknown(_)) => Some(Err(error_of(failure))),
@@ -81,7 +87,7 @@ impl Coordinator {
         let is_aborted = result.is_none();
         // Under load the turn lasts through Finish, so that the clients that are answered now can join the next group.
         let turn = (replies.len() > 1 && !is_aborted).then_some(turn);
-        let reply = move || replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
+        let reply = move || replies.into_iter().for_each(|reply| reply.send(result.clone()));
         if is_aborted {
             self.roll_back(open, reply).await;
         } else {
@@ -104,6 +110,9 @@ impl Coordinator {
         self.reserve(open, &update, &[])?;
         let prepared =
             timeout(PREPARE_TIMEOUT, open.transaction.prepare(&*self.dispatcher, &update, self.order())).await;
+        if prepared.is_err() {
+            self.dispatcher.router().report_delay().await;
+        }
         match prepared.map_err(|_| Failure::Refused(timed_out()))?? {
             Some(obstacle) => committed(&obstacle),
             None => committed(&open.transaction.commit(&*self.dispatcher).await?),

@@ -10,9 +10,9 @@ use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::{self, Obstacle, Outcome, Update, blocked};
 use thermocline_shard::session::{RequestId, staged_receipt};
 use thermocline_shard::transaction::{Failure, Order, Transaction};
-use tokio::sync::oneshot;
 
 use super::Coordinator;
+use super::reply::Reply;
 use crate::byte_bound::HeldBytes;
 use crate::dispatcher::receipt_key;
 use crate::{ErrorKind, KvError, Result, limits};
@@ -57,13 +57,14 @@ impl Open {
 impl Coordinator {
     /// Applies an update as a transaction of its own.
     pub(crate) async fn commit(self: &Arc<Self>, update: Update, request: Option<RequestId>) -> Attempted<Outcome> {
-        let (this, (reply, replied)) = (Arc::clone(self), oneshot::channel());
+        let (this, (reply, replied)) = (Arc::clone(self), Reply::channel(self.dispatcher.router()));
         tokio::spawn(async move {
             let mut open = Open::new(request);
+            open.transaction.serve([reply.caller()]);
             let result = this.write(&mut open, update).await;
-            this.close(open, || drop(reply.send(result)), || ()).await;
+            this.close(open, || reply.send(result), || ()).await;
         });
-        replied.await.unwrap_or_else(|_| Err(Failure::Unknown(unended())))
+        replied.await.map_err(Failure::Unknown)?
     }
 
     /// Takes an update to its commit point.

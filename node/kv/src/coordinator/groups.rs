@@ -11,12 +11,12 @@ use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::transaction::Failure;
 use thermocline_structures::is_dynamic;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::Coordinator;
-use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of, unended};
+use super::commit::{Attempted, LOCK_OVERHEAD_BYTES, Open, committed, error_of};
 use super::queue::Group;
+use super::reply::Reply;
 use super::view::Evaluated;
 use crate::byte_bound::HeldBytes;
 use crate::{ErrorKind, Result};
@@ -28,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 pub(super) struct Job {
     program: Program,
     attempt: Option<AttemptId>,
-    reply: oneshot::Sender<Result<Outcome>>,
+    reply: Reply<Result<Outcome>>,
     /// While it is queued.
     memory: Option<HeldBytes>,
 }
@@ -47,12 +47,12 @@ impl Coordinator {
     /// Runs a program on this node, after the earlier ones with the same keys.
     pub(crate) async fn enqueue(self: &Arc<Self>, program: Program, attempt: Option<AttemptId>) -> Result<Outcome> {
         self.reader.require_time(&program).await?;
-        let (keys, (reply, replied)) = (program.keys.clone(), oneshot::channel());
+        let (keys, (reply, replied)) = (program.keys.clone(), Reply::channel(self.dispatcher.router()));
         let bytes = program.code.len() + keys.len() * LOCK_OVERHEAD_BYTES;
         let job = Job { program, attempt, reply, memory: Some(self.hold(bytes)?) };
         let groups = self.programs.lock().push(job, keys, bytes)?;
         self.start_groups(groups);
-        replied.await.map_err(|_| unended())?
+        replied.await?
     }
 
     fn start_groups(self: &Arc<Self>, groups: Vec<Group<Job>>) {
@@ -78,6 +78,7 @@ impl Coordinator {
     async fn run_jobs(self: Arc<Self>, mut jobs: Vec<Job>, release: Box<dyn FnOnce() + Send>) {
         let (programs, mut open): (Vec<_>, _) = (jobs.iter().map(|job| job.program.clone()).collect(), Open::new(None));
         open.attempts = jobs.iter().map(|job| job.attempt).collect();
+        open.transaction.serve(jobs.iter().map(|job| job.reply.caller()));
         let have_same_keys = programs.windows(2).all(|pair| pair[0].keys == pair[1].keys);
         let results: Vec<_> = match Box::pin(self.run_together(&mut open, &programs)).await {
             Ok(outcomes) => outcomes.into_iter().map(Ok).collect(),
@@ -89,7 +90,7 @@ impl Coordinator {
             Err(failure) => vec![Err(error_of(failure)); jobs.len()],
         };
         let rest = jobs.split_off(results.len());
-        let reply = move || jobs.into_iter().zip(results).for_each(|(job, result)| drop(job.reply.send(result)));
+        let reply = move || jobs.into_iter().zip(results).for_each(|(job, result)| job.reply.send(result));
         self.close(open, reply, || if rest.is_empty() { release() } else { self.spawn_jobs(rest, release) }).await;
     }
 
@@ -116,9 +117,10 @@ impl Coordinator {
 
     /// Makes one optimistic attempt, outside the queue. `None`, without effect, after a conflict.
     pub(super) async fn try_once(self: &Arc<Self>, program: Program) -> Result<Option<Outcome>> {
-        let (this, (reply, replied)) = (Arc::clone(self), oneshot::channel());
+        let (this, (reply, replied)) = (Arc::clone(self), Reply::channel(self.dispatcher.router()));
         tokio::spawn(async move {
             let mut open = Open::new(None);
+            open.transaction.serve([reply.caller()]);
             let result = Box::pin(this.run_optimistically(&mut open, &[program])).await;
             let result = result.map(|attempt| match attempt {
                 Optimistic::Done(mut outcomes) => outcomes.pop(),
@@ -127,9 +129,9 @@ impl Coordinator {
                     None
                 }
             });
-            this.close(open, || drop(reply.send(result)), || ()).await;
+            this.close(open, || reply.send(result), || ()).await;
         });
-        replied.await.map_err(|_| unended())?.map_err(error_of)
+        replied.await?.map_err(error_of)
     }
 
     async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Optimistic> {

@@ -9,6 +9,7 @@
 //! | `evaluation`, `source`, `view` | Reads the keys of programs, and computes their effects |
 //! | `queue` | Orders and groups work by its keys |
 //! | `commit` | The memory and the task of a transaction |
+//! | `reply` | Connects that task to its requests |
 //!
 //! [`thermocline_shard::transaction`] has the protocol. Its locks and conditions alone make commands atomic; the queues only avoid
 //! conflicts. A transaction runs in a task of its own, so that a client that disconnects leaves no locks behind.
@@ -20,6 +21,7 @@ mod groups;
 mod locking;
 mod programs;
 mod queue;
+mod reply;
 mod source;
 mod view;
 

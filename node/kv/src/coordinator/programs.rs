@@ -1,5 +1,6 @@
 //! Chooses how a Redis program runs.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -134,12 +135,13 @@ impl Coordinator {
     /// Queues a program at the leader of one of its keys, where it meets those of the other nodes. Any node would be correct.
     async fn run_at_leader(self: &Arc<Self>, key: Option<&Bytes>, program: &Program) -> Result<Outcome> {
         let router = self.dispatcher.router();
-        let leader = key.and_then(|key| router.leader_of(key));
-        if let Some(peer) = leader.filter(|leader| *leader != router.topology().me() && self.has_request_core())
+        if let Some(key) = key
+            && let Some(peer) =
+                router.leader_of(key).filter(|peer| *peer != router.topology().me() && self.has_request_core())
             && let Ok(_permit) = self.forwarded.try_acquire()
         {
-            let sent = Instant::now();
-            match self.dispatcher.coordinate_at(&Context::default(), peer, program).await {
+            let (sent, context) = (Instant::now(), Context::default());
+            match router.watching_leader(key, pin!(self.dispatcher.coordinate_at(&context, peer, program))).await {
                 Err(error) if error.kind() == ErrorKind::Unreachable => {}
                 Err(error) if error.had_no_effect() && sent.elapsed() < EARLY_FAILURE => {}
                 result => return result,

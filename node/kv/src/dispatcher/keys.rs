@@ -6,6 +6,7 @@
 //! neither a clock nor a second round trip.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -288,9 +289,13 @@ async fn read_part(
 ) -> (Part, Result<wire::Page>) {
     let Dispatcher { router, replicas, marks, .. } = dispatcher;
     let peer = part.node.filter(|node| *node != router.topology().me());
+    let first = read.keys.first().cloned().unwrap_or_default();
     let outcome = match peer {
-        Some(peer) => router.try_read(context, peer, &Call::GetMany(read)).await,
-        None if read.any_shard => replicas.read_led_keys(context, &read).await,
+        Some(peer) => {
+            let call = Call::GetMany(read);
+            router.watching_leader(&first, pin!(router.try_read(context, peer, &call))).await
+        }
+        None if read.any_shard => router.watching_leader(&first, pin!(replicas.read_led_keys(context, &read))).await,
         None => dispatcher.dispatch(context, &Call::GetMany(read)).await,
     };
     let page = outcome.and_then(|outcome| match outcome {

@@ -5,6 +5,7 @@ mod prefetch;
 mod session;
 mod tracking;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,22 +67,27 @@ impl Dispatcher {
         }
         Box::pin(async move {
             let (keys, access) = extent(context, call)?;
-            let mut attempts = Attempts::new(&self.router, context, &keys, access);
-            loop {
-                let (result, _held) = match self.replicas.serve(context, &keys, call).await {
-                    Ok(Served::Here(outcome)) => return Ok(outcome),
-                    Ok(Served::Elsewhere(leader)) => {
-                        let held = self.hold(context, call)?;
-                        (attempts.forward(leader, call).await, held)
-                    }
-                    Err(error) => (Err(error), self.hold(context, call).unwrap_or_default()),
-                };
-                match result {
-                    Ok(outcome) => return Ok(outcome),
-                    Err(error) => Box::pin(attempts.retry(error)).await?,
-                }
-            }
+            self.router.watching_leader(keys.start(), pin!(self.attempt(context, call, &keys, access))).await
         })
+    }
+
+    /// Makes attempts until one has an outcome, or none may follow.
+    async fn attempt(&self, context: &Context, call: &Call, keys: &KeyRange, access: Access) -> Result<Outcome> {
+        let mut attempts = Attempts::new(&self.router, context, keys, access);
+        loop {
+            let (result, _held) = match self.replicas.serve(context, keys, call).await {
+                Ok(Served::Here(outcome)) => return Ok(outcome),
+                Ok(Served::Elsewhere(leader)) => {
+                    let held = self.hold(context, call)?;
+                    (attempts.forward(leader, call).await, held)
+                }
+                Err(error) => (Err(error), self.hold(context, call).unwrap_or_default()),
+            };
+            match result {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => Box::pin(attempts.retry(error)).await?,
+            }
+        }
     }
 
     /// Counts a write's memory while it waits for a peer or a retry. The callers of the other APIs count their own.

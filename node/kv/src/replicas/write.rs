@@ -121,6 +121,8 @@ impl Replicas {
         let deposed = async {
             while resident.replica().leads() {
                 tokio::time::sleep(LEADERSHIP_POLL).await;
+                // Stalled writes do not go on in their order.
+                self.router.report_delay().await;
             }
         };
         tokio::select! {

@@ -18,6 +18,8 @@ use crate::{Call, Context, ErrorKind, KvError, Result};
 
 /// Retries end this long after the first failure, which covers several elections.
 const RETRY_TIME: Duration = Duration::from_secs(15);
+/// A search for the leader that ends within this time has not waited for an election.
+const SEARCH_TIME: Duration = Duration::from_millis(500);
 const FIRST_BACKOFF: Duration = Duration::from_millis(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 const BACKOFF: ExponentialBuilder =
@@ -47,11 +49,12 @@ pub struct Attempts<'a> {
     /// The latest failure of another node, which says more than "no candidate is left".
     cause: Option<KvError>,
     failed_rounds: usize,
+    started: Instant,
     give_up_at: Option<Instant>,
 }
 
 impl<'a> Attempts<'a> {
-    pub const fn new(router: &'a Router, context: &'a Context, keys: &'a KeyRange, access: Access) -> Self {
+    pub fn new(router: &'a Router, context: &'a Context, keys: &'a KeyRange, access: Access) -> Self {
         Self {
             router,
             context,
@@ -63,12 +66,16 @@ impl<'a> Attempts<'a> {
             hint: None,
             cause: None,
             failed_rounds: 0,
+            started: Instant::now(),
             give_up_at: None,
         }
     }
 
     /// Returns when the next attempt may start, or else the error for the caller.
     pub async fn retry(&mut self, error: KvError) -> Result<()> {
+        if self.is_delayed_by(&error) {
+            self.router.report_delay().await;
+        }
         if !self.context.is_unrouted() || !error.had_no_effect() {
             return Err(error);
         }
@@ -101,6 +108,21 @@ impl<'a> Attempts<'a> {
         self.failed_rounds += 1;
         tokio::time::sleep(backoff).await;
         Ok(())
+    }
+
+    /// Whether a failure [delays](crate::delay) the request, or those that its client has sent after it.
+    fn is_delayed_by(&self, error: &KvError) -> bool {
+        if !self.context.is_unrouted() || error.first_of_several(self.keys).is_some() {
+            return false;
+        }
+        if !error.had_no_effect() {
+            return matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::DeadlineExceeded);
+        }
+        // Without a local replica, finding the leader of a healthy shard can take redirects and one fresh route.
+        let is_searching = self.router.topology.resident(self.keys.start()).is_none()
+            && self.failed_rounds <= usize::from(self.peer.is_some())
+            && self.started.elapsed() < SEARCH_TIME;
+        !is_searching
     }
 
     /// Sends a call to the next node. `leader` is the leader's node according to the local replica.

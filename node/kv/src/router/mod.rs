@@ -1,6 +1,7 @@
 //! Finds the replica for a request: on this node, or on the peer that is most likely to lead its shard.
 
 mod attempts;
+mod delays;
 mod health;
 
 use std::pin::pin;
@@ -13,6 +14,7 @@ use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::host::Resident;
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::{Epoch, NodeId};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub use self::attempts::{Access, Attempts};
@@ -41,11 +43,12 @@ pub struct Router {
     topology: Arc<dyn Topology>,
     peers: Arc<dyn Peers>,
     health: PeerHealth,
+    delays: Notify,
 }
 
 impl Router {
     pub(crate) fn new(topology: Arc<dyn Topology>, peers: Arc<dyn Peers>) -> Self {
-        Self { topology, peers, health: PeerHealth::default() }
+        Self { topology, peers, health: PeerHealth::default(), delays: Notify::new() }
     }
 
     pub fn topology(&self) -> &dyn Topology {

@@ -140,6 +140,13 @@ impl Session {
         self.link.set_busy(self.has_queue() || self.is_subscribed() || self.is_parked());
     }
 
+    /// Ends the session after [`run_queue`](Self::run_queue) was dropped.
+    pub(crate) fn abandon_queue(&mut self) {
+        self.queue.clear();
+        self.output.push_error(Error::ABANDONED);
+        self.has_quit = true;
+    }
+
     fn can_run(&self) -> bool {
         !self.output.is_full() && !self.has_quit && !self.is_over() && !self.is_parked()
     }

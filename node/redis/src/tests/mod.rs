@@ -4,6 +4,7 @@ mod blocking;
 mod buffers;
 mod commands;
 mod databases;
+mod disconnects;
 mod limits;
 mod notifications;
 mod pair;

@@ -29,6 +29,9 @@ pub(super) struct State {
     pub(super) failure: Option<Failure>,
     /// The result of every program that names this key.
     pub(super) broken: Option<(Bytes, Failure)>,
+    /// Delays all calls.
+    pub(super) is_electing: bool,
+    has_delayed: bool,
     calls: u64,
 }
 
@@ -54,6 +57,10 @@ impl Fake {
     /// Calls take different times, so that they overtake each other.
     fn call<'a, T>(&'a self, call: impl FnOnce(&mut State) -> T + Send + 'a) -> Pending<'a, T> {
         Box::pin(async move {
+            while self.0.lock().is_electing {
+                self.0.lock().has_delayed = true;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
             self.0.lock().calls += 1;
             let delay = self.0.lock().calls.pow(2) % 7;
             tokio::time::sleep(Duration::from_millis(delay)).await;
@@ -94,6 +101,10 @@ impl Storage for Fake {
             }
             holds
         })
+    }
+
+    fn take_delay(&self) -> bool {
+        std::mem::take(&mut self.0.lock().has_delayed)
     }
 
     fn clear(&self) -> Pending<'_, ()> {

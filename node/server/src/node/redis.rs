@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thermocline_kv::cold;
+use thermocline_kv::{cold, delay};
 use thermocline_redis::Frontend;
 use tokio::net::TcpListener;
 
@@ -26,7 +26,7 @@ impl Node {
         let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());
         self.listen(acceptor, listener, move |connection| {
-            cold::scope(connections::redis::serve(Arc::clone(&served), security.clone(), connection))
+            cold::scope(delay::scope(connections::redis::serve(Arc::clone(&served), security.clone(), connection)))
         });
         Some(frontend)
     }

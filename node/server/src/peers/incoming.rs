@@ -1,11 +1,15 @@
-//! `thermocline.replica.v1.ShardCalls`: serves the calls of other nodes.
+//! `thermocline.replica.v1.ShardCalls`: serves the calls of other nodes. A call is dropped when its sender cancels it, or
+//! when the stream breaks.
 
+use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use futures::stream::{BoxStream, FuturesUnordered};
-use thermocline_kv::{Call, Context, ErrorKind, KvError, Store, cold};
+use thermocline_kv::{Call, Context, ErrorKind, KvError, Store, cold, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCalls;
 use thermocline_shard::operation::Outcome;
@@ -14,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{MAX_CALLS, gathered};
+use super::{MAX_CALLS, MAX_MESSAGES, gathered};
 use crate::byte_bound::HeldBytes;
 
 /// An answer, and its memory until the connection takes it.
@@ -35,7 +39,7 @@ impl ShardCalls for ShardCallsService {
         request: Request<Streaming<wire::ShardCall>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         // A task drives the calls: a response stream is not polled while its reader is slow, and calls share read barriers.
-        let (answers, answered) = mpsc::channel(MAX_CALLS);
+        let (answers, answered) = mpsc::channel(MAX_MESSAGES);
         let serving = serve_all(Arc::clone(&self.store), request.into_inner(), answers);
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(serving));
         Ok(Response::new(gathered(answered).map(|(answer, _held): Counted| Ok(answer)).boxed()))
@@ -43,23 +47,52 @@ impl ShardCalls for ShardCallsService {
 }
 
 async fn serve_all(store: Arc<Store>, mut calls: Streaming<wire::ShardCall>, answers: mpsc::Sender<Counted>) {
-    let (mut running, mut is_open) = (FuturesUnordered::new(), true);
-    loop {
+    let (mut running, mut handles, mut is_open) = (FuturesUnordered::new(), HashMap::<u64, AbortHandle>::new(), true);
+    let mut reset = pin!(answers.closed());
+    while is_open || !running.is_empty() {
         tokio::select! {
+            // Input first, so that a call which arrives together with its cancellation never starts.
             biased;
-            call = calls.next(), if is_open && running.len() < MAX_CALLS => match call {
-                Some(Ok(call)) => running.push(cold::scope(answer(&store, call))),
-                Some(Err(_)) | None => is_open = false,
+            call = calls.next(), if is_open && running.len() <= MAX_CALLS => match call {
+                Some(Ok(call)) if call.cancel => handles.get(&call.id).into_iter().for_each(AbortHandle::abort),
+                Some(Ok(call)) => {
+                    let (handle, cancellation) = AbortHandle::new_pair();
+                    handles.insert(call.id, handle);
+                    running.push(answer_unless_cancelled(&store, call, cancellation, &answers));
+                }
+                Some(Err(_)) => return,
+                None => is_open = false,
             },
+            () = &mut reset => return,
             Some(answer) = running.next() => {
+                handles.remove(&answer.0.id);
                 // The sender keeps at most `MAX_CALLS` in flight, so the channel is never full.
                 if answers.try_send(answer).is_err() {
                     return;
                 }
             }
-            else => return,
         }
     }
+}
+
+async fn answer_unless_cancelled(
+    store: &Store,
+    call: wire::ShardCall,
+    cancellation: AbortRegistration,
+    answers: &mpsc::Sender<Counted>,
+) -> Counted {
+    let (id, reports_delay, pool) = (call.id, call.report_delay, store.dispatcher().replicas().reader().pool());
+    let on_delay = || {
+        if reports_delay {
+            let notice = wire::ShardAnswer { id, delayed: true, ..wire::ShardAnswer::default() };
+            drop(answers.try_send((notice, pool.answer_bytes())));
+        }
+    };
+    let answering = pin!(Abortable::new(cold::scope(answer(store, call)), cancellation));
+    delay::observe(answering, on_delay).await.unwrap_or_else(|_| {
+        let refusal = Some(ErrorKind::Cancelled.error("the sender cancelled the call").to_refusal());
+        (wire::ShardAnswer { id, refusal, ..wire::ShardAnswer::default() }, pool.answer_bytes())
+    })
 }
 
 async fn answer(store: &Store, call: wire::ShardCall) -> Counted {

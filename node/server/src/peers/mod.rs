@@ -31,6 +31,8 @@ use crate::cluster::{Cluster, Feature};
 /// Calls in flight on one stream, and calls that wait for it. It exceeds the default `--max-waiting` of all tiers together, so
 /// calls that wait for a slow device cannot fill the stream.
 const MAX_CALLS: usize = 20_000;
+/// A call can have a cancellation, and its answer a notice of delay.
+const MAX_MESSAGES: usize = 2 * MAX_CALLS;
 /// A peer's deadline is up to this much earlier than the sender's, so that its refusal arrives before the sender gives up.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
 
@@ -77,7 +79,8 @@ impl Peers for PeerLinks {
         };
         let timeout = timeout.saturating_sub(DEADLINE_MARGIN.min(timeout / 10));
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
-        let call = ShardCall { id: 0, kind: Some(call.clone()), zone, header, timeout_ms, attempt: context.attempt };
+        let (kind, attempt) = (Some(call.clone()), context.attempt);
+        let call = ShardCall { kind, zone, header, timeout_ms, attempt, ..ShardCall::default() };
         let exchanges = if needs_unary { &self.large_writes } else { &self.exchanges };
         Box::pin(exchanges.call(lines, node, call))
     }

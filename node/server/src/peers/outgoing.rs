@@ -1,17 +1,20 @@
 //! Sends shard calls to other nodes. Concurrent calls to a node share one stream, and so share its frames and system calls.
+//! Dropping a call cancels it at the other node.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
-use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result, cold};
+use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result, cold, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{MAX_CALLS, gathered};
+use super::{MAX_CALLS, MAX_MESSAGES, gathered};
 use crate::cluster::Lines;
 
 /// A stream takes calls for this long. The next one follows a changed address or certificate.
@@ -19,32 +22,91 @@ const LIFETIME: Duration = Duration::from_secs(2);
 /// A node that does not accept a stream in this time is unreachable.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Reply = oneshot::Sender<Result<wire::ShardAnswer>>;
+type Reply = oneshot::Sender<Result<Response>>;
 type Queue = mpsc::Receiver<(wire::ShardCall, Reply)>;
+/// The ids of dropped calls. Each had a place in the [`Queue`], which bounds them.
+type Cancellations = mpsc::UnboundedReceiver<u64>;
+
+#[allow(clippy::large_enum_variant, reason = "nearly every response is an answer")]
+enum Response {
+    Answer(wire::ShardAnswer),
+    /// The answer follows on this channel.
+    Delayed(oneshot::Receiver<Result<Self>>),
+}
+
+/// The callers' end of a stream.
+#[derive(Clone)]
+struct Exchange {
+    calls: mpsc::Sender<(wire::ShardCall, Reply)>,
+    cancellations: mpsc::UnboundedSender<u64>,
+}
+
+/// A queued call, which is cancelled if it is dropped before its answer.
+struct Pending {
+    id: u64,
+    response: oneshot::Receiver<Result<Response>>,
+    cancellations: mpsc::UnboundedSender<u64>,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        if !self.response.is_terminated() {
+            // First, because the stream ignores the cancellation of a call that it has not sent.
+            self.response.close();
+            // A stream that has ended has no calls.
+            let _ = self.cancellations.send(self.id);
+        }
+    }
+}
 
 /// The open streams.
 #[derive(Default)]
-pub(super) struct Exchanges(Mutex<BTreeMap<NodeId, mpsc::Sender<(wire::ShardCall, Reply)>>>);
+pub(super) struct Exchanges {
+    open: Mutex<BTreeMap<NodeId, Exchange>>,
+    next_id: AtomicU64,
+}
 
 impl Exchanges {
     pub(super) async fn call(&self, lines: &Lines, node: NodeId, call: wire::ShardCall) -> Result<Outcome> {
-        let (reply, answer) = oneshot::channel();
-        self.queue_of(lines, node).try_send((call, reply)).map_err(|_| not_sent(node, "its queue takes no calls"))?;
-        let broken = |_| ErrorKind::Disconnected.error("the stream ended before the answer");
-        let answer = answer.await.map_err(broken)??;
-        cold::note(answer.cold);
-        result_of(answer)
+        let mut pending = self.enqueue(lines, node, call)?;
+        loop {
+            let broken = |_| ErrorKind::Disconnected.error("the stream ended before the answer");
+            pending.response = match (&mut pending.response).await.map_err(broken)?? {
+                Response::Answer(answer) => {
+                    cold::note(answer.cold);
+                    return result_of(answer);
+                }
+                Response::Delayed(response) => response,
+            };
+            delay::report().await;
+        }
     }
 
-    fn queue_of(&self, lines: &Lines, node: NodeId) -> mpsc::Sender<(wire::ShardCall, Reply)> {
-        let mut open = self.0.lock();
-        if let Some(queue) = open.get(&node).filter(|queue| !queue.is_closed()) {
-            return queue.clone();
+    fn enqueue(&self, lines: &Lines, node: NodeId, call: wire::ShardCall) -> Result<Pending> {
+        let (id, (reply, response)) = (self.next_id.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        let mut exchange = self.exchange_with(lines, node);
+        let queued = match exchange.calls.try_send((wire::ShardCall { id, report_delay: true, ..call }, reply)) {
+            // The stream has just retired.
+            Err(TrySendError::Closed(call)) => {
+                exchange = self.exchange_with(lines, node);
+                exchange.calls.try_send(call)
+            }
+            queued => queued,
+        };
+        queued.map_err(|_| not_sent(node, "its queue takes no calls"))?;
+        Ok(Pending { id, response, cancellations: exchange.cancellations })
+    }
+
+    fn exchange_with(&self, lines: &Lines, node: NodeId) -> Exchange {
+        let mut open = self.open.lock();
+        if let Some(exchange) = open.get(&node).filter(|exchange| !exchange.calls.is_closed()) {
+            return exchange.clone();
         }
-        let (sender, queue) = mpsc::channel(MAX_CALLS);
-        tokio::spawn(run(lines.clone(), node, queue));
-        open.insert(node, sender.clone());
-        sender
+        let ((calls, queue), (cancellations, cancelled)) = (mpsc::channel(MAX_CALLS), mpsc::unbounded_channel());
+        tokio::spawn(run(lines.clone(), node, queue, cancelled));
+        let exchange = Exchange { calls, cancellations };
+        open.insert(node, exchange.clone());
+        exchange
     }
 }
 
@@ -52,8 +114,9 @@ fn not_sent(node: NodeId, reason: &str) -> KvError {
     ErrorKind::Unavailable.error(format!("cannot send the request to {node}: {reason}")).without_effect()
 }
 
-async fn run(lines: Lines, node: NodeId, mut queue: Queue) {
-    let ended = tokio::time::timeout(LIFETIME + FORWARD_TIMEOUT, Box::pin(exchange(&lines, node, &mut queue))).await;
+async fn run(lines: Lines, node: NodeId, mut queue: Queue, cancelled: Cancellations) {
+    let ended =
+        tokio::time::timeout(LIFETIME + FORWARD_TIMEOUT, Box::pin(exchange(&lines, node, &mut queue, cancelled))).await;
     let refusal = match ended {
         Ok(Err(error)) => ErrorKind::Unreachable.error(error.message()),
         Ok(Ok(())) | Err(_) => not_sent(node, "the stream ended"),
@@ -65,36 +128,54 @@ async fn run(lines: Lines, node: NodeId, mut queue: Queue) {
 }
 
 /// No call leaves the queue before the other node has accepted the stream, so a dead node leaves no outcome unknown.
-async fn exchange(lines: &Lines, node: NodeId, queue: &mut Queue) -> Result<()> {
+async fn exchange(lines: &Lines, node: NodeId, queue: &mut Queue, mut cancelled: Cancellations) -> Result<()> {
     let mut client = lines.shard_calls(node).map_err(|error| ErrorKind::Unavailable.error(error.to_string()))?;
-    let (calls, outgoing) = mpsc::channel(MAX_CALLS);
+    let (calls, outgoing) = mpsc::channel(MAX_MESSAGES);
     let opened = tokio::time::timeout(OPEN_TIMEOUT, client.exchange(gathered(outgoing))).await;
     let mut answers = opened.map_err(|_| ErrorKind::Unavailable.error("it did not respond in time"))??.into_inner();
-    let (mut calls, mut waiting, mut id) = (Some(calls), HashMap::<u64, Reply>::new(), 0);
+    let (mut waiting, mut is_drained) = (HashMap::<u64, Reply>::new(), false);
     let mut retirement = std::pin::pin!(tokio::time::sleep(LIFETIME));
-    loop {
+    // A retired stream stays open for cancellations.
+    while !is_drained || !waiting.is_empty() {
         tokio::select! {
             biased;
             () = &mut retirement, if !queue.is_closed() => queue.close(),
-            next = queue.recv(), if calls.is_some() && waiting.len() < MAX_CALLS => match (next, &calls) {
-                (Some((_, reply)), _) if reply.is_closed() => {}
-                (Some((call, reply)), Some(calls)) => {
-                    id += 1;
-                    match calls.try_send(wire::ShardCall { id, ..call }) {
-                        Ok(()) => drop(waiting.insert(id, reply)),
-                        Err(_) => drop(reply.send(Err(not_sent(node, "the stream ended")))),
-                    }
+            Some(id) = cancelled.recv() => {
+                if waiting.contains_key(&id) {
+                    // It fails only if the stream has ended, which cancels the call too.
+                    drop(calls.try_send(wire::ShardCall { id, cancel: true, ..wire::ShardCall::default() }));
                 }
-                _ => calls = None,
+            }
+            next = queue.recv(), if !is_drained && waiting.len() < MAX_CALLS => match next {
+                Some((_, reply)) if reply.is_closed() => {}
+                Some((call @ wire::ShardCall { id, .. }, reply)) => match calls.try_send(call) {
+                    Ok(()) => drop(waiting.insert(id, reply)),
+                    Err(_) => drop(reply.send(Err(not_sent(node, "the stream ended")))),
+                },
+                None => is_drained = true,
             },
             answer = answers.next() => {
                 let Some(answer) = answer.transpose()? else { return Ok(()) };
-                if let Some(reply) = waiting.remove(&answer.id) {
-                    drop(reply.send(Ok(answer)));
-                }
+                deliver(answer, &mut waiting);
             }
         }
     }
+    // Ends the stream without a reset.
+    drop(calls);
+    while answers.message().await?.is_some() {}
+    Ok(())
+}
+
+fn deliver(answer: wire::ShardAnswer, waiting: &mut HashMap<u64, Reply>) {
+    let Some(reply) = waiting.remove(&answer.id) else { return };
+    let response = if answer.delayed {
+        let (next, response) = oneshot::channel();
+        waiting.insert(answer.id, next);
+        Response::Delayed(response)
+    } else {
+        Response::Answer(answer)
+    };
+    drop(reply.send(Ok(response)));
 }
 
 fn result_of(answer: wire::ShardAnswer) -> Result<Outcome> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::TryFutureExt;
-use thermocline_kv::{ErrorKind, Isolation, KvError, Store};
+use thermocline_kv::{ErrorKind, Isolation, KvError, Store, delay};
 use thermocline_proto::replica::v1::Program;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
@@ -99,6 +99,10 @@ impl Storage for ClusterStorage {
         self.execute(Program { keys, code }, read_only, Isolation::Pipelined)
     }
 
+    fn take_delay(&self) -> bool {
+        delay::take()
+    }
+
     fn conflicts(&self) -> u64 {
         self.store.conflicts()
     }
@@ -169,6 +173,7 @@ async fn retry<T, F: Future<Output = Result<T, KvError>>>(
             Err(error) if first_failure.get_or_insert_with(Instant::now).elapsed() < timeout(&error) => {}
             result => return result,
         }
+        delay::report().await;
         sleep(backoff.next().unwrap_or(MAX_BACKOFF)).await;
     }
 }

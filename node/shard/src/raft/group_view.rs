@@ -110,7 +110,9 @@ impl GroupView {
     }
 
     /// Whether this replica is the only voter.
-    pub(super) fn votes_alone(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn votes_alone(&self) -> bool {
         self.voters.iter().flatten().all(|voter| *voter == self.replica)
     }
 

@@ -1,6 +1,7 @@
 //! Drives one transaction through two-phase commit.
 
 use std::collections::VecDeque;
+use std::sync::Weak;
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -65,6 +66,7 @@ pub struct Transaction {
     decision: wire::Decision,
     state: State,
     has_yielded: bool,
+    callers: Vec<Weak<()>>,
 }
 
 impl Transaction {
@@ -77,6 +79,17 @@ impl Transaction {
     /// Sets the receipts that are staged with the changes. After [`lock`](Self::lock), their keys must be among the locked ones.
     pub fn set_receipts(&mut self, receipts: Vec<wire::StagedReceipt>) {
         self.receipts = receipts;
+    }
+
+    /// Once one of these callers has gone, every prepare and commit that has not begun ends with [`Obstacle::Aborted`].
+    ///
+    /// A commit that has begun may still be repeated. All keys are locked by then, so no later write can overtake it.
+    pub fn serve(&mut self, callers: impl IntoIterator<Item = Weak<()>>) {
+        self.callers.extend(callers);
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.callers.iter().any(|caller| caller.strong_count() == 0)
     }
 
     /// Whether parallel prepares met another transaction's locks.
@@ -161,6 +174,9 @@ impl Transaction {
         }
         let mut is_in_order = mode != PrepareMode::Stage && self.decision.transaction.is_none();
         while !parts.is_empty() {
+            if self.is_abandoned() {
+                return Ok(Some(blocked(Obstacle::Aborted)));
+            }
             is_in_order &= mode == PrepareMode::Queue || self.decision.transaction.is_none() || parts.len() == 1;
             let (count, mode) = if is_in_order { (1, PrepareMode::Queue) } else { (CONCURRENCY, mode) };
             if let Some(outcome) = self.prepare_first(shards, &mut parts, count, mode).await? {
@@ -220,6 +236,9 @@ impl Transaction {
 
     /// Records the decision. The outcome is [`Obstacle::Aborted`] if the locks have timed out.
     pub async fn commit<S: Shards>(&mut self, shards: &S) -> Result<Outcome, Failure<S::Error>> {
+        if self.is_abandoned() {
+            return Ok(blocked(Obstacle::Aborted));
+        }
         let commit = operation::new(Kind::Commit(self.decision.clone()), self.request);
         self.state = State::InDoubt;
         let outcome = match shards.execute(commit.clone()).await {
