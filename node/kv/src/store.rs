@@ -258,17 +258,10 @@ impl Store {
         Ok(versions)
     }
 
-    /// For each missing key, a number that changes when the key is written. It also changes after a failover, a split or a merge, or
-    /// once the leader has evicted it. All are 0 until the cluster [runs version 2](Self::runs_v2_programs).
-    pub async fn watch_tokens(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
-        if !self.runs_v2_programs() {
-            return Ok(vec![0; keys.len()]);
-        }
-        let mut tokens = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(VERSIONS_PER_READ) {
-            tokens.extend(self.dispatcher.watch_tokens(keys).await?);
-        }
-        Ok(tokens)
+    /// For each missing key, a number that changes when the key is written. It may also change after a failover, a split or a merge,
+    /// or once the leader has evicted it. The cluster must [run version 2](Self::runs_v2_programs).
+    pub async fn watch_tokens(&self, keys: &[Bytes]) -> Result<Vec<Option<u64>>> {
+        self.dispatcher.watch_tokens(keys, false).await
     }
 
     /// Whether every node can run Redis programs of version 2.

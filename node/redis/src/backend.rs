@@ -129,10 +129,17 @@ pub trait Storage: Send + Sync {
         unsupported("range deletes")
     }
 
-    /// A token for each key, which differs after any write to the key, even if that leaves it missing. Empty if the storage has none.
+    /// A token for each missing key, which differs after any write to the key, even if that leaves it missing. Empty if the storage
+    /// has none.
     #[doc(hidden)]
-    fn watch_tokens(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
+    fn watch_tokens(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<Option<u64>>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// As [`run`](Self::run), for a program that writes. It aborts unless the keys have these tokens when it commits.
+    #[doc(hidden)]
+    fn run_watching(&self, keys: Vec<Bytes>, code: Bytes, _tokens: &[(Bytes, u64)]) -> Pending<'_, Option<Bytes>> {
+        self.run(keys, code, false)
     }
 }
 

@@ -52,6 +52,26 @@ impl Frontend {
         }))
     }
 
+    /// As [`run`](Self::run). The program aborts unless the missing keys that it watches still have these tokens.
+    pub(crate) async fn run_watching(&self, program: Program, tokens: &[(Bytes, u64)]) -> Result<Output> {
+        if program.is_read_only() {
+            // A token that holds after the read has held during it.
+            let output = self.run(program).await?;
+            return Ok(if self.tokens_hold(tokens).await? { output } else { Output::default() });
+        }
+        // This saves the commits of a block that must abort. It is also the only check if the leader is an older node.
+        if !self.tokens_hold(tokens).await? {
+            return Ok(Output::default());
+        }
+        let (keys, code) = program.into_parts();
+        Ok(self.storage.run_watching(keys, code, tokens).await?.map(Output::decode).unwrap_or_default())
+    }
+
+    async fn tokens_hold(&self, tokens: &[(Bytes, u64)]) -> Result<bool> {
+        let (keys, expected): (Vec<_>, Vec<_>) = tokens.iter().map(|(key, token)| (key.clone(), Some(*token))).unzip();
+        Ok(self.storage.watch_tokens(keys).await? == expected)
+    }
+
     /// Sends a program's messages and wake-ups, and returns its replies or its refusal.
     pub(crate) async fn accept(self: &Arc<Self>, output: Output) -> Result<Replies> {
         if let Some(refusal) = output.refusal {

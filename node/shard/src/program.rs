@@ -9,7 +9,7 @@ use bytes::Bytes;
 use thermocline_engine::{EngineError, KeyRange, ScanOptions, Snapshot};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::{self, DetailedRecord, RecordType};
-use thermocline_structures::{Entry, Kind, Output, Records, head_of, is_dynamic};
+use thermocline_structures::{Entry, Kind, Output, Records, head_of, is_dynamic, with_failed_watch};
 
 use crate::operation::{Change, Outcome, detailed, is_expired, plain};
 
@@ -101,6 +101,13 @@ pub fn run(
         Err(Interruption::Storage(error)) => return Err(error),
     };
     Ok(Ran { outcome, changes: Vec::new(), hidden_until_ms, steps: records_read, undeclared: Vec::new() })
+}
+
+/// The code to run for a program. It aborts if one of the program's watch tokens `is_stale`, as after any change to a watched key.
+#[doc(hidden)]
+pub fn checked_code(program: &wire::Program, is_stale: impl Fn(&wire::WatchToken) -> bool) -> Bytes {
+    let stale = program.watches.iter().find(|watch| is_stale(watch));
+    stale.map_or_else(|| program.code.clone(), |watch| with_failed_watch(&program.code, &watch.key))
 }
 
 /// The key of another shard at which a dynamic program has stopped without effect.

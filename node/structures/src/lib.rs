@@ -61,6 +61,6 @@ pub use options::{Answer, Grant, Options};
 pub use output::{Block, Output, Publication};
 pub use program::{Program, only_deletes};
 #[doc(hidden)]
-pub use program::{is_dynamic, needs_values};
+pub use program::{is_dynamic, needs_values, with_failed_watch};
 pub use records::{Effects, Entry, Kind, Memory, Records};
 pub use reply::{Protocol, Reply, reply_len};

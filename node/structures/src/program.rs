@@ -211,6 +211,15 @@ pub(crate) fn with_rules(code: Bytes, rules: &DeadlineRules) -> Bytes {
     code.into()
 }
 
+/// Code that finds the watched `key` changed, whatever its record is. Internal to Thermocline's crates.
+pub fn with_failed_watch(code: &[u8], key: &[u8]) -> Bytes {
+    let mut code = [code, &[WATCH_VERSION]].concat();
+    put_bytes(&mut code, key);
+    // No record has this version.
+    code.put_u64(0);
+    code.into()
+}
+
 /// Whether a program does nothing but remove data, read it or change its expiry: none of its commands adds data.
 pub fn only_deletes(code: &Bytes) -> bool {
     decode(code).is_some_and(|program| {

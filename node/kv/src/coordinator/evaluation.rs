@@ -3,6 +3,7 @@
 //! Strings and small collections are evaluated in place. A program that needs element records runs again on a thread, which blocks
 //! for each read. A script always runs there.
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
@@ -98,6 +99,7 @@ impl ProgramReader {
         };
         let (records, _turn) = self.bounded(locks, |bytes| self.dispatcher.read_all(&keys, &options, bytes)).await?;
         let mut heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
+        heads.tokens = Box::pin(self.watch_tokens(programs, locks)).await?;
         heads.now_ms = pinned_ms.unwrap_or(heads.now_ms);
         self.run(&heads, programs, locks).await
     }
@@ -139,7 +141,7 @@ impl ProgramReader {
         let time = self.node.time();
         // The shards' leaders check the resulting deadlines against their own clocks.
         let deadline_rules = deadlines::rules(time, 0);
-        Heads { keys, records, boundaries: Vec::new(), now_ms: time.estimate_ms(), deadline_rules }
+        Heads { keys, records, now_ms: time.estimate_ms(), deadline_rules, ..Heads::default() }
     }
 
     /// The limit on the heads of one evaluation.
@@ -159,6 +161,12 @@ impl ProgramReader {
         }
         let turn = self.large[locks as usize].lock().await;
         Ok((read(self.max_bytes()).await?, Some(turn)))
+    }
+
+    async fn watch_tokens(&self, programs: &[Program], locks: Locks) -> Result<BTreeMap<Bytes, u64>> {
+        let keys: Vec<_> = programs.iter().flat_map(|program| &program.watches).map(|one| one.key.clone()).collect();
+        let tokens = self.dispatcher.watch_tokens(&keys, locks == Locks::Held).await?;
+        Ok(keys.into_iter().zip(tokens).filter_map(|(key, token)| Some((key, token?))).collect())
     }
 
     async fn boundaries(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {

@@ -98,6 +98,10 @@ impl Coordinator {
     async fn run_together(&self, open: &mut Open, programs: &[Program]) -> Attempted<Vec<Outcome>> {
         // A released node ignores steps, and would keep only the last change of a key.
         let programs = if self.has_request_core() { programs } else { &programs[..programs.len().min(1)] };
+        // No condition can say that a missing key has stayed missing.
+        if programs.iter().any(|program| !program.watches.is_empty()) {
+            return Box::pin(self.run_under_locks(open, programs, Vec::new(), Duration::ZERO)).await;
+        }
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while Instant::now() < deadline {
             let (undeclared, evaluation_time) = match self.run_optimistically(open, programs).await? {

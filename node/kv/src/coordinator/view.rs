@@ -8,7 +8,7 @@ use thermocline_proto::replica::v1::{Program, RecordList};
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::operation::{Change, Outcome, Update};
-use thermocline_shard::program::{change_of, entry_of};
+use thermocline_shard::program::{change_of, checked_code, entry_of};
 use thermocline_structures::{DeadlineRules, Entry, Kind, Records, head_of, is_dynamic, only_deletes};
 
 use crate::visibility::is_stub;
@@ -27,6 +27,8 @@ pub(super) struct Heads {
     pub(super) keys: Vec<Bytes>,
     /// One for each key.
     pub(super) records: Vec<Option<DetailedRecord>>,
+    /// The current watch tokens of the missing keys that programs watch.
+    pub(super) tokens: BTreeMap<Bytes, u64>,
     /// The shard boundaries that may lie between a head and its elements.
     pub(super) boundaries: Vec<Bytes>,
     pub(super) now_ms: u64,
@@ -119,12 +121,13 @@ impl Heads {
             if bytes > OUTPUT_BYTES || steps > STEPS || (is_dynamic && step > 0 && view.source.is_late()) {
                 break;
             }
-            let rewritten = self.deadline_rules.as_ref().map(|rules| rules.apply(program.code.clone()));
-            let effects = match thermocline_structures::run(
-                rewritten.as_ref().unwrap_or(&program.code),
-                self.now_ms,
-                &mut view,
-            ) {
+            let mut code = checked_code(program, |watch| {
+                self.tokens.get(&watch.key) != Some(&watch.token) || view.changes.contains_key(&watch.key)
+            });
+            if let Some(rules) = &self.deadline_rules {
+                code = rules.apply(code);
+            }
+            let effects = match thermocline_structures::run(&code, self.now_ms, &mut view) {
                 Ok(effects) => effects,
                 Err(Interruption::Source(error)) => return Err(error),
                 Err(Interruption::Stub(stub)) => {
@@ -289,7 +292,7 @@ mod tests {
             program.watch("a".into(), watched);
         }
         let (keys, code) = program.into_parts();
-        Program { keys, code }
+        Program { keys, code, ..Program::default() }
     }
 
     #[test]
@@ -307,7 +310,12 @@ mod tests {
             let mut program = thermocline_structures::Program::with_options(Protocol::Resp2, 1, 0, &options);
             program.push(&["EVAL".into(), format!("redis.call({words})").into(), "0".into()]);
             let (keys, code) = program.into_parts();
-            let change = heads.evaluate(&[Program { keys, code }], &mut NoSource).unwrap().update.changes.remove(0);
+            let change = heads
+                .evaluate(&[Program { keys, code, ..Program::default() }], &mut NoSource)
+                .unwrap()
+                .update
+                .changes
+                .remove(0);
             assert_eq!(change.frees_space, frees_space, "{words}");
             heads.records[0] =
                 change.value.map(|value| DetailedRecord { value, r#type: change.r#type, ..DetailedRecord::default() });

@@ -27,6 +27,8 @@ const CONCURRENCY: usize = 8;
 const ROUND_BYTES: usize = 4 << 20;
 /// The rounds in which an atomic read tries to find all its keys stable.
 const ATOMIC_ROUNDS: usize = 3;
+/// Bounds the heads of collections that a read of watch tokens holds.
+const TOKENS_PER_ROUND: usize = 256;
 
 /// The latest mark from each peer.
 #[derive(Default)]
@@ -124,12 +126,16 @@ impl Dispatcher {
         Ok(round.complete(max_bytes).await?.into_iter().map(|found| found.record).collect())
     }
 
-    /// The keys' watch tokens at their leaders.
-    pub(crate) async fn watch_tokens(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
-        let context = Context::unrouted();
-        let mut round = Round::new(self, &context, keys);
-        (round.template.watch, round.template.omit_plain_values) = (true, true);
-        Ok(round.complete(usize::MAX).await?.into_iter().map(|found| found.stamp.unwrap_or(0)).collect())
+    /// The keys' watch tokens at their leaders. A key that exists has none: it could expire without a write.
+    pub(crate) async fn watch_tokens(&self, keys: &[Bytes], holds_locks: bool) -> Result<Vec<Option<u64>>> {
+        let (context, mut tokens) = (Context::unrouted(), Vec::with_capacity(keys.len()));
+        for keys in keys.chunks(TOKENS_PER_ROUND) {
+            let mut round = Round::new(self, &context, keys);
+            round.template = wire::ReadKeys { watch: true, omit_plain_values: true, holds_locks, ..round.template };
+            let found = round.complete(usize::MAX).await?;
+            tokens.extend(found.into_iter().map(|found| found.stamp.filter(|_| found.record.is_none())));
+        }
+        Ok(tokens)
     }
 
     /// Reads all keys at one moment. `None` if writers kept changing them. Fails if the values exceed `max_bytes`.

@@ -91,14 +91,16 @@ impl Replicas {
                 Ok(page_of(record.map(|record| detailed(get.key.clone(), record)).into_iter().collect(), None, now_ms))
             }
             Call::GetMany(many) => {
+                // Before the read, so that a write which the read misses changes them.
+                let tokens = many.watch.then(|| self.watch_tokens(permit, &many.keys));
                 let mut page = self.read_keys(context, many, mark).await?;
                 // Its permit names no key.
                 if many.holds_locks && !permit.resident.descriptor().is_some_and(|shard| shard.range.covers(range)) {
                     return Err(self.router.changed(range.start()));
                 }
                 let hidden_until_ms = (0..page.records.len()).filter_map(|index| hide(&mut page, index, now_ms)).max();
-                if many.watch {
-                    page.stamps = self.watch_tokens(permit, &many.keys, &page.records);
+                if let Some(tokens) = tokens {
+                    page.stamps = tokens;
                 }
                 Ok((Outcome::Page(page), hidden_until_ms.unwrap_or(0)))
             }
@@ -124,13 +126,16 @@ impl Replicas {
     }
 
     /// The incarnation sets the tokens apart from those of other nodes, and of earlier runs.
-    fn watch_tokens(&self, permit: &Permit, keys: &[Bytes], records: &[DetailedRecord]) -> Vec<u64> {
+    fn watch_tokens(&self, permit: &Permit, keys: &[Bytes]) -> Vec<u64> {
         let (ledger, incarnation) = (permit.resident.ledger(), self.node.incarnation());
-        let was_hidden = |record: &DetailedRecord| record.version == 0 && record.expires_at_ms != 0;
-        keys.iter()
-            .zip(records)
-            .map(|(key, record)| ledger.watch_token(key, was_hidden(record)) ^ incarnation)
-            .collect()
+        keys.iter().map(|key| ledger.watch_token(key) ^ incarnation).collect()
+    }
+
+    /// Turns the [tokens](Self::watch_tokens) of a program back into those of the ledger.
+    pub(super) fn localize_watches(&self, kind: &mut Kind) {
+        if let Kind::Program(program) = kind {
+            program.watches.iter_mut().for_each(|watch| watch.token ^= self.node.incarnation());
+        }
     }
 
     /// Prefetches the keys that this node leads. It returns no record, so it needs no permit.

@@ -52,6 +52,7 @@ impl Replicas {
         put_bytes: Option<usize>,
     ) -> Result<Served<Outcome>> {
         if let Some(kind) = &mut operation.kind {
+            self.localize_watches(kind);
             self.protect_expiries(resident, kind).await?;
         }
         let _held = put_bytes.map(|_| self.admit(&operation)).transpose()?;

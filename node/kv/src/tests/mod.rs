@@ -15,7 +15,9 @@ async fn call(store: &Store, words: &[&str]) -> String {
     let mut program = Program::with_options(Protocol::Resp2, 1, 0, &Options { scale: 2, ..Options::default() });
     program.push(&words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect::<Vec<_>>());
     let (keys, code) = program.into_parts();
-    let output = Output::decode(store.run(wire::Program { keys, code }, Isolation::Atomic).await.unwrap().unwrap());
+    let output = Output::decode(
+        store.run(wire::Program { keys, code, ..wire::Program::default() }, Isolation::Atomic).await.unwrap().unwrap(),
+    );
     output.refusal.unwrap_or_else(|| String::from_utf8_lossy(&output.replies).trim_end().replace("\r\n", " "))
 }
 

@@ -1,12 +1,11 @@
 //! Builds programs from a connection's commands, and runs them to their replies.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use rand::RngExt;
 use thermocline_structures::{Answer, Options, Output, Program, Reply, check_key, keys};
 
 use super::scripts::Resolved;
+use super::transaction::Watched;
 use super::{Session, database};
 use crate::error::{Cause, Error, Result};
 use crate::memory::{ALLOWANCE, footprint};
@@ -21,8 +20,8 @@ const MAX_QUESTIONS: usize = 64;
 #[derive(Clone, Copy)]
 pub(super) enum Unit<'a> {
     Commands,
-    /// A `MULTI` block, with the watched versions by stored key.
-    Transaction(&'a BTreeMap<Bytes, Option<u64>>),
+    /// A `MULTI` block.
+    Transaction(&'a Watched),
 }
 
 /// Whether a name is valid, but cannot be its own stored key.
@@ -102,7 +101,12 @@ impl Session {
         let (scripts, mut options, mut memory) = (self.resolve(calls).await?, self.options(calls, unit), None);
         loop {
             let program = assemble(self.empty_program(calls, seed, &options), calls, &scripts, unit)?;
-            let output = self.frontend.run(program).await?;
+            let output = match unit {
+                Unit::Transaction(Watched { tokens, .. }) if !tokens.is_empty() => {
+                    Box::pin(self.frontend.run_watching(program, tokens)).await?
+                }
+                _ => self.frontend.run(program).await?,
+            };
             let Some((database, words)) = output.question else { return Ok(output) };
             if options.answers.len() == MAX_QUESTIONS {
                 return Err(format!("ERR the request exceeds the limit of {MAX_QUESTIONS} distinct listings").into());
@@ -177,7 +181,7 @@ fn assemble(mut program: Program, calls: &[Call], scripts: &Resolved, unit: Unit
         }
     }
     if let Unit::Transaction(watched) = unit {
-        watched.iter().for_each(|(key, version)| program.watch(key.clone(), *version));
+        watched.versions.iter().for_each(|(key, version)| program.watch(key.clone(), *version));
         // Distinguishes a transaction without commands from an aborted one.
         program.push_reply(&Reply::OK);
     }

@@ -9,37 +9,38 @@ use tokio::time::Instant;
 
 use super::Session;
 use super::programs::{Unit, is_mapped};
-use crate::Versions;
 use crate::error::{Error, Result};
-use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Pool, Reservation, footprint};
+use crate::memory::{ALLOWANCE, Pool, Reservation, footprint};
 use crate::parser::MAX_COMMAND_BYTES;
 use crate::table::{Action, Call};
 
-/// A shard evicts watch tokens beyond a limit, so a transaction with too many could never commit. Further keys must only be missing.
-const MAX_TOKEN_BYTES: usize = 128 << 10;
+/// The state of the watched keys at their `WATCH`, by stored key.
+#[derive(Default)]
+pub(super) struct Watched {
+    pub(super) versions: BTreeMap<Bytes, Option<u64>>,
+    /// The watch tokens of missing keys, which have no version to compare.
+    pub(super) tokens: Vec<(Bytes, u64)>,
+}
 
 pub(super) struct Transaction {
     is_open: bool,
     /// A command was refused after `MULTI`.
     has_failed: bool,
-    /// A `WATCH` failed. The client may have pipelined `EXEC` behind it, which must not run unguarded.
+    /// A `WATCH` failed or met a write. The client may have pipelined `EXEC` behind it, which must not run unguarded.
     has_lost_watch: bool,
     calls: Vec<Call>,
-    /// Versions by stored key.
-    watched: BTreeMap<Bytes, Option<u64>>,
-    /// The watch tokens of missing keys, which have no version to compare.
-    tokens: Vec<(Bytes, u64)>,
+    watched: Watched,
     memory: Reservation,
 }
 
 impl Transaction {
     pub(super) fn new(pool: &Arc<Pool>) -> Self {
-        let (calls, watched, memory) = (Vec::new(), BTreeMap::new(), pool.reservation(ALLOWANCE));
-        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, tokens: Vec::new(), memory }
+        let (calls, watched, memory) = (Vec::new(), Watched::default(), pool.reservation(ALLOWANCE));
+        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, memory }
     }
 
     pub(super) fn is_watching(&self) -> bool {
-        !self.watched.is_empty()
+        !self.watched.versions.is_empty()
     }
 
     pub(super) fn open(&mut self) -> Result<()> {
@@ -67,15 +68,6 @@ impl Transaction {
             self.calls.push(call);
         }
         Ok(())
-    }
-
-    fn keys_for_tokens(&self, versions: &Versions) -> Vec<Bytes> {
-        let mut bytes: usize = self.tokens.iter().map(|(key, _)| key.len() + ITEM_OVERHEAD).sum();
-        let fits = |key: &Bytes| {
-            bytes += key.len() + ITEM_OVERHEAD;
-            bytes <= MAX_TOKEN_BYTES
-        };
-        versions.iter().filter(|(_, version)| version.is_none()).map(|(key, _)| key.clone()).take_while(fits).collect()
     }
 
     async fn reserve(&mut self, words: &[Bytes]) -> Result<()> {
@@ -126,21 +118,20 @@ impl Session {
         // A key whose name is too long never exists, so it never changes.
         let valid = names.iter().filter(|name| name.len() <= keys::MAX_NAME_BYTES);
         let mut keys: Vec<Bytes> = valid.map(|name| keys::stored(self.database, name)).collect();
-        keys.retain(|key| !self.transaction.watched.contains_key(key));
+        keys.retain(|key| !self.transaction.watched.versions.contains_key(key));
         self.transaction.reserve(&keys).await?;
         let versions = storage.versions(keys).await?;
-        let missing = self.transaction.keys_for_tokens(&versions);
+        let missing: Vec<_> =
+            versions.iter().filter(|(_, version)| version.is_none()).map(|(key, _)| key.clone()).collect();
         if !missing.is_empty() && storage.runs_v2_programs() {
             let tokens = storage.watch_tokens(missing.clone()).await?;
-            self.transaction.tokens.extend(missing.into_iter().zip(tokens));
+            for (key, token) in missing.into_iter().zip(tokens) {
+                self.transaction.has_lost_watch |= token.is_none();
+                self.transaction.watched.tokens.extend(token.map(|token| (key, token)));
+            }
         }
-        self.transaction.watched.extend(versions);
+        self.transaction.watched.versions.extend(versions);
         Ok(())
-    }
-
-    async fn has_stale_token(&self, tokens: Vec<(Bytes, u64)>) -> Result<bool> {
-        let (keys, expected): (Vec<Bytes>, Vec<u64>) = tokens.into_iter().unzip();
-        Ok(!keys.is_empty() && self.frontend.storage.watch_tokens(keys).await? != expected)
     }
 
     /// `None`: the reply has been written, or the connection closes without one.
@@ -152,7 +143,7 @@ impl Session {
         if transaction.has_failed {
             return Err(Error::fixed("EXECABORT Transaction discarded because of previous errors."));
         }
-        if transaction.has_lost_watch || self.has_stale_token(transaction.tokens).await? {
+        if transaction.has_lost_watch {
             return Ok(Some(Reply::NullArray));
         }
         let writes = |call: &Call| matches!(call.spec.action, Action::Data(command) if !command.is_read_only());

@@ -129,8 +129,8 @@ impl Storage for Fake {
         self.call(move |state| state.records.entries.retain(|key, _| !(&start..&end).contains(&key)))
     }
 
-    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
-        self.call(move |state| keys.iter().map(|key| state.tokens.get(key).copied().unwrap_or(0)).collect())
+    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<u64>>> {
+        self.call(move |state| keys.iter().map(|key| Some(state.tokens.get(key).copied().unwrap_or(0))).collect())
     }
 }
 

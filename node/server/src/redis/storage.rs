@@ -7,7 +7,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::TryFutureExt;
 use thermocline_kv::{ErrorKind, Isolation, KvError, Store, delay};
-use thermocline_proto::replica::v1::Program;
+use thermocline_proto::replica::v1::{Program, WatchToken};
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
 use thermocline_redis::{Failure, Pending, ReadObserver, Scan, Storage, Versions};
@@ -92,11 +92,16 @@ impl Storage for ClusterStorage {
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
-        self.execute(Program { keys, code }, read_only, Isolation::Atomic)
+        self.execute(Program { keys, code, ..Program::default() }, read_only, Isolation::Atomic)
+    }
+
+    fn run_watching(&self, keys: Vec<Bytes>, code: Bytes, tokens: &[(Bytes, u64)]) -> Pending<'_, Option<Bytes>> {
+        let watches = tokens.iter().cloned().map(|(key, token)| WatchToken { key, token }).collect();
+        self.execute(Program { keys, code, watches }, false, Isolation::Atomic)
     }
 
     fn run_pipelined(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
-        self.execute(Program { keys, code }, read_only, Isolation::Pipelined)
+        self.execute(Program { keys, code, ..Program::default() }, read_only, Isolation::Pipelined)
     }
 
     fn take_delay(&self) -> bool {
@@ -138,7 +143,7 @@ impl Storage for ClusterStorage {
         Box::pin(async move { self.store.delete_range(&start, &end).await.map(drop).map_err(failed_write) })
     }
 
-    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<u64>> {
+    fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<u64>>> {
         Box::pin(async move { retry_overload(|| self.store.watch_tokens(&keys)).await.map_err(failed_read) })
     }
 }

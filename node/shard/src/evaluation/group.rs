@@ -86,6 +86,11 @@ impl Context<'_> {
             if conditions(kind).iter().any(needs_version) {
                 break;
             }
+            // Only apply changes a watch token.
+            if matches!(kind, Kind::Program(program) if program.watches.iter().any(|one| records.has_change(&one.key)))
+            {
+                break;
+            }
             let source = Expiries { records, now_ms: self.now_ms, next_ms: Cell::new(None) };
             let evaluation = evaluate(kind, self.range, self.now_ms, &source)?;
             steps += evaluation.steps;

@@ -178,7 +178,7 @@ impl<S: RecordSource> Shard<'_, S> {
                 && (is_expired(record.expires_at_ms, self.now_ms) || record.r#type() == RecordType::Element)
                 && changed.insert(&listed.key[..])
             {
-                changes.push(plain(record.key, None));
+                changes.push(Change { reclaims: true, ..plain(record.key, None) });
             }
         }
         Ok(Evaluation::changing(changes))

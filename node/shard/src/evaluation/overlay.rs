@@ -17,6 +17,8 @@ pub(crate) enum Cause {
     Change,
     /// The same value moves to or from the archive.
     Relocation,
+    /// A record that clients no longer see is deleted.
+    Reclaim,
 }
 
 /// Changes in log order.
@@ -52,6 +54,15 @@ impl Overlay {
         attributes.expires_at_ms
     }
 
+    /// The keys whose changes clients can see, with repeats.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.changes
+            .iter()
+            .zip(&self.causes)
+            .filter(|(_, cause)| **cause == Cause::Change)
+            .map(|(change, _)| &change.key)
+    }
+
     pub(crate) fn over<'a, S>(&'a mut self, store: &'a S) -> Overlaid<'a, S> {
         let unindexed = self.changes.iter().enumerate().skip(self.indexed);
         self.latest.extend(unindexed.map(|(position, change)| (change.key.clone(), position)));
@@ -78,6 +89,10 @@ pub(crate) struct Overlaid<'a, S> {
 }
 
 impl<S> Overlaid<'_, S> {
+    pub(super) fn has_change(&self, key: &[u8]) -> bool {
+        self.overlay.latest.contains_key(key)
+    }
+
     /// Whether the latest change of a key gives it a value.
     pub(super) fn has_put(&self, key: &[u8]) -> bool {
         self.overlay.latest.get(key).is_some_and(|position| self.overlay.changes[*position].value.is_some())

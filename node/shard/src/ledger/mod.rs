@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use thermocline_engine::{KeyRange, RecordChange};
+use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1 as wire;
 use tokio::sync::Notify;
 
@@ -152,17 +152,17 @@ impl Ledger {
         self.lock_changes.load(Ordering::Relaxed)
     }
 
-    /// A number that is unique in this process, and changes at the latest when the key is written. `is_expired` says whether the key
-    /// still has an expired record.
+    /// A number that changes at the latest when the key is written. No replica of this process returns it for the key after that.
     #[doc(hidden)]
-    pub fn watch_token(&self, key: &[u8], is_expired: bool) -> u64 {
-        self.watches.lock().token(key, is_expired)
+    pub fn watch_token(&self, key: &[u8]) -> u64 {
+        self.watches.lock().token(key)
     }
 
-    /// Must precede the replies to these changes, and the release of their locks.
-    pub(crate) fn invalidate_watches(&self, changes: &[RecordChange]) {
+    /// Must precede the store write of these keys, so that a reader of the write finds the tokens changed. Must also follow it, before
+    /// any reply or release of locks, for the tokens that were issued meanwhile.
+    pub(crate) fn invalidate_watches<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
         let mut watches = self.watches.lock();
-        changes.iter().for_each(|change| watches.note_write(&change.key, change.value.is_none()));
+        keys.for_each(|key| watches.note_write(key));
     }
 
     /// To be called when records arrive without a list of changes.

@@ -1,55 +1,52 @@
 //! Tokens for `WATCH` on missing keys, which have no version to show that they were created and deleted again.
 //!
-//! The table is not replicated. Losing an entry is safe: the key gets another token, and the client repeats its transaction.
+//! A token names the time between two writes to the shard. A key in the table keeps its token until it is written, and every other key
+//! has the current one. So a key never has the same token before and after a write.
+//!
+//! The table is not replicated. Losing an entry is safe: any write to the shard then changes the key's token, and the client repeats its
+//! transaction. Keys are stored as hashes, and a collision has the same result.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The memory of one generation, counting [`ENTRY_BYTES`] besides each key.
-const GENERATION_BYTES: usize = 512 << 10;
-const ENTRY_BYTES: usize = 64;
+/// The keys of one generation, which then takes about 512 KiB.
+const GENERATION_KEYS: usize = 25_000;
 
 /// Shared by all replicas, because a key can move between them.
 static NEXT_TOKEN: AtomicU64 = AtomicU64::new(1);
 
-#[derive(Debug, Clone, Copy)]
-struct Watch {
-    token: u64,
-    /// The key still has its expired record, whose deletion changes nothing for clients.
-    awaits_reclaim: bool,
-}
-
 /// The watched keys in two generations. When the recent one is full, it replaces the older one.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
-    recent: HashMap<Box<[u8]>, Watch>,
-    recent_bytes: usize,
-    older: HashMap<Box<[u8]>, Watch>,
+    /// `None` if no token was issued since the last write.
+    current: Option<u64>,
+    recent: HashMap<u64, u64>,
+    older: HashMap<u64, u64>,
+    hasher: RandomState,
 }
 
 impl Watches {
-    pub(super) fn token(&mut self, key: &[u8], is_expired: bool) -> u64 {
-        if let Some(watch) = self.recent.get(key) {
-            return watch.token;
+    pub(super) fn token(&mut self, key: &[u8]) -> u64 {
+        let hash = self.hasher.hash_one(key);
+        if let Some(token) = self.recent.get(&hash) {
+            return *token;
         }
-        let unwatched = || Watch { token: NEXT_TOKEN.fetch_add(1, Ordering::Relaxed), awaits_reclaim: is_expired };
-        let watch = self.older.remove(key).unwrap_or_else(unwatched);
-        if self.recent_bytes >= GENERATION_BYTES {
-            (self.older, self.recent_bytes) = (std::mem::take(&mut self.recent), 0);
+        let current = *self.current.get_or_insert_with(|| NEXT_TOKEN.fetch_add(1, Ordering::Relaxed));
+        let token = self.older.remove(&hash).unwrap_or(current);
+        if self.recent.len() >= GENERATION_KEYS {
+            self.older = std::mem::take(&mut self.recent);
         }
-        self.recent.insert(key.into(), watch);
-        self.recent_bytes += key.len() + ENTRY_BYTES;
-        watch.token
+        self.recent.insert(hash, token);
+        token
     }
 
-    pub(super) fn note_write(&mut self, key: &[u8], is_delete: bool) {
-        let Some(watch) = self.recent.get_mut(key).or_else(|| self.older.get_mut(key)) else { return };
-        if is_delete && watch.awaits_reclaim {
-            watch.awaits_reclaim = false;
-        } else if self.recent.remove(key).is_some() {
-            self.recent_bytes -= key.len() + ENTRY_BYTES;
-        } else {
-            self.older.remove(key);
+    pub(super) fn note_write(&mut self, key: &[u8]) {
+        self.current = None;
+        if !self.recent.is_empty() || !self.older.is_empty() {
+            let hash = self.hasher.hash_one(key);
+            self.recent.remove(&hash);
+            self.older.remove(&hash);
         }
     }
 }
@@ -59,31 +56,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_write_changes_the_token_except_the_deletion_of_an_expired_record() {
-        let survives = |is_expired, deletes: &[bool]| {
+    fn a_token_survives_only_writes_to_other_keys_and_those_only_until_its_eviction() {
+        let survives = |generations: usize, written: Option<&str>| {
             let mut watches = Watches::default();
-            let token = watches.token(b"key", is_expired);
-            watches.note_write(b"other", false);
-            deletes.iter().for_each(|is_delete| watches.note_write(b"key", *is_delete));
-            watches.token(b"key", false) == token
+            let token = watches.token(b"key");
+            for other in 0..generations * GENERATION_KEYS {
+                watches.token(&other.to_be_bytes());
+            }
+            written.into_iter().for_each(|key| watches.note_write(key.as_bytes()));
+            watches.token(b"key") == token
         };
-        assert!(survives(false, &[]) && survives(true, &[true]));
-        assert!(!survives(false, &[false]) && !survives(false, &[true]));
-        assert!(!survives(true, &[false]) && !survives(true, &[true, true]));
-    }
-
-    #[test]
-    fn a_key_is_evicted_after_a_generation_without_use() {
-        let mut watches = Watches::default();
-        let tokens = [b"a", b"b", b"c"].map(|key| watches.token(key, false));
-        watches.token(&vec![1; GENERATION_BYTES], false);
-        watches.token(b"starts the second generation", false);
-        watches.note_write(b"b", false);
-        assert_eq!(watches.token(b"a", false), tokens[0]);
-        assert_ne!(watches.token(b"b", false), tokens[1]);
-        watches.token(&vec![2; GENERATION_BYTES], false);
-        watches.token(b"starts the third generation", false);
-        assert_eq!(watches.token(b"a", false), tokens[0]);
-        assert_ne!(watches.token(b"c", false), tokens[2]);
+        assert_eq!([0, 1, 2].map(|generations| survives(generations, None)), [true; 3]);
+        assert_eq!([0, 1, 2].map(|generations| survives(generations, Some("key"))), [false; 3]);
+        assert_eq!([0, 1, 2].map(|generations| survives(generations, Some("other"))), [true, true, false]);
     }
 }

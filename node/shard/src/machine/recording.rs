@@ -98,7 +98,7 @@ pub(super) fn add_changes(changes: &mut Changes, overlay: &Overlay) {
     changes.reserve(
         overlay.changes.iter().map(|change| change.key.len() + change.value.as_deref().map_or(0, <[u8]>::len)),
     );
-    for (change, _) in overlay.changes.iter().zip(&overlay.causes).filter(|(_, cause)| **cause == Cause::Change) {
+    for (change, _) in overlay.changes.iter().zip(&overlay.causes).filter(|(_, cause)| **cause != Cause::Relocation) {
         changes.write(change.version, &change.key, change.value.as_deref(), change.attributes);
     }
 }

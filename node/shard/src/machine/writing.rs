@@ -63,12 +63,13 @@ impl<S: ShardStore> Machine<S> {
             add_changes(&mut recorded, &overlay);
             (position, recorder.spool(position, recorded))
         });
+        self.published.invalidate_watches(overlay.written_keys());
         let written = self.store.apply_with_bulk(&overlay.changes, &overlay.bulk, &records);
         written.map_err(|source| MachineError::Store { replica, source })?;
         if let Some((recorder, (position, frame))) = self.recording.recorder.as_mut().zip(spooled) {
             recorder.publish(position, frame);
         }
-        self.published.invalidate_watches(&overlay.changes);
+        self.published.invalidate_watches(overlay.written_keys());
         // Last: a transaction is acknowledged while it holds its locks, so a watch that finds them gone must find its frame.
         self.publish_ledger();
         Ok(())

@@ -22,6 +22,7 @@ use super::request::{Caller, RangeLatch, Request};
 use super::{QUEUE, SubmitError, WriteError};
 use crate::evaluation::{self, Context, Effects, Evaluated, Evaluator, GROUP_OPERATIONS, ReadFailure};
 use crate::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
+use crate::program::checked_code;
 use crate::raft::ShardView;
 use crate::{Replica, offload};
 
@@ -208,6 +209,9 @@ impl<'a, R: Replica> Scheduler<'a, R> {
         let mut operations: Vec<_> = members.iter().take(GROUP_OPERATIONS).map(|one| one.operation.clone()).collect();
         for kind in operations.iter_mut().flat_map(|operation| &mut operation.kind) {
             evaluation::skip_locked(kind, |key| ledger.is_locked(key));
+            if let Kind::Program(program) = kind {
+                program.code = checked_code(program, |watch| ledger.watch_token(&watch.key) != watch.token);
+            }
         }
         let clock_ms = ledger.clock_ms().max(members.iter().any(Request::starts_clock).into());
         let (pinned_ms, writes) = (members.first().and_then(|request| request.pinned_ms), self.write_count());

@@ -355,7 +355,7 @@ async fn a_read_waits_only_for_the_locks_that_it_found_in_its_range() {
 fn redis(lines: &[&'static str]) -> Kind {
     let mut program = thermocline_structures::Program::new(thermocline_structures::Protocol::Resp2, 0);
     lines.iter().for_each(|line| program.push(&line.split(' ').map(Bytes::from).collect::<Vec<_>>()));
-    Kind::Program(wire::Program { keys: vec!["a".into()], code: program.encode() })
+    Kind::Program(wire::Program { keys: vec!["a".into()], code: program.encode(), ..wire::Program::default() })
 }
 
 #[test]

@@ -16,6 +16,7 @@ impl<S: ShardStore> Scope<'_, S> {
         for (number, change) in changes.into_iter().enumerate() {
             match kept_versions.get(number) {
                 Some(version) => self.stage(change, *version, Cause::Relocation),
+                None if change.reclaims => self.stage(change, 0, Cause::Reclaim),
                 None => self.stage(change, 0, Cause::Change),
             }
         }

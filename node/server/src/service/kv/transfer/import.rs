@@ -119,7 +119,7 @@ impl Importer<'_> {
         let mut program = Program::new(Protocol::Resp2, (self.random)());
         program.watch(key.clone(), Some(version));
         commands.iter().for_each(|command| program.push(command));
-        let program = wire::Program { keys: vec![key.clone()], code: program.encode() };
+        let program = wire::Program { keys: vec![key.clone()], code: program.encode(), ..wire::Program::default() };
         let replies = self.store.run(program, Isolation::Atomic).await?;
         let replies = replies.filter(|replies| !replies.is_empty());
         replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))

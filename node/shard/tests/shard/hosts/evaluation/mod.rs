@@ -99,7 +99,7 @@ async fn alone() -> (Fleet, Leader) {
 fn redis(line: &str) -> Kind {
     let mut program = Program::new(Protocol::Resp2, 0);
     program.push(&line.split(' ').map(|word| word.to_owned().into()).collect::<Vec<Bytes>>());
-    Kind::Program(wire::Program { keys: program.keys().to_vec(), code: program.encode() })
+    Kind::Program(wire::Program { keys: program.keys().to_vec(), code: program.encode(), ..wire::Program::default() })
 }
 
 fn integer(number: usize) -> Outcome {

@@ -12,7 +12,7 @@ fn script(source: &'static str, declared: &'static str) -> Kind {
     let mut program = Program::with_options(Protocol::Resp2, 0, 0, &Options::default());
     program.push(&["EVAL", source, "1", declared].map(Bytes::from));
     let (keys, code) = program.into_parts();
-    Kind::Program(wire::Program { keys, code })
+    Kind::Program(wire::Program { keys, code, ..wire::Program::default() })
 }
 
 impl Leader {
