@@ -1,3 +1,5 @@
 //! Clients during failovers.
 
 mod once;
+mod order;
+mod watch;
