@@ -83,6 +83,17 @@ impl Store {
         Ok(self.inspect(&Context::unrouted(), key, None).await?.records.pop())
     }
 
+    /// As [`get`](Self::get), for a read that is not a client's use of the record: it adds no heat.
+    pub async fn peek(&self, key: Bytes) -> Result<Option<v1::DetailedRecord>> {
+        if !self.dispatcher.has_feature(Feature::RequestCore) {
+            return self.get(key).await;
+        }
+        let options = wire::ReadKeys { peek: true, ..wire::ReadKeys::default() };
+        let mut record = self.dispatcher.read_all(&[key], &options, usize::MAX).await?.pop().flatten();
+        self.archive.fill(record.as_mut_slice(), false).await?;
+        Ok(record)
+    }
+
     /// Reads one key. The page has its live record, if there is one.
     pub async fn inspect(&self, context: &Context, key: Bytes, read: Option<v1::ReadOptions>) -> Result<wire::Page> {
         let Outcome::Page(mut page) =
@@ -127,7 +138,7 @@ impl Store {
         results
     }
 
-    /// The first `limit` live records of a range, elements included. They are not one snapshot.
+    /// The first `limit` live records of a range, elements included. They are not one snapshot. With `keys_only`, it adds no heat.
     pub async fn scan(
         &self,
         start: &[u8],
@@ -250,7 +261,7 @@ impl Store {
     /// The version of each key, or `None` if it does not exist. It needs no archived value.
     pub async fn versions(&self, keys: &[Bytes]) -> Result<Vec<Option<u64>>> {
         let (options, mut versions) =
-            (wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() }, Vec::new());
+            (wire::ReadKeys { omit_plain_values: true, peek: true, ..wire::ReadKeys::default() }, Vec::new());
         for keys in keys.chunks(VERSIONS_PER_READ) {
             let records = self.dispatcher.read_all(keys, &options, usize::MAX).await?;
             versions.extend(records.into_iter().map(|record| Some(record?.version)));

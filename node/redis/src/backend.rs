@@ -44,7 +44,7 @@ pub struct Scan<'a> {
     pub reverse: bool,
     /// Fewer records are returned only if the range has no more.
     pub limit: usize,
-    /// Whether values may be left out.
+    /// Whether values may be left out. Such a scan adds no heat.
     pub keys_only: bool,
 }
 
@@ -56,6 +56,12 @@ pub trait Storage: Send + Sync {
     /// Reads one record.
     fn get(&self, key: Bytes) -> Pending<'_, Option<Entry>>;
 
+    /// As [`get`](Self::get), for a read that is not a client's use of the record: it adds no heat.
+    #[doc(hidden)]
+    fn peek(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
+        self.get(key)
+    }
+
     /// Reads as many of the first keys as one call can, in their order. That may be none.
     fn get_leading(&self, _keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
@@ -66,7 +72,7 @@ pub trait Storage: Send + Sync {
         None
     }
 
-    /// The versions of keys, in the same order. It needs no archived value.
+    /// The versions of keys, in the same order. It needs no archived value, and adds no heat.
     fn versions(&self, keys: Vec<Bytes>) -> Pending<'_, Versions> {
         let version =
             move |key: Bytes| async move { Ok((key.clone(), self.get(key).await?.map(|entry| entry.version))) };

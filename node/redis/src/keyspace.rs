@@ -99,7 +99,7 @@ pub(crate) async fn with_names(storage: &dyn Storage, mut page: Vec<Key>) -> Res
     let hashed: Vec<Key> = page.extract_if(.., |key| key.name.is_none()).collect();
     let read_name = |key: Key| async move {
         let Some(record) = keys::name_record(&key.stored) else { return Ok(key) };
-        Ok::<_, Failure>(Key { name: storage.get(record).await?.map(|entry| entry.value), ..key })
+        Ok::<_, Failure>(Key { name: storage.peek(record).await?.map(|entry| entry.value), ..key })
     };
     let hashed: Vec<Key> = stream::iter(hashed).map(read_name).buffered(CONCURRENT_READS).try_collect().await?;
     Ok(page.into_iter().chain(hashed).filter_map(|key| Some((key.name.clone()?, key))).collect())

@@ -66,7 +66,7 @@ impl Frontend {
         if versions.first().is_some_and(|(_, version)| *version == cached.version) {
             return Ok(cached);
         }
-        let snapshot = Arc::new(match self.storage.get(keys::system(RECORD)).await? {
+        let snapshot = Arc::new(match self.storage.peek(keys::system(RECORD)).await? {
             Some(Entry { value, version, .. }) => {
                 Snapshot { version: Some(version), libraries: self.parse_libraries(&value).await? }
             }

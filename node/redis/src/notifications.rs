@@ -61,7 +61,7 @@ impl Frontend {
     /// A failed read leaves the copy as it is.
     async fn load_events(self: Arc<Self>) {
         let before = self.notifications.events.load(Relaxed);
-        let Ok(Ok(record)) = timeout(REFRESH_INTERVAL, self.storage.get(flags_key())).await else { return };
+        let Ok(Ok(record)) = timeout(REFRESH_INTERVAL, self.storage.peek(flags_key())).await else { return };
         let stored = record.and_then(|record| events::parse(&record.value)).unwrap_or(0);
         // A signal that has arrived during the read is newer.
         let _ = self.notifications.events.compare_exchange(before, stored, Relaxed, Relaxed);

@@ -56,10 +56,13 @@ impl Replicas {
                 if let Outcome::Page(page) = &mut outcome {
                     (page.staleness_ms, page.now_ms) = (staleness_ms, now_ms);
                 }
-                if let (Call::GetMany(many), Outcome::Page(page)) = (call, &outcome) {
-                    self.count_read(context, &permit, many.keys.iter().take(page.records.len()).map(Bytes::as_ref));
-                } else {
-                    self.count_read(context, &permit, [key]);
+                match (call, &outcome) {
+                    (Call::GetMany(wire::ReadKeys { peek: true, .. }), _)
+                    | (Call::Scan(wire::ReadPage { keys_only: true, .. }), _) => {}
+                    (Call::GetMany(many), Outcome::Page(page)) => {
+                        self.count_read(context, &permit, many.keys.iter().take(page.records.len()).map(Bytes::as_ref));
+                    }
+                    _ => self.count_read(context, &permit, [key]),
                 }
                 return Ok(Served::Here(outcome));
             }
@@ -154,9 +157,11 @@ impl Replicas {
 
     /// The stored records of the first keys, with their write stamps. `mark` is from before the permits.
     async fn read_keys(&self, context: &Context, read: &wire::ReadKeys, mark: wire::WriteMark) -> Result<wire::Page> {
-        // Another replica would wait for the sender's own locks.
-        let reader = if read.holds_locks { &self.reader } else { self.reader_for(consistency_of(read.read)) };
-        let mut found = reader.get_many(ReadPlan { keys: &read.keys, heats: true, deadline: context.deadline }).await?;
+        // Another replica would wait for the sender's own locks, and would count a peek as heat.
+        let reader =
+            if read.holds_locks || read.peek { &self.reader } else { self.reader_for(consistency_of(read.read)) };
+        let mut found =
+            reader.get_many(ReadPlan { keys: &read.keys, heats: !read.peek, deadline: context.deadline }).await?;
         let mut stamps: Vec<u64> =
             read.keys.iter().take(found.len()).map(|key| self.reader.engine().last_written(key)).collect();
         if !read.any_order
@@ -194,7 +199,9 @@ impl Replicas {
                     .router
                     .unavailable("a record has expired, and its shard has not logged the time", key));
             }
-            self.count_read(context, permit, [key.as_ref()]);
+            if !read.peek {
+                self.count_read(context, permit, [key.as_ref()]);
+            }
         }
         Ok(Outcome::Page(page))
     }
@@ -261,7 +268,9 @@ fn scan_page(engine: &Engine, keys: &KeyRange, scan: &wire::ReadPage, now_ms: u6
     let wire::ReadPage { reverse, keys_only, limit, .. } = *scan;
     let snapshot = engine.snapshot()?;
     let (mut records, mut bytes, mut live) = (Vec::new(), 0, 0);
-    for found in snapshot.scan(keys, ScanOptions { reverse, keys_only, ..ScanOptions::default() }) {
+    let options = ScanOptions { reverse, keys_only, ..ScanOptions::default() };
+    let found = if keys_only { snapshot.peek_scan(keys, options) } else { snapshot.scan(keys, options) };
+    for found in found {
         let (key, record) = found?;
         let record = detailed(key.clone(), record);
         bytes += record.encoded_len() + OVERHEAD_BYTES;

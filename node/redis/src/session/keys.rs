@@ -65,7 +65,7 @@ impl Session {
         let check = |(name, Key { stored, kind, .. }): (Bytes, Key)| async move {
             let actual = match kind {
                 Kind::Plain => Some(type_name(kind, b"")),
-                _ => self.frontend.storage.get(stored).await?.map(|head| type_name(head.kind, &head.value)),
+                _ => self.frontend.storage.peek(stored).await?.map(|head| type_name(head.kind, &head.value)),
             };
             Ok::<_, Failure>((actual == Some(wanted)).then_some(name))
         };

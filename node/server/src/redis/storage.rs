@@ -62,6 +62,13 @@ impl Storage for ClusterStorage {
         })
     }
 
+    fn peek(&self, key: Bytes) -> Pending<'_, Option<Entry>> {
+        Box::pin(async move {
+            let record = retry_overload(|| self.store.peek(key.clone())).await.map_err(failed_read)?;
+            Ok(record.map(entry_of))
+        })
+    }
+
     fn get_leading(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Entry>>> {
         Box::pin(async move { retry_overload(|| self.leading(&keys)).await.map_err(failed_read) })
     }

@@ -71,7 +71,7 @@ impl Scan {
         let mut page = Vec::new();
         for record in records {
             let matches = match keys::name_record(&record.key) {
-                Some(name) => store.get(name).await?.is_some_and(|name| name.value.starts_with(prefix)),
+                Some(name) => store.peek(name).await?.is_some_and(|name| name.value.starts_with(prefix)),
                 None => !keys::is_hashed(&record.key),
             };
             if matches {

@@ -193,7 +193,7 @@ impl Reset {
 
 /// Rewrites a record with an earlier expiry, unless it has changed since it was listed. Returns whether it did.
 async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Result<bool, Status> {
-    let Some(record) = Box::pin(store.get(listed.key)).await? else { return Ok(false) };
+    let Some(record) = Box::pin(store.peek(listed.key)).await? else { return Ok(false) };
     let unchanged = v1::Condition { key: record.key.clone(), expected: Some(Expected::VersionEquals(listed.version)) };
     let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: listed.expires_at_ms - by_ms });
     let change = Change {
