@@ -1,5 +1,6 @@
 //! The traits through which the front end reaches the cluster and a connection's credentials.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -172,6 +173,29 @@ pub trait Peers: Send + Sync {
 
     /// The position of a `SCAN` cursor that another node has issued.
     fn resolve_cursor(&self, cursor: u64) -> BoxFuture<'_, Option<Bytes>>;
+
+    /// The recent size of each database, from the counts that all nodes, this one included, keep of their shards. It reads no record.
+    #[doc(hidden)]
+    fn key_estimates(&self) -> BoxFuture<'_, BTreeMap<u8, KeyCount>> {
+        Box::pin(std::future::ready(BTreeMap::new()))
+    }
+}
+
+/// The size of a database.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct KeyCount {
+    /// The live keys.
+    pub keys: u64,
+    /// The keys with a TTL.
+    pub expiring: u64,
+    /// The sum of their expiries, in Unix time.
+    pub total_expiry_ms: u128,
+    /// The keys, and the elements that have their own records.
+    pub records: u64,
+    /// The size of these records.
+    pub bytes: u64,
 }
 
 /// The process that runs the front end.

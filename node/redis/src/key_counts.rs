@@ -1,5 +1,7 @@
-//! The key counts of `INFO`. Counting scans all keys, and many clients send `INFO` whenever they connect. A node therefore runs one
-//! count at a time in the background, and pauses after a long one.
+//! The key counts of `INFO`: exact for small databases, and from the shards' own counts for large ones.
+//!
+//! Many clients send `INFO` whenever they connect. A node therefore runs one count at a time in the background, bounds the records that it
+//! lists, and pauses after a slow count.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,27 +11,32 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::keyspace::{PAGE_RECORDS, Walk};
-use crate::{Failure, Frontend};
+use crate::{Failure, Frontend, KeyCount};
 
 /// A count that takes longer than this is followed by a pause of [`PAUSE_FACTOR`] times its duration.
-const SHORT_COUNT: Duration = Duration::from_millis(100);
-const PAUSE_FACTOR: u32 = 20;
+const SHORT_COUNT: Duration = Duration::from_millis(250);
+const PAUSE_FACTOR: u32 = 4;
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The smallest databases are listed, as long as that is expected to read at most this much in all.
+const LISTED_RECORDS: u64 = 25_000;
+const LISTED_BYTES: u64 = 32 << 20;
+/// Ends the listing of a database that has outgrown its estimate.
+const MAX_PAGES: usize = 32;
 
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Counts {
-    pub(crate) keys: u64,
-    pub(crate) expiring: u64,
-    total_ttl_ms: u128,
-}
+impl KeyCount {
+    pub(crate) fn average_ttl_ms(&self, now_ms: u64) -> u128 {
+        (self.total_expiry_ms / u128::from(self.expiring.max(1))).saturating_sub(now_ms.into())
+    }
 
-impl Counts {
-    pub(crate) fn average_ttl_ms(&self) -> u128 {
-        self.total_ttl_ms / u128::from(self.expiring.max(1))
+    /// The records and bytes that a listing reads. It skips a collection's elements after a page of them.
+    fn listing_cost(&self) -> (u64, u64) {
+        let records = self.records.min(self.keys.saturating_mul(PAGE_RECORDS as u64));
+        (records, self.bytes / self.records.max(1) * records)
     }
 }
 
 /// The counts of the databases that have keys.
-pub(crate) type Databases = BTreeMap<u8, Counts>;
+pub(crate) type Databases = BTreeMap<u8, KeyCount>;
 
 #[derive(Default)]
 pub(crate) struct KeyCounts {
@@ -52,11 +59,11 @@ impl Frontend {
         }
         let count = async move {
             let started = Instant::now();
-            let counted = self.count_keys().await.map(|databases| *self.key_counts.latest.lock() = databases);
+            let counted = self.count_keys().await;
             let took = started.elapsed();
             *valid_until = Some(match counted {
                 Ok(()) if took <= SHORT_COUNT => started,
-                Ok(()) => Instant::now() + took * PAUSE_FACTOR,
+                Ok(()) => Instant::now() + (took * PAUSE_FACTOR).min(MAX_PAUSE),
                 // Most of that time was probably a wait for an unavailable shard.
                 Err(_) => Instant::now() + took,
             });
@@ -65,17 +72,46 @@ impl Frontend {
         let _ = tokio::spawn(count).await;
     }
 
-    async fn count_keys(&self) -> Result<Databases, Failure> {
-        let (mut walk, mut databases) = (Walk::all_databases(), Databases::new());
-        while let Some(page) = walk.page(&*self.storage, PAGE_RECORDS).await? {
-            let now_ms = self.host.now_ms();
+    async fn count_keys(&self) -> Result<(), Failure> {
+        let mut estimates = self.peers.key_estimates().await;
+        estimates.retain(|_, estimate| estimate.keys > 0);
+        let mut databases = too_large_to_list(&estimates);
+        // These need not wait for a slow shard.
+        self.key_counts.latest.lock().extend(&databases);
+        let mut walk = Walk::of_databases(|database| !databases.contains_key(&database));
+        for _ in 0..MAX_PAGES {
+            let page = walk.page(&*self.storage, PAGE_RECORDS).await;
+            let Some(page) = page.inspect_err(|_| self.key_counts.latest.lock().extend(&estimates))? else { break };
             for key in page {
-                let counts = databases.entry(key.database).or_default();
-                counts.keys += 1;
-                counts.expiring += u64::from(key.expires_at_ms != 0);
-                counts.total_ttl_ms += u128::from(key.expires_at_ms.saturating_sub(now_ms));
+                let count = databases.entry(key.database).or_default();
+                count.keys += 1;
+                count.expiring += u64::from(key.expires_at_ms != 0);
+                count.total_expiry_ms += u128::from(key.expires_at_ms);
             }
         }
-        Ok(databases)
+        if walk.position().is_some() {
+            for (database, estimate) in estimates {
+                if estimate.keys > databases.get(&database).map_or(0, |listed| listed.keys) {
+                    databases.insert(database, estimate);
+                }
+            }
+        }
+        *self.key_counts.latest.lock() = databases;
+        Ok(())
     }
+}
+
+fn too_large_to_list(estimates: &Databases) -> Databases {
+    let mut databases: Vec<_> = estimates.clone().into_iter().collect();
+    databases.sort_by_key(|(_, estimate)| estimate.listing_cost());
+    let (mut records_left, mut bytes_left, mut large) = (LISTED_RECORDS, LISTED_BYTES, Databases::new());
+    for (database, estimate) in databases {
+        let (records, bytes) = estimate.listing_cost();
+        if records <= records_left && bytes <= bytes_left {
+            (records_left, bytes_left) = (records_left - records, bytes_left - bytes);
+        } else {
+            large.insert(database, estimate);
+        }
+    }
+    large
 }

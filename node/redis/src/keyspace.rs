@@ -40,8 +40,16 @@ impl Walk {
         Self { ranges: ranges.filter(|(start, end)| start < end).collect() }
     }
 
-    pub(crate) fn all_databases() -> Self {
-        Self { ranges: ranges_of_all_databases().into() }
+    /// The keys of the selected databases.
+    pub(crate) fn of_databases(is_selected: impl Fn(u8) -> bool) -> Self {
+        let mut ranges = ranges_of_all_databases();
+        for (_, from, to) in keys::sections().filter(|(database, ..)| !is_selected(*database)) {
+            let around = |(start, end): &(Bytes, Bytes)| {
+                [(start.clone(), end.min(&from).clone()), (start.max(&to).clone(), end.clone())]
+            };
+            ranges = ranges.iter().flat_map(around).filter(|(start, end)| start < end).collect();
+        }
+        Self { ranges: ranges.into() }
     }
 
     /// The stored key at which the next page starts. `None` at the end.

@@ -33,8 +33,8 @@ mod tests;
 mod waiters;
 
 pub use backend::{
-    AuditCompletion, Denied, Failure, Gate, Host, HostStatus, Link, Peers, Pending, Permission, ReadObserver, Scan,
-    Storage, Versions,
+    AuditCompletion, Denied, Failure, Gate, Host, HostStatus, KeyCount, Link, Peers, Pending, Permission, ReadObserver,
+    Scan, Storage, Versions,
 };
 pub use connection::Stream;
 pub use frontend::Frontend;

@@ -35,6 +35,7 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
     let figures = &cluster.figures;
     let (reads, writes) = figures.rates(resident.shard());
     let size = descriptor.map(|known| figures.size(resident.replica().id(), &known.range)).unwrap_or_default();
+    let records = descriptor.and_then(|known| cluster.counts.records(resident.replica().id(), &known.range));
     let bytes = tiers.iter().zip(&size.size.tier_bytes);
     let lost_ranges = scrub::lost_by(resident, &cluster.host.store().lost_ranges());
     let damage = scrub::damage_of(resident, &lost_ranges);
@@ -66,7 +67,7 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         faults: resident.faults().into_iter().map(member_fault).collect(),
         unreachable: group.unreachable().map(|replica| replica.0).collect(),
         bytes: bytes.map(|(tier, bytes)| v1::TierBytes { tier: (*tier).to_owned(), bytes: *bytes }).collect(),
-        records: size.size.records,
+        records: records.unwrap_or(size.size.records),
         damage: damage.unwrap_or_default(),
         lost_ranges,
         reads_per_second: tenths(reads),

@@ -104,6 +104,17 @@ pub fn partition(start: &[u8], end: &[u8]) -> [Option<(Bytes, Bytes)>; 3] {
     [part(b"", &mapped_start), part(&mapped_start, &mapped_end), part(&mapped_end, USER_KEYS_END)]
 }
 
+/// Ascending half-open ranges that cover all user keys, each with the only database whose keys it can hold.
+pub fn sections() -> impl Iterator<Item = (u8, Bytes, Bytes)> {
+    let start = |section: u8| match section {
+        0 => Bytes::new(),
+        1..=DATABASES => [PREFIX, &[section]].concat().into(),
+        _ => Bytes::from_static(USER_KEYS_END),
+    };
+    // Database 0 has names on both sides of the mapped keys.
+    (0..=DATABASES).map(move |section| (section % DATABASES, start(section), start(section + 1)))
+}
+
 /// The user keys that start with `prefix`.
 fn span(prefix: &[u8]) -> (Bytes, Bytes) {
     let (mut stem, mut end) = (prefix, Bytes::from_static(USER_KEYS_END));

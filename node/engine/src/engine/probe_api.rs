@@ -1,7 +1,10 @@
 //! The reads of the request core, which are internal to Thermocline. See [`crate::read::probe`] for `reach`.
 
+use bytes::Bytes;
+
 use super::Engine;
 use crate::error::Result;
+use crate::range::KeyRange;
 use crate::read::point::Record;
 use crate::read::probe::Probe;
 
@@ -40,6 +43,22 @@ impl Engine {
     /// Adds the heat of a read that another replica has served in place of `tier`. The key's next local read may promote it.
     pub fn note_remote_read(&self, key: &[u8], value_bytes: usize, tier: usize) {
         self.components.placer.heat.record_remote_read(key, value_bytes, tier);
+    }
+
+    /// The bytes of [`range_size`](Self::range_size), without caching the estimate. It reads only indexes.
+    ///
+    /// # Errors
+    /// When an index cannot be read.
+    pub fn stored_bytes(&self, range: &KeyRange) -> Result<u64> {
+        self.components.reader.stored_bytes(range)
+    }
+
+    /// The first or the last stored key of a range, which may be a tombstone's. It adds no heat.
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    pub fn outer_key(&self, range: &KeyRange, last: bool) -> Result<Option<Bytes>> {
+        self.components.reader.outer_key(range, last)
     }
 
     /// A logical time to compare [`last_written`](Self::last_written) with.

@@ -42,6 +42,15 @@ impl Reader {
         Ok(RangeSize { tier_bytes, records: records.ceil() as u64 })
     }
 
+    pub(crate) fn stored_bytes(&self, range: &KeyRange) -> Result<u64> {
+        let (database, (start, end)) = (&self.storage.database, keys::bounds(range));
+        (0..database.tier_count()).map(|tier| database.approximate_bytes_once(tier, &start, &end)).sum()
+    }
+
+    pub(crate) fn outer_key(&self, range: &KeyRange, last: bool) -> Result<Option<Bytes>> {
+        self.at_end(&self.snapshot()?, range, last)
+    }
+
     /// A key with about as many bytes of the range before it as from it on; `None` where the range has fewer than two keys.
     pub(crate) fn middle_key(&self, range: &KeyRange) -> Result<Option<Bytes>> {
         let snapshot = self.snapshot()?;

@@ -6,12 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{REDIS_VERSION, Session, keyword};
-use crate::key_counts::Counts;
 use crate::waiters::Interest;
-use crate::{Frontend, Permission, Topic, table};
+use crate::{Frontend, KeyCount, Permission, Topic, table};
 
 /// The time to wait for current key counts, unless the client names their section.
-const SHORT_WAIT: Duration = Duration::from_millis(50);
+const SHORT_WAIT: Duration = Duration::from_millis(250);
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 type Section = (&'static str, fn(&Frontend) -> String);
@@ -47,8 +46,9 @@ impl Session {
         if !self.allows(Permission::Read(b"")) {
             return String::new();
         }
-        let line = |(database, counts): (u8, Counts)| {
-            let (keys, expiring, ttl) = (counts.keys, counts.expiring, counts.average_ttl_ms());
+        let line = |(database, counts): (u8, KeyCount)| {
+            let (keys, expiring, ttl) =
+                (counts.keys, counts.expiring, counts.average_ttl_ms(self.frontend.host.now_ms()));
             format!("db{database}:keys={keys},expires={expiring},avg_ttl={ttl}\r\n")
         };
         self.frontend.key_counts(wait).await.into_iter().map(line).collect()

@@ -37,17 +37,26 @@ async fn resetstat_resets_info_but_not_the_metrics() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_key_count_runs_in_the_background_and_is_followed_by_a_pause() {
+async fn info_lists_only_small_databases_and_a_bounded_part_of_one_without_an_estimate() {
     let (frontend, fake) = start_v2();
     let mut client = Client::of(&frontend);
     client.call("SET a 1").await;
     let (_, entry) = fake.0.lock().records.entries.pop_first().unwrap();
     fake.0.lock().records.entries.extend((0..80_000).map(|key| (key.to_string().into(), entry.clone())));
-    assert!(!client.call("INFO").await.contains("db0"));
+    let reply = client.call("SELECT 1; SET a 1; INFO keyspace").await;
+    assert!(reply.contains("db0:keys=32000,"), "{reply}");
+
+    let estimate = |keys, bytes| crate::KeyCount { keys, records: keys, bytes, ..Default::default() };
+    let estimates = [estimate(81_000, 1 << 20), estimate(7, 70), estimate(100, 800 << 20), estimate(5, 50)];
+    fake.0.lock().estimates = (0..).zip(estimates).collect();
     sleep(Duration::from_secs(1)).await;
-    assert!(client.call("DEL 0; INFO keyspace").await.contains("db0:keys=80000,"));
-    sleep(Duration::from_secs(60)).await;
-    assert!(client.call("INFO keyspace").await.contains("db0:keys=79999,"));
+    let calls = fake.0.lock().calls;
+    let reply = client.call("INFO keyspace").await.replace(",expires=0,avg_ttl=0", "");
+    assert_eq!(reply, "# Keyspace db0:keys=81000 db1:keys=1 db2:keys=100 ");
+    assert!(fake.0.lock().calls - calls < 5);
+
+    fake.0.lock().failure = Some(crate::Failure::Unavailable("no leader".to_owned()));
+    assert!(client.call("INFO keyspace").await.contains("db1:keys=7,"));
 }
 
 #[tokio::test(start_paused = true)]

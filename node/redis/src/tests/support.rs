@@ -12,7 +12,9 @@ use thermocline_structures::{Entry, Memory, Protocol, Records, Reply, reply_len}
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Failure, Frontend, Gate, Host, HostStatus, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions};
+use crate::{
+    Failure, Frontend, Gate, Host, HostStatus, KeyCount, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions,
+};
 
 pub(super) const POOL_BYTES: usize = 4 << 20;
 
@@ -32,7 +34,8 @@ pub(super) struct State {
     /// Delays all calls.
     pub(super) is_electing: bool,
     has_delayed: bool,
-    calls: u64,
+    pub(super) estimates: BTreeMap<u8, KeyCount>,
+    pub(super) calls: u64,
 }
 
 #[derive(Default)]
@@ -145,6 +148,10 @@ impl Peers for Fake {
 
     fn resolve_cursor(&self, _: u64) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(async { None })
+    }
+
+    fn key_estimates(&self) -> BoxFuture<'_, BTreeMap<u8, KeyCount>> {
+        Box::pin(async { self.0.lock().estimates.clone() })
     }
 }
 

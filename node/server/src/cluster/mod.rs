@@ -5,7 +5,7 @@
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `links`, `tunnel`, `relay`, `isolation` (broken links),
 //! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
-//! `figures` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state),
+//! `figures` and `counts` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state),
 //! `repair` and `salvage` (damaged replicas), `fence` and `pause` (nodes that a recovery has banned).
 
 mod append_codec;
@@ -14,6 +14,7 @@ mod arriving;
 mod bandwidth;
 mod book;
 mod copies;
+mod counts;
 mod directory;
 mod environment;
 mod feature_service;
@@ -162,6 +163,8 @@ pub struct Cluster {
     pub copies: Arc<Copies>,
     /// What the shards here hold and how they are used.
     pub figures: Arc<Figures>,
+    /// The live records of the replicas here.
+    pub(crate) counts: counts::Counts,
     /// The time by which records expire.
     pub(crate) clock: Arc<TrustedClock>,
     /// The recent changes of its replicas.
@@ -252,6 +255,7 @@ impl Cluster {
             trips: Arc::default(),
             copies,
             figures: Arc::default(),
+            counts: counts::Counts::default(),
             clock: trusted,
             journal,
             isolation: isolation::Isolation::default(),
@@ -271,6 +275,8 @@ impl Cluster {
         let (host, figures, token) = (Arc::clone(&self.host), Arc::clone(&self.figures), stop.clone());
         let measure = move || figures::measure(Arc::clone(&host), Arc::clone(&figures), token.clone());
         tasks.spawn(upkeep.clone().go_on("figures", measure));
+        let (cluster, token) = (Arc::clone(self), stop.clone());
+        tasks.spawn(upkeep.clone().go_on("counts", move || counts::run(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());
         tasks.spawn(upkeep.clone().go_on("fitness", move || fitness::announce(Arc::clone(&cluster), token.clone())));
         let (cluster, token) = (Arc::clone(self), stop.clone());

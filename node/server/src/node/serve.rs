@@ -210,7 +210,8 @@ impl Node {
             let calls =
                 InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
             let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
-            let redis = RedisPeersServer::new(PeersService(redis)).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
+            let redis = PeersService { frontend: redis, cluster: Arc::clone(cluster) };
+            let redis = RedisPeersServer::new(redis).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let redis = InterceptedService::new(redis, only_ours.clone());
             let fitness = FitnessReportsServer::new(FitnessService(Arc::clone(cluster)));
             let fitness = InterceptedService::new(fitness, only_ours.clone());

@@ -1,5 +1,6 @@
 //! Connects the Redis front end to the node: `storage` to its records, `peers` and `service` to the other nodes' front ends.
 
+mod key_counts;
 mod peers;
 mod service;
 mod storage;

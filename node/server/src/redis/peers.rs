@@ -10,11 +10,12 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use parking_lot::Mutex;
 use thermocline_proto::replica::v1 as wire;
-use thermocline_redis::{Message, Peers, Topic};
+use thermocline_redis::{KeyCount, Message, Peers, Topic};
 use thermocline_shard::NodeId;
 use tokio::time::{Instant, timeout};
 use tonic::{Response, Status};
 
+use super::key_counts::Reports;
 use crate::cluster::{Cluster, RedisPeer};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -100,5 +101,25 @@ impl Peers for OtherNodes {
             self.broadcast(|mut peer| async move { peer.resolve_cursor(wire::ResolveCursorRequest { cursor }).await });
         let mut positions = responses.filter_map(|response| std::future::ready(response.position)).boxed();
         Box::pin(async move { positions.next().await })
+    }
+
+    fn key_estimates(&self) -> BoxFuture<'_, BTreeMap<u8, KeyCount>> {
+        // Not a broadcast: an older node refuses this call, and must still get published messages.
+        let call =
+            |mut peer: RedisPeer| async move { timeout(TIMEOUT, peer.list_counts(wire::ListCountsRequest {})).await };
+        let peers = self.reachable().into_iter().filter_map(|node| self.cluster.lines.redis(node).ok());
+        let mut calls: FuturesUnordered<_> = peers.map(call).collect();
+        let mut reports = Reports::default();
+        reports.add(self.cluster.counts.all());
+        Box::pin(async move {
+            while !reports.is_complete()
+                && let Some(response) = calls.next().await
+            {
+                if let Ok(Ok(response)) = response {
+                    reports.add(response.into_inner().shards);
+                }
+            }
+            reports.by_database()
+        })
     }
 }

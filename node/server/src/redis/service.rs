@@ -7,14 +7,19 @@ use thermocline_proto::replica::v1::redis_peers_server::RedisPeers;
 use thermocline_redis::{Frontend, Message, Topic};
 use tonic::{Request, Response, Result};
 
+use crate::cluster::Cluster;
+
 /// A node without a Redis listener has no subscribers and no cursors.
-pub(crate) struct PeersService(pub(crate) Option<Arc<Frontend>>);
+pub(crate) struct PeersService {
+    pub(crate) frontend: Option<Arc<Frontend>>,
+    pub(crate) cluster: Arc<Cluster>,
+}
 
 #[tonic::async_trait]
 impl RedisPeers for PeersService {
     async fn publish(&self, request: Request<wire::PublishRequest>) -> Result<Response<wire::PublishResponse>> {
         let deliver = |wire::ChannelMessage { channel, payload, sharded }| {
-            self.0.as_ref().map_or(0, |frontend| frontend.deliver(&Message { channel, payload, sharded }))
+            self.frontend.as_ref().map_or(0, |frontend| frontend.deliver(&Message { channel, payload, sharded }))
         };
         Ok(Response::new(wire::PublishResponse {
             receivers: request.into_inner().messages.into_iter().map(deliver).collect(),
@@ -30,7 +35,7 @@ impl RedisPeers for PeersService {
             wire::SubscriptionKind::Pattern => Topic::Pattern,
             wire::SubscriptionKind::ShardChannel => Topic::ShardChannel,
         };
-        let counts = self.0.iter().flat_map(|frontend| frontend.subscriptions(topic, &request.get_ref().names));
+        let counts = self.frontend.iter().flat_map(|frontend| frontend.subscriptions(topic, &request.get_ref().names));
         let counts = counts.map(|(name, subscribers)| wire::SubscriberCount { name, subscribers }).collect();
         Ok(Response::new(wire::ListSubscriptionsResponse { counts }))
     }
@@ -39,7 +44,11 @@ impl RedisPeers for PeersService {
         &self,
         request: Request<wire::ResolveCursorRequest>,
     ) -> Result<Response<wire::ResolveCursorResponse>> {
-        let position = self.0.as_ref().and_then(|frontend| frontend.resolve_cursor(request.get_ref().cursor));
+        let position = self.frontend.as_ref().and_then(|frontend| frontend.resolve_cursor(request.get_ref().cursor));
         Ok(Response::new(wire::ResolveCursorResponse { position }))
+    }
+
+    async fn list_counts(&self, _: Request<wire::ListCountsRequest>) -> Result<Response<wire::ListCountsResponse>> {
+        Ok(Response::new(wire::ListCountsResponse { shards: self.cluster.counts.all() }))
     }
 }

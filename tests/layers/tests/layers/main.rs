@@ -8,6 +8,7 @@ mod balance;
 mod batch_get;
 mod clocks;
 mod contents;
+mod counts;
 mod credentials;
 mod damage;
 mod demo;
