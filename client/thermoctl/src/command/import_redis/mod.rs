@@ -72,6 +72,12 @@ pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &
     if inventory.is_cluster_node {
         tally.warn("the source is one node of a Redis Cluster; import from each primary");
     }
+    if let (Some((_, to @ 1..)), None) = (selected, added.redis.to_database) {
+        tally.warn(&format!(
+            "the keys go into database {to}, which gRPC clients cannot read; use --to-database 0 for them, \
+             or --to-database {to} to silence this warning"
+        ));
+    }
     let scan_count = MAX_SCAN_COUNT.min(arguments.batch * arguments.concurrency);
     let import = Import { tally, interrupt, source, target, copiers, scan_count };
     let result = match selected {

@@ -165,7 +165,9 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     pair.compare(&["GET ", "HGETALL session", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
     pair.compare(&STREAM_READS.map(command))?;
 
-    expect(&mut cluster.thermoctl(&["import", "--from", &format!("{url}/3")]), 0, &["database 0 also has keys"]);
+    let mut selected = cluster.thermoctl(&["import", "--from", &format!("{url}/3")]);
+    expect(&mut selected, 0, &["database 0 also has keys", "--to-database 0"]);
+    assert!(!expect(selected.args(["--to-database", "3"]), 0, &[]).contains("--to-database 0"));
     assert_eq!(pair.ours.call("EXISTS k")?.text, b"0");
 
     for (index, key) in keys.iter().enumerate() {
