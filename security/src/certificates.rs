@@ -11,7 +11,9 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::{
+    NoServerSessionStorage, ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier,
+};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::extensions::GeneralName;
 
@@ -139,6 +141,15 @@ impl Certificates {
     #[must_use]
     pub fn identity(&self, member_name: &str) -> Option<Identity> {
         Identity::of(parse(&self.chain, "certificate").ok()?.first()?, member_name)
+    }
+
+    /// Whether a client accepts the certificate's names for this DNS name or IP address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let (Ok(chain), Ok(name)) = (parse(&self.chain, "certificate"), server_name(host)) else { return false };
+        let leaf = chain.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+        leaf.is_some_and(|leaf| rustls::client::verify_server_name(&leaf, &name).is_ok())
     }
 
     /// Each trusted CA certificate, in PEM.

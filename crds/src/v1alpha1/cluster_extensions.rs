@@ -10,7 +10,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{FieldError, RestoreFrom, field};
-use crate::schema::{secret_name, time_span};
+use crate::quantity::ByteSize;
+use crate::schema::{positive_byte_size, secret_name, time_span};
 use crate::time_span::TimeSpan;
 
 /// Further fields of a StorageCluster's `spec`.
@@ -40,6 +41,15 @@ pub struct ClusterExtensions {
     /// How a shard's leader confirms its leadership for a linearizable read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_confirmation: Option<ReadConfirmation>,
+    /// Size limit of a `BatchGet` response, for calls without the metadata `thermocline-max-response-bytes`. A larger response fails with
+    /// `OUT_OF_RANGE`. Set `4Mi` for clients that split a batch on that error. A change causes a rolling restart. Default and upper bound: 64 MiB of
+    /// keys and values.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
+    #[schemars(schema_with = "positive_byte_size")]
+    pub batch_get_limit: Option<String>,
+    /// Replies to the Redis command `CLUSTER`. A change causes a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis_cluster: Option<RedisCluster>,
     /// Further fields of `listeners`.
     #[serde(default, skip_serializing_if = "ListenerExtensions::is_empty")]
     pub listeners: ListenerExtensions,
@@ -55,6 +65,22 @@ pub enum ReadConfirmation {
     Lease,
     /// By a round trip to a quorum.
     Quorum,
+}
+
+/// Replies to the Redis command `CLUSTER`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RedisCluster {
+    /// Whether `CLUSTER` describes one primary with all slots. With `false` it fails, as on a standalone Redis server, so applications that
+    /// probe it stay in standalone mode. Default: `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// DNS name or IP address that `CLUSTER` announces, without a port. With TLS, the certificate needs it too. Default: the node's IP address, or
+    /// with TLS a name that its certificate has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9A-Za-z][0-9A-Za-z.-]{0,252}|([0-9A-Fa-f]{0,4}:){2,7}[0-9A-Fa-f]{0,4})$"))]
+    pub announced_host: Option<String>,
 }
 
 /// Further fields of a StorageCluster's `spec.listeners`.
@@ -88,8 +114,14 @@ impl ClusterExtensions {
         self.tls.is_some() || self.requires_login()
     }
 
+    /// The parsed `batchGetLimit`.
+    pub fn batch_get_size(&self) -> Result<Option<ByteSize>, FieldError> {
+        self.batch_get_limit.as_ref().map(|text| field("spec.batchGetLimit", text)).transpose()
+    }
+
     /// Parses the texts that the schema cannot check.
     pub(crate) fn validate(&self) -> Result<(), FieldError> {
+        self.batch_get_size()?;
         self.tls.as_ref().map(Tls::lifetime).transpose().map(drop)
     }
 }

@@ -26,7 +26,7 @@ pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus, RestoreWindow};
 pub use cluster_extensions::{
     Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, ReadConfirmation,
-    RoleSecrets, ServiceType, Tls, TlsMode, TrafficDistribution,
+    RedisCluster, RoleSecrets, ServiceType, Tls, TlsMode, TrafficDistribution,
 };
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{

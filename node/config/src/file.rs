@@ -15,6 +15,12 @@ pub const BACKGROUND_JOBS_KEY: &str = "backgroundJobs";
 pub const SECURITY_DIRECTORY_KEY: &str = "securityDirectory";
 /// The environment variable that overrides [`NodeFile::read_confirmation`]. Builds without leases refuse the field, but ignore this.
 pub const READ_CONFIRMATION_VARIABLE: &str = "THERMOCLINE_READ_CONFIRMATION";
+/// The environment variable that overrides [`NodeFile::batch_get_limit`], for the same reason.
+pub const BATCH_GET_LIMIT_VARIABLE: &str = "THERMOCLINE_BATCH_GET_LIMIT";
+/// The environment variable that overrides [`RedisClusterConfig::enabled`].
+pub const REDIS_CLUSTER_VARIABLE: &str = "THERMOCLINE_REDIS_CLUSTER_ENABLED";
+/// The environment variable that overrides [`RedisClusterConfig::announced_host`].
+pub const ANNOUNCED_HOST_VARIABLE: &str = "THERMOCLINE_REDIS_CLUSTER_ANNOUNCED_HOST";
 
 /// How a shard's leader confirms that it still leads before it serves a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -25,6 +31,17 @@ pub enum ReadConfirmation {
     Lease,
     /// By a round trip to a quorum.
     Quorum,
+}
+
+/// The replies to the Redis command `CLUSTER`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RedisClusterConfig {
+    /// With `false`, the command fails. Default: `true`.
+    pub enabled: Option<bool>,
+    /// The primary's DNS name or IP address. Default: the connection's local address, or with TLS a name that the certificate has.
+    pub announced_host: Option<String>,
 }
 
 /// Everything that a configuration file can contain.
@@ -50,6 +67,10 @@ pub struct NodeFile {
     pub redis: Option<RedisConfig>,
     /// `lease` or `quorum`. Default: `lease`, unless a build without leases bootstrapped the cluster.
     pub read_confirmation: Option<ReadConfirmation>,
+    /// The size limit of a BatchGet response, for a call that states none. Default: the largest response.
+    pub batch_get_limit: Option<String>,
+    /// The replies to the Redis command `CLUSTER`.
+    pub redis_cluster: RedisClusterConfig,
 }
 
 /// Repeats the fields of [`NodeConfig`], because `serde(flatten)` accepts unknown fields and loses the position of errors.
@@ -77,6 +98,9 @@ struct Fields {
     archive: Option<ArchiveConfig>,
     redis: Option<RedisConfig>,
     read_confirmation: Option<ReadConfirmation>,
+    batch_get_limit: Option<String>,
+    #[serde(default)]
+    redis_cluster: RedisClusterConfig,
 }
 
 impl From<Fields> for NodeFile {
@@ -84,7 +108,7 @@ impl From<Fields> for NodeFile {
         let Fields { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy, .. } = fields;
         let config = NodeConfig { node, cluster, listen, range, root, shards, durability, memory_limit, tiers, policy };
         let Fields { background_jobs, security_directory, checkpoint_directory, .. } = fields;
-        let Fields { edge, authority, archive, redis, read_confirmation, .. } = fields;
+        let Fields { edge, authority, archive, redis, read_confirmation, batch_get_limit, redis_cluster, .. } = fields;
         Self {
             config,
             background_jobs,
@@ -95,6 +119,8 @@ impl From<Fields> for NodeFile {
             archive,
             redis,
             read_confirmation,
+            batch_get_limit,
+            redis_cluster,
         }
     }
 }

@@ -15,7 +15,10 @@ use std::path::PathBuf;
 use serde::de::{Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use file::{BACKGROUND_JOBS_KEY, NodeFile, READ_CONFIRMATION_VARIABLE, ReadConfirmation, SECURITY_DIRECTORY_KEY};
+pub use file::{
+    ANNOUNCED_HOST_VARIABLE, BACKGROUND_JOBS_KEY, BATCH_GET_LIMIT_VARIABLE, NodeFile, READ_CONFIRMATION_VARIABLE,
+    REDIS_CLUSTER_VARIABLE, ReadConfirmation, RedisClusterConfig, SECURITY_DIRECTORY_KEY,
+};
 pub use layers::{ArchiveConfig, AuthorityConfig, EdgeConfig, RedisConfig};
 pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};
 

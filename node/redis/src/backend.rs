@@ -1,7 +1,6 @@
 //! The traits through which the front end reaches the cluster and a connection's credentials.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -291,9 +290,9 @@ pub trait Link: Send + Sync {
     /// `ip:port` of the client.
     fn address(&self) -> String;
 
-    /// The address that the client has connected to.
+    /// The host and the port that `CLUSTER` announces to this client. `None` disables that command.
     #[doc(hidden)]
-    fn local_address(&self) -> Option<SocketAddr> {
+    fn announced_address(&self) -> Option<(String, u16)> {
         None
     }
 

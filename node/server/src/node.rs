@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
 use crate::cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
-use crate::config::{Configuration, Settings};
+use crate::config::{Configuration, Protocols, Settings};
 use crate::disks::DiskWatch;
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
@@ -115,6 +115,7 @@ pub struct Node {
     disks: DiskWatch,
     addresses: Addresses,
     moves: Arc<MoveBoard>,
+    protocols: Protocols,
     security: Option<Arc<Security>>,
     /// Ends the gRPC listeners and every stream without an end of its own.
     accepting: CancellationToken,
@@ -143,8 +144,9 @@ impl Node {
         metrics: Arc<NodeMetrics>,
         security: Option<Arc<Security>>,
     ) -> Result<Self, NodeError> {
-        let Configuration { settings, tuning, archive, redis, checkpoint_directory, read_confirmation, .. } =
-            configuration;
+        let Configuration {
+            settings, tuning, archive, redis, checkpoint_directory, read_confirmation, protocols, ..
+        } = configuration;
         let bound = Bound::bind(&settings).and_then(|bound| bound.with_redis(redis.map(|redis| redis.listen)));
         let bound = bound.map_err(|error| cause(error, &settings.root))?;
         let addresses = bound.addresses();
@@ -210,6 +212,7 @@ impl Node {
             disks,
             addresses,
             moves,
+            protocols,
             security,
             accepting: CancellationToken::new(),
             running: CancellationToken::new(),

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use thermocline_engine::{Loss, OpenError, is_out_of_descriptors};
-use thermocline_node_config::{READ_CONFIRMATION_VARIABLE, STATE_DAMAGED_EXIT, STATE_MISSING_EXIT};
+use thermocline_node_config::{STATE_DAMAGED_EXIT, STATE_MISSING_EXIT};
 use thiserror::Error;
 
 use self::any_node::AnyNode;
@@ -164,9 +164,8 @@ fn print(error: &ProcessError) {
 }
 
 fn try_run(args: &Args) -> Result<(), ProcessError> {
-    let from_variable = std::env::var_os(READ_CONFIRMATION_VARIABLE)
-        .map(|value| config::Override::text("readConfirmation", &value.to_string_lossy()));
-    let overrides: Vec<_> = from_variable.into_iter().chain(args.overrides()?).collect();
+    let from_variables = config::Override::of_variables(|name| Some(std::env::var_os(name)?.to_string_lossy().into()));
+    let overrides = [from_variables, args.overrides()?].concat();
     let configuration = config::load_tuned(&args.config, &overrides)?;
     if args.check_config {
         return Ok(());

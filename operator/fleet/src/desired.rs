@@ -265,7 +265,12 @@ fn add_pool(
         let faster = tiers.iter().take(tiers.len().saturating_sub(1)).map(|tier| tier.name.as_str());
         let mut run = run_of(config, &place.runs_in);
         let redis = parts.redis_port.map(|port| RedisConfig::new((place.address, port).into()));
-        run.edit_sections(|sections| (sections.redis, sections.read_confirmation) = (redis, parts.read_confirmation));
+        run.edit_sections(|sections| {
+            (sections.redis, sections.read_confirmation) = (redis, parts.read_confirmation);
+            sections.batch_get_limit.clone_from(&parts.batch_get_limit);
+            sections.disables_redis_cluster = parts.redis_cluster.enabled == Some(false);
+            sections.announced_host.clone_from(&parts.redis_cluster.announced_host);
+        });
         let node = DesiredNode {
             run,
             pool: pool_name.to_owned(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use thermocline_crds::v1alpha1::{
-    MigrationPolicy, PoolExtensions, ReadConfirmation, StorageNode, ValidatedCluster, ValidatedPolicy, ValidatedPool,
-    ValidatedTier, ZONE_LABEL,
+    MigrationPolicy, PoolExtensions, ReadConfirmation, RedisCluster, StorageNode, ValidatedCluster, ValidatedPolicy,
+    ValidatedPool, ValidatedTier, ZONE_LABEL,
 };
 use thermocline_crds::validate::{self, Violation};
 use thermocline_crds::{Extensible, Kind, Object, Validated};
@@ -22,6 +22,8 @@ pub(crate) struct Parts<'a> {
     pool_extensions: BTreeMap<&'a str, PoolExtensions>,
     pub(crate) redis_port: Option<u16>,
     pub(crate) read_confirmation: Option<ReadConfirmation>,
+    pub(crate) batch_get_limit: Option<String>,
+    pub(crate) redis_cluster: RedisCluster,
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
     /// The objects of nodes, with whether they are to go and what they told last.
     pub(crate) nodes: BTreeMap<&'a str, &'a StorageNode>,
@@ -41,6 +43,8 @@ impl<'a> Parts<'a> {
             pool_extensions: BTreeMap::new(),
             redis_port: None,
             read_confirmation: None,
+            batch_get_limit: None,
+            redis_cluster: RedisCluster::default(),
             policies: Vec::new(),
             nodes: BTreeMap::new(),
             zones: BTreeMap::new(),
@@ -53,8 +57,11 @@ impl<'a> Parts<'a> {
             }
             match (object.validated(), object) {
                 (Ok(Validated::StorageCluster(cluster)), Object::StorageCluster(raw)) => {
-                    parts.redis_port = raw.extensions().listeners.redis;
-                    parts.read_confirmation = raw.extensions().read_confirmation;
+                    let spec = raw.extensions();
+                    parts.redis_port = spec.listeners.redis;
+                    parts.read_confirmation = spec.read_confirmation;
+                    parts.batch_get_limit = spec.batch_get_size().ok().flatten().map(|size| size.to_string());
+                    parts.redis_cluster = spec.redis_cluster.unwrap_or_default();
                     parts.clusters.insert(object.name(), cluster);
                     parts.uids.insert(object.name(), object.metadata().uid.clone().unwrap_or_default());
                 }

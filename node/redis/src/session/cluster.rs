@@ -1,7 +1,5 @@
 //! `CLUSTER`, for clients in cluster mode. Any node serves every key, so each describes itself as the only primary.
 
-use std::net::SocketAddr;
-
 use bytes::Bytes;
 use crc::{CRC_16_XMODEM, Crc};
 use thermocline_structures::Reply;
@@ -21,7 +19,7 @@ const DISABLED: Error = Error::fixed("ERR This instance has cluster support disa
 impl Session {
     pub(super) fn cluster_command(&self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
         let is_probing = PROBING_LIBRARIES.contains(&self.client.details.lock().library.as_str());
-        let primary = Primary::at(self.link.local_address().filter(|_| !is_probing).ok_or(DISABLED)?);
+        let primary = Primary::at(self.link.announced_address().filter(|_| !is_probing).ok_or(DISABLED)?);
         match (keyword(subcommand).as_str(), args) {
             ("info", []) => Ok(info()),
             ("keyslot", [key]) => Ok(count(slot_of(key))),
@@ -38,23 +36,22 @@ impl Session {
 
 struct Primary {
     id: String,
-    ip: String,
+    host: String,
     port: u16,
 }
 
 impl Primary {
-    fn at(address: SocketAddr) -> Self {
-        let (ip, port) = (address.ip().to_canonical().to_string(), address.port());
-        Self { id: thermocline_lua::sha1_hex(format!("{ip}:{port}").as_bytes()), ip, port }
+    fn at((host, port): (String, u16)) -> Self {
+        Self { id: thermocline_lua::sha1_hex(format!("{host}:{port}").as_bytes()), host, port }
     }
 
     fn nodes(self) -> Reply {
-        let Self { id, ip, port } = self;
-        Reply::Verbatim(format!("{id} {ip}:{port}@{port} myself,master - 0 0 1 connected 0-{LAST_SLOT}\n").into())
+        let Self { id, host, port } = self;
+        Reply::Verbatim(format!("{id} {host}:{port}@{port} myself,master - 0 0 1 connected 0-{LAST_SLOT}\n").into())
     }
 
     fn slots(self) -> Reply {
-        let node = Reply::Array(vec![Reply::bulk(self.ip), count(self.port), Reply::bulk(self.id), map([])]);
+        let node = Reply::Array(vec![Reply::bulk(self.host), count(self.port), Reply::bulk(self.id), map([])]);
         Reply::Array(vec![Reply::Array(vec![count(0), count(LAST_SLOT), node])])
     }
 
@@ -62,8 +59,8 @@ impl Primary {
         let node = map([
             ("id", Reply::bulk(self.id)),
             ("port", count(self.port)),
-            ("ip", Reply::bulk(self.ip.clone())),
-            ("endpoint", Reply::bulk(self.ip)),
+            ("ip", Reply::bulk(self.host.clone())),
+            ("endpoint", Reply::bulk(self.host)),
             ("role", Reply::bulk("master")),
             ("replication-offset", count(0)),
             ("health", Reply::bulk("online")),

@@ -1,7 +1,6 @@
 //! A front end on records in memory, and a client that sees its bytes.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,8 +171,8 @@ impl Link for CancellationToken {
         "127.0.0.1:1".to_owned()
     }
 
-    fn local_address(&self) -> Option<SocketAddr> {
-        "[::ffff:127.0.0.2]:6379".parse().ok()
+    fn announced_address(&self) -> Option<(String, u16)> {
+        Some(("127.0.0.2".to_owned(), 6379))
     }
 
     fn shutdown(&self) -> Self {

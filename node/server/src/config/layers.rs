@@ -136,6 +136,18 @@ mod tests {
     }
 
     #[test]
+    fn protocol_settings_are_checked() {
+        let invalid = |limit: &str, host: &str| {
+            let settings = format!("batchGetLimit: {limit}\nredisCluster: {{announcedHost: '{host}'}}");
+            invalid_fields(&format!("edge: {{upstream: ['localhost:7400']}}\n{settings}"))
+        };
+        assert!(invalid("4Mi", "fd00::1").is_empty());
+        for host in ["", "cache:6379", "two words"] {
+            assert_eq!(invalid("large", host), ["batchGetLimit", "redisCluster.announcedHost"]);
+        }
+    }
+
+    #[test]
     fn a_validator_needs_tiers() {
         assert_eq!(invalid_fields("authority: {cell: a}"), ["tiers"]);
     }

@@ -4,6 +4,9 @@
 //! file and may also supply a field that the file leaves out (a pod's name, say).
 
 use serde_yaml::{Mapping, Value};
+use thermocline_node_config::{
+    ANNOUNCED_HOST_VARIABLE, BATCH_GET_LIMIT_VARIABLE, READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE,
+};
 use thermocline_notation::document::{self, Limit, MAX_DEPTH};
 
 use super::error::ConfigError;
@@ -18,6 +21,19 @@ pub struct Override {
 }
 
 impl Override {
+    /// The fields that have their own environment variable, so that an operator can set them while older nodes still run.
+    pub(crate) fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Vec<Self> {
+        let text = |name| variable(name).map(Value::String);
+        let switch = |name| variable(name).map(|text| text.parse().map_or(Value::String(text), Value::Bool));
+        let all = [
+            ("readConfirmation", text(READ_CONFIRMATION_VARIABLE)),
+            ("batchGetLimit", text(BATCH_GET_LIMIT_VARIABLE)),
+            ("redisCluster.enabled", switch(REDIS_CLUSTER_VARIABLE)),
+            ("redisCluster.announcedHost", text(ANNOUNCED_HOST_VARIABLE)),
+        ];
+        all.into_iter().filter_map(|(field, value)| Some(Self { field: field.to_owned(), value: value? })).collect()
+    }
+
     /// An override whose value is text, whatever it looks like.
     pub fn text(field: &str, value: &str) -> Self {
         Self { field: field.to_owned(), value: Value::String(value.to_owned()) }

@@ -9,6 +9,7 @@ use thermocline_node_config::{
 use thermocline_notation::document;
 
 use super::error::{ConfigError, Problems};
+use super::protocols::{self, Protocols};
 use super::settings::{ProfileSettings, Settings};
 use super::{EdgeSettings, layers, tier};
 
@@ -34,11 +35,12 @@ pub struct Configuration {
     pub redis: Option<RedisConfig>,
     /// How leaders confirm reads, if not by the cluster's default.
     pub read_confirmation: Option<ReadConfirmation>,
+    pub(crate) protocols: Protocols,
 }
 
 impl Configuration {
     /// An Active node without security or optional services.
-    pub(crate) const fn plain(settings: Settings, tuning: Tuning) -> Self {
+    pub(crate) fn plain(settings: Settings, tuning: Tuning) -> Self {
         Self {
             settings,
             tuning,
@@ -49,6 +51,7 @@ impl Configuration {
             archive: None,
             redis: None,
             read_confirmation: None,
+            protocols: Protocols::default(),
         }
     }
 
@@ -58,6 +61,7 @@ impl Configuration {
         let edge = file.edge.as_ref().map(|edge| layers::edge(&mut problems, edge));
         tuning.background_jobs =
             file.background_jobs.and_then(|count| background_jobs(&mut problems, BACKGROUND_JOBS_KEY, count));
+        let protocols = protocols::check(&mut problems, file);
         let settings = problems.into_result(settings)?;
         for (tier, stated) in settings.tiers.iter().zip(&file.config.tiers) {
             let codecs = codecs(&stated.profile, &tier.specification().profile);
@@ -77,6 +81,7 @@ impl Configuration {
             archive: file.archive.clone(),
             redis: file.redis.clone(),
             read_confirmation: file.read_confirmation,
+            protocols,
         })
     }
 }

@@ -25,8 +25,10 @@ impl Node {
         limits.kv -= listening.max_clients;
         let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());
+        let announcement = Arc::new(self.protocols.announcement.clone());
         self.listen(acceptor, listener, move |connection| {
-            cold::scope(delay::scope(connections::redis::serve(Arc::clone(&served), security.clone(), connection)))
+            let (frontend, announcement) = (Arc::clone(&served), Arc::clone(&announcement));
+            cold::scope(delay::scope(connections::redis::serve(frontend, security.clone(), announcement, connection)))
         });
         Some(frontend)
     }

@@ -114,7 +114,7 @@ impl Node {
         let transfer = TransferService::new(plane.clone(), store.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let transfer = Counted::new(transfer, facade.requests.clone(), ARRIVAL);
-        let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics)))
+        let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics), self.protocols.batch_get_limit))
             .max_decoding_message_size(MAX_MESSAGE_BYTES);
         let kv = Counted::new(kv, facade.requests.clone(), ARRIVAL);
         let kv = Metered::new(kv, Arc::clone(&facade.metrics));

@@ -98,6 +98,13 @@ impl Security {
         }))
     }
 
+    /// The first of `hosts` for which the node's certificate is valid, or else the cluster's name, which every certificate has.
+    pub(crate) fn certified_host<'a>(&self, mut hosts: impl Iterator<Item = &'a str>) -> String {
+        let applied = self.applied.load();
+        let Bundle { certificates, policy, .. } = &applied.bundle;
+        hosts.find(|host| certificates.is_valid_for(host)).map_or_else(|| policy.member_name.clone(), str::to_owned)
+    }
+
     /// Applies a bundle unless the current one is newer. Returns the generation in effect.
     fn apply(&self, bundle: Bundle) -> Result<u64, BundleError> {
         let _updating = self.updating.lock();

@@ -109,7 +109,7 @@ pub enum Rejection {
     /// An answer that is larger than a message may be.
     #[error(
         "the response exceeds {limit} bytes; request fewer keys at once. The limit is 64 MiB of keys and values, unless \
-         the metadata thermocline-max-response-bytes lowers it"
+         the metadata thermocline-max-response-bytes or the cluster's batchGetLimit lowers it"
     )]
     AnswerTooLarge {
         /// The bound.

@@ -85,7 +85,10 @@ impl Pool<'_> {
         let edge = |(number, leaves)| {
             let mut node = DesiredNode { leaves, ..self.node(number, placement) };
             node.run.config.root = None;
-            node.run.edit_sections(|sections| sections.edge = Some(config.clone()));
+            node.run.edit_sections(|sections| {
+                sections.edge = Some(config.clone());
+                sections.batch_get_limit.clone_from(&self.parts.batch_get_limit);
+            });
             node
         };
         roster.fill(self.pool.replicas, |number| self.is_offline(number)).into_iter().map(edge).collect()

@@ -7,7 +7,10 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use thermocline_crds::v1alpha1::{Layer, ReadConfirmation};
-use thermocline_node_config::{ArchiveConfig, AuthorityConfig, EdgeConfig, READ_CONFIRMATION_VARIABLE, RedisConfig};
+use thermocline_node_config::{
+    ANNOUNCED_HOST_VARIABLE, ArchiveConfig, AuthorityConfig, BATCH_GET_LIMIT_VARIABLE, EdgeConfig,
+    READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE, RedisConfig,
+};
 
 use crate::desired::run_of;
 use crate::home::{NodeRun, SECURED};
@@ -28,6 +31,12 @@ pub(crate) struct Sections {
     pub(crate) redis: Option<RedisConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) read_confirmation: Option<ReadConfirmation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) batch_get_limit: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) disables_redis_cluster: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) announced_host: Option<String>,
     /// The DNS name of a node that has no `shards.advertise`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host: Option<String>,
@@ -76,9 +85,16 @@ impl NodeRun {
     /// The environment variables for settings that an older node must ignore. Internal to Thermocline's crates.
     #[doc(hidden)]
     #[must_use]
-    pub fn variables(&self) -> Vec<(&'static str, &'static str)> {
+    pub fn variables(&self) -> Vec<(&'static str, String)> {
         let spelled = |by| if by == ReadConfirmation::Lease { "lease" } else { "quorum" };
-        self.sections().read_confirmation.map(|by| (READ_CONFIRMATION_VARIABLE, spelled(by))).into_iter().collect()
+        let sections = self.sections();
+        let all = [
+            (READ_CONFIRMATION_VARIABLE, sections.read_confirmation.map(|by| spelled(by).to_owned())),
+            (BATCH_GET_LIMIT_VARIABLE, sections.batch_get_limit),
+            (REDIS_CLUSTER_VARIABLE, sections.disables_redis_cluster.then(|| false.to_string())),
+            (ANNOUNCED_HOST_VARIABLE, sections.announced_host),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     /// The `--set` values that complete its configuration file.

@@ -57,10 +57,34 @@ fn read_confirmation_restarts_active_nodes_and_adds_no_field_that_a_released_nod
     for (stated, value) in [("Lease", "lease"), ("Quorum", "quorum")] {
         let after = nodes(&MANIFESTS.replace("listeners:", &format!("readConfirmation: {stated}, listeners:")));
         let (old, new) = (&before["main-0"].run, &after["main-0"].run);
-        assert_eq!((old.variables(), new.variables()), (vec![], vec![("THERMOCLINE_READ_CONFIRMATION", value)]));
+        assert_eq!(
+            (old.variables(), new.variables()),
+            (vec![], vec![("THERMOCLINE_READ_CONFIRMATION", value.to_owned())])
+        );
         assert_eq!((&old.config, old.overrides()), (&new.config, new.overrides()));
         assert_ne!(old.fingerprint, new.fingerprint);
         assert!(after.iter().all(|(name, node)| node.pool == "main" || *node == before[name]));
+    }
+}
+
+#[test]
+fn protocol_settings_restart_only_the_nodes_that_use_them_and_add_no_field_that_a_released_node_refuses() {
+    let nodes = |fields: &str| {
+        let text = MANIFESTS.replace("listeners:", &format!("{fields} listeners:"));
+        of(&objects(&text, &[]), &mut Memory::default()).nodes
+    };
+    let before = nodes("");
+    assert_eq!(nodes("redisCluster: {enabled: true},"), before);
+    for (name, node) in nodes("batchGetLimit: 4194304, redisCluster: {enabled: false, announcedHost: cache},") {
+        let (old, new) = (&before[&name].run, &node.run);
+        let expected: &[&str] = match node.pool.as_str() {
+            "main" => &["4Mi", "false", "cache"],
+            "edge" => &["4Mi"],
+            _ => &[],
+        };
+        assert_eq!(new.variables().into_iter().map(|(_, value)| value).collect::<Vec<_>>(), expected);
+        assert_eq!((&old.config, old.overrides()), (&new.config, new.overrides()));
+        assert_eq!(old.fingerprint == new.fingerprint, expected.is_empty());
     }
 }
 

@@ -272,7 +272,7 @@ fn environment(run: &NodeRun) -> Vec<EnvVar> {
         plain(SETTINGS, &settings.join(";")),
         plain("THERMOCLINE_LOG_FORMAT", "json"),
     ];
-    always.into_iter().chain(run.variables().into_iter().map(|(name, value)| plain(name, value))).collect()
+    always.into_iter().chain(run.variables().into_iter().map(|(name, value)| plain(name, &value))).collect()
 }
 
 fn probe(path: &str, period: i32) -> Probe {

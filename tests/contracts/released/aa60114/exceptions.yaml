@@ -1,4 +1,8 @@
 # Deliberate changes since aa60114, by contract. `change` is the line that the test reports.
+#
+# Two exit codes have changed in cases that no outline covers. docs/operations/upgrade.md#compatibility-promises gives the reasons.
+# - A CSV export that drops a TTL: 0 -> 6, unless it has --allow-loss.
+# - A replicated node with missing or damaged files: 1 or 2 -> 4 or 5.
 crds:
   - change: >-
       StorageCluster.v1alpha1.spec.tls | rule ["(self.mode == 'Secret') == has(self.secretName)"] ->

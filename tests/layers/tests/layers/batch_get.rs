@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
 use layers::{Cluster, Edge, NODES, Spec};
+use serde_json::json;
 use thermocline_client::Authenticated;
 use thermocline_proto::{MAX_RESPONSE_METADATA, v1};
 use tonic::{Code, Request, Status};
@@ -89,5 +90,29 @@ async fn large_responses_pass_every_node_and_an_edge_in_bounded_memory() -> Resu
     concurrent_responses_take_turns(&at_edge, edge.pid()).await?;
     assert_eq!(read(&witness, request(&KEYS, 65)).await.unwrap_err().code(), Code::OutOfRange);
     drop(edge);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clusters_limit_applies_to_calls_that_state_none() -> Result<()> {
+    let edges = json!({"layer": "Edge", "replicas": 1, "region": "eu", "resources": {"limits": {"memory": "256Mi"}}});
+    let spec = Spec::default().cluster(json!({"batchGetLimit": "4Mi"})).object("StoragePool", "edge", edges);
+    let cluster = Cluster::start(spec)?;
+    cluster.split(KEYS[2])?;
+    let client = cluster.client().await?;
+    for key in KEYS {
+        client.put(key, value(key.as_bytes())).await?;
+    }
+    for node in NODES.into_iter().chain(["edge-3"]) {
+        let kv = Kv::new(cluster.channel(cluster.kv(node)?)?).max_decoding_message_size(usize::MAX);
+        for keys in [&KEYS[..2], &KEYS[..]] {
+            read(&kv, request(keys, 3)).await.context(node)?;
+            let refusal = read(&kv, request(keys, 5)).await.unwrap_err();
+            assert!(refusal.code() == Code::OutOfRange && refusal.message().contains("4194304"), "{node}: {refusal}");
+            let mut raised = Request::new(request(keys, 5));
+            raised.metadata_mut().insert(MAX_RESPONSE_METADATA, (6 << 20).into());
+            read(&kv, raised).await.context(node)?;
+        }
+    }
     cluster.finish()
 }

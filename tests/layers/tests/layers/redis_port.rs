@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{ADMIN, Cluster, Spec, password, until};
+use layers::{ADMIN, CLUSTER, Cluster, Spec, password, until};
 use redis::Value;
 use serde_json::json;
 use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -22,14 +22,24 @@ pub(crate) fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpS
     Ok(Connection(stream, redis::Parser::new()))
 }
 
-#[allow(deprecated, reason = "ring is the only TLS provider in the build")]
 pub(crate) fn tls(cluster: &Cluster, node: &str) -> Result<Connection<StreamOwned<ClientConnection, TcpStream>>> {
+    tls_named(cluster, node, "localhost")
+}
+
+#[allow(deprecated, reason = "ring is the only TLS provider in the build")]
+pub(crate) fn tls_named(
+    cluster: &Cluster,
+    node: &str,
+    name: &'static str,
+) -> Result<Connection<StreamOwned<ClientConnection, TcpStream>>> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(cluster.ca_file())?)?;
+    for certificate in CertificateDer::pem_file_iter(cluster.ca_file())? {
+        roots.add(certificate?)?;
+    }
     let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
     let Connection(stream, parser) = plaintext(cluster, node)?;
-    Ok(Connection(StreamOwned::new(ClientConnection::new(Arc::new(config), "localhost".try_into()?)?, stream), parser))
+    Ok(Connection(StreamOwned::new(ClientConnection::new(Arc::new(config), name.try_into()?)?, stream), parser))
 }
 
 impl<S: Read + Write> Connection<S> {
@@ -69,6 +79,23 @@ fn words(value: &Value) -> String {
         Value::ServerError(error) => format!("{} {}", error.code(), error.details().unwrap_or_default()),
         other => format!("{other:?}"),
     }
+}
+
+#[test]
+fn the_cluster_command_announces_the_configured_host_or_is_disabled() -> Result<()> {
+    let spec = Spec::default().single_node().redis();
+    let cluster = Cluster::start(spec.cluster(json!({"redisCluster": {"announcedHost": "cache.test"}})))?;
+    let (mut node, port) = (plaintext(&cluster, NODES[0])?, cluster.redis(NODES[0])?.port());
+    node.check(&[("CLUSTER SLOTS", &format!("0 16383 cache.test {port}")), ("SET a 1", "OK")])?;
+    ensure!(node.call("CLUSTER NODES")?.contains(&format!(" cache.test:{port}@")));
+    ensure!(node.call("CLUSTER SHARDS")?.contains("endpoint cache.test"));
+
+    cluster.apply("StorageCluster", CLUSTER, json!({"redisCluster": {"enabled": false}}))?;
+    until("CLUSTER is disabled", || {
+        let disabled = "ERR This instance has cluster support disabled";
+        plaintext(&cluster, NODES[0])?.check(&[("CLUSTER INFO", disabled), ("CLUSTER SLOTS", disabled), ("GET a", "1")])
+    })?;
+    cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread")]

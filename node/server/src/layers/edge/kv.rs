@@ -16,7 +16,7 @@ use super::forward::{Messages, admit, check_key, check_keys, unroute, written_by
 use super::{EdgeService, route};
 use crate::metrics::Rpc;
 use crate::security::{Caller, keys};
-use crate::service::kv::message_size::{DEFAULT_LIMIT, needs_more_room, requested_limit};
+use crate::service::kv::message_size::{DEFAULT_LIMIT, needs_more_room, requested_limit, with_default_limit};
 use crate::service::{Rejection, consistency, deadline, limits};
 
 /// Keeps a WriteMany response under 4 MiB, even if each error quotes a long key.
@@ -39,6 +39,7 @@ impl Kv for EdgeService {
     }
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {
+        let request = with_default_limit(request, self.batch_get_limit);
         let limit = requested_limit(request.metadata())?;
         let (mut message, deadline) = admit(request)?;
         unroute(&mut message.header);

@@ -43,6 +43,7 @@ use crate::service::limits::MAX_MESSAGE_BYTES;
 struct EdgeService {
     edge: Arc<Edge>,
     region: Arc<str>,
+    batch_get_limit: Option<ByteSize>,
     metrics: Arc<NodeMetrics>,
     requests: AdmissionPool,
     /// Counts the memory of relayed scans and watches.
@@ -58,6 +59,7 @@ pub(super) fn open(context: &Context, settings: &EdgeSettings) -> Result<Arc<dyn
     Ok(Arc::new(EdgeService {
         edge: Arc::new(Edge::new(upstream, cache_bytes.try_into()?, Box::new(move || clock.monotonic()))),
         region: settings.region.as_str().into(),
+        batch_get_limit: context.configuration.protocols.batch_get_limit,
         metrics: Arc::clone(&context.metrics),
         requests: context.requests.clone(),
         streams: AdmissionPool::new(Limits { running: 0, waiting: 0, bytes: stream_bytes.try_into()? }),

@@ -11,6 +11,7 @@ use tonic::transport::server::Connected;
 use super::Connection;
 use super::activity::{Activity, OpenRequest};
 use crate::audit::{ANONYMOUS, Entry, Outcome};
+use crate::config::Announcement;
 use crate::security::handshake::{Peer, TLS_RECORD};
 use crate::security::{Port, RedisGate, Security};
 
@@ -18,17 +19,33 @@ use crate::security::{Port, RedisGate, Security};
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// On a secured node, the connection uses TLS if the client starts a handshake.
-pub async fn serve(frontend: Arc<Frontend>, security: Option<Arc<Security>>, mut connection: Connection) {
+pub(crate) async fn serve(
+    frontend: Arc<Frontend>,
+    security: Option<Arc<Security>>,
+    announcement: Arc<Announcement>,
+    mut connection: Connection,
+) {
     connection.keep_alive(KEEPALIVE);
     let (info, canonical) =
         (connection.connect_info(), |one: SocketAddr| SocketAddr::new(one.ip().to_canonical(), one.port()));
     let (address, local_address) = (info.remote_addr().map(canonical), info.local_addr().map(canonical));
-    let link = Box::new(Tracked { address, local_address, activity: Arc::clone(&connection.activity), request: None });
+    let mut link = Box::new(Tracked {
+        address,
+        local_address,
+        announcement,
+        tls: None,
+        activity: Arc::clone(&connection.activity),
+        request: None,
+    });
     let Some(security) = security else { return frontend.serve(Box::new(connection), link, None).await };
     let mut peer = Peer::plaintext(Port::Client, address);
     let stream: Box<dyn Stream> = match connection.peek().await {
         Ok(TLS_RECORD) => match Box::pin(peer.accept_tls(&security, connection)).await {
-            Some(stream) => Box::new(stream),
+            Some(stream) => {
+                let server_name = stream.get_ref().1.server_name().map(str::to_owned);
+                link.tls = Some(Tls { security: Arc::clone(&security), server_name });
+                Box::new(stream)
+            }
             None => return,
         },
         Ok(_) => Box::new(connection),
@@ -40,8 +57,16 @@ pub async fn serve(frontend: Arc<Frontend>, security: Option<Arc<Security>>, mut
 struct Tracked {
     address: Option<SocketAddr>,
     local_address: Option<SocketAddr>,
+    announcement: Arc<Announcement>,
+    tls: Option<Tls>,
     activity: Arc<Activity>,
     request: Option<OpenRequest>,
+}
+
+struct Tls {
+    security: Arc<Security>,
+    /// The name that the client has asked for in its handshake.
+    server_name: Option<String>,
 }
 
 impl Link for Tracked {
@@ -49,8 +74,19 @@ impl Link for Tracked {
         self.address.map(|address| address.to_string()).unwrap_or_default()
     }
 
-    fn local_address(&self) -> Option<SocketAddr> {
-        self.local_address
+    fn announced_address(&self) -> Option<(String, u16)> {
+        let local = self.local_address?;
+        let ip = local.ip().to_string();
+        let host = match (&*self.announcement, &self.tls) {
+            (Announcement::Disabled, _) => return None,
+            (Announcement::Host(host), _) => host.clone(),
+            (Announcement::Automatic { .. }, None) => ip,
+            // The client checks the certificate against this host. Unlike the node's name, its own resolves wherever it runs.
+            (Announcement::Automatic { advertised }, Some(Tls { security, server_name })) => {
+                security.certified_host([&ip].into_iter().chain(server_name).chain(advertised).map(String::as_str))
+            }
+        };
+        Some((host, local.port()))
     }
 
     fn audit(&self, user: Option<&str>, action: &str, resource: String) -> Option<AuditCompletion> {

@@ -3,8 +3,9 @@
 
 use prost::Message;
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
+use crate::config::ByteSize;
 use crate::service::{Rejection, limits};
 use thermocline_proto::MAX_RESPONSE_METADATA;
 
@@ -38,6 +39,14 @@ pub(super) fn fitting(elements: &[impl Message]) -> usize {
 pub(super) fn take_fitting<T: Message>(elements: &mut Vec<T>) -> Vec<T> {
     let rest = elements.split_off(fitting(elements));
     std::mem::replace(elements, rest)
+}
+
+/// Gives the cluster's `batchGetLimit` to a BatchGet call that states no limit.
+pub(crate) fn with_default_limit<T>(mut request: Request<T>, limit: Option<ByteSize>) -> Request<T> {
+    if let Some(limit) = limit.filter(|_| !request.metadata().contains_key(MAX_RESPONSE_METADATA)) {
+        request.metadata_mut().insert(MAX_RESPONSE_METADATA, limit.bytes().into());
+    }
+    request
 }
 
 /// The size limit of a BatchGet call's response. The call may lower it.

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status};
 
 use crate::admission::AdmissionPool;
 use crate::byte_bound::HeldBytes;
+use crate::config::ByteSize;
 use crate::metrics::{NodeMetrics, Rpc};
 use crate::owned_range::OwnedRange;
 use crate::security::Caller;
@@ -43,6 +44,7 @@ const COUNTED_VALUE_BYTES: usize = 16 << 10;
 #[derive(Clone)]
 pub struct KvService {
     plane: Plane,
+    batch_get_limit: Option<ByteSize>,
     metrics: Arc<NodeMetrics>,
 }
 
@@ -73,8 +75,8 @@ pub struct DataPlane {
 
 impl KvService {
     /// The service over these parts.
-    pub fn new(plane: Plane, metrics: Arc<NodeMetrics>) -> Self {
-        Self { plane, metrics }
+    pub fn new(plane: Plane, metrics: Arc<NodeMetrics>, batch_get_limit: Option<ByteSize>) -> Self {
+        Self { plane, batch_get_limit, metrics }
     }
 
     /// A Get, and the memory that its answer holds if the value is large.
@@ -129,7 +131,7 @@ impl Kv for KvService {
     }
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {
-        let request = authorized(request)?;
+        let request = message_size::with_default_limit(authorized(request)?, self.batch_get_limit);
         let answered = match &self.plane {
             Plane::Alone(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,
             Plane::Shards(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,

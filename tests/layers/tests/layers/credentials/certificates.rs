@@ -260,3 +260,19 @@ async fn one_secret_works_with_a_warning_and_loses_its_rights_to_a_secret_for_ea
     }
     cluster.finish()
 }
+
+#[test]
+fn the_cluster_command_announces_a_host_that_the_certificate_has() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().single_node().secured().redis())?;
+    let login = format!("AUTH {} {}", layers::ADMIN, layers::password(layers::ADMIN));
+    let announces = |server_name, host: &str| {
+        let mut node = crate::redis_port::tls_named(&cluster, NODES[0], server_name)?;
+        node.check(&[(&login, "OK"), ("CLUSTER SLOTS", &format!("0 16383 {host}"))])
+    };
+    // The generated certificate of a local cluster has the nodes' addresses. A pod's does not.
+    announces("localhost", &cluster.redis(NODES[0])?.ip().to_string())?;
+    apply_secret(&cluster, "own", &Ca::new()?.issue("*.cache.test", |_| {})?)?;
+    cluster.apply("StorageCluster", CLUSTER, json!({"tls": {"mode": "Secret", "secretName": "own"}}))?;
+    until("the node announces the client's name for it", || announces("eu.cache.test", "eu.cache.test"))?;
+    cluster.finish()
+}

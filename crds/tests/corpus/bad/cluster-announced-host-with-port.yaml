@@ -1,0 +1,5 @@
+# expect: spec.redisCluster.announcedHost
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageCluster
+metadata: {name: demo}
+spec: {version: 0.1.0, redisCluster: {announcedHost: "cache:6379"}}
