@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use thermocline_proto::v1;
 
 use crate::capture::{Piece, capture};
-use crate::cluster::{Client, Cluster, header};
+use crate::cluster::{Client, Cluster, ensure_restored, header};
 use crate::error::{Error, Result, chain, unless_damaged};
 use crate::format::OBJECTS;
 use crate::lock::{Lock, Mode};
@@ -54,12 +54,7 @@ pub async fn back_up(
     clock: fn() -> Timestamp,
 ) -> Result<Summary> {
     let description = cluster.describe().await?;
-    if let Some(restore) = description.restore.as_ref().filter(|restore| !restore.done) {
-        let name = &restore.backup_name;
-        return Err(Error::Refused(format!(
-            "the restore of backup {name} into this cluster is unfinished; resume it first"
-        )));
-    }
+    ensure_restored(&description)?;
     let run = Run { cluster, repository, request, description };
     let lock = Lock::new(&repository.store, Mode::Shared, &request.holder);
     let summary = lock.during(Box::pin(run.write(&lock, clock))).await?;
@@ -139,12 +134,7 @@ impl Run<'_> {
     ) -> Result<(Option<CutRef>, Option<Overlay>)> {
         let consumer = format!("backup-{}", self.request.id);
         let captured = capture(self.cluster, &self.description, consumer, vec![ranges::all()], pieces).await?;
-        // The cut may be of a half-loaded cluster.
-        if self.cluster.describe().await?.restore != self.description.restore {
-            return Err(Error::Refused(
-                "a restore into this cluster began during the backup; try again after it".to_owned(),
-            ));
-        }
+        self.cluster.ensure_no_restore_since(&self.description, "backup").await?;
         let Some((cut, changes)) = captured else {
             tracing::warn!("a node runs a version without cuts, so the backup is consistent only within each shard");
             return Ok((None, None));

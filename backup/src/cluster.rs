@@ -36,12 +36,27 @@ impl Cluster {
     /// # Errors
     /// If the cluster is unavailable.
     pub async fn restored_from(&self) -> Result<Option<String>> {
-        Ok(self.describe().await?.restore.filter(|state| state.done).map(|state| state.backup_name))
+        Ok(self
+            .describe()
+            .await?
+            .restore
+            .filter(|state| state.done)
+            .map(|state| state.backup_name)
+            .filter(|name| !name.is_empty()))
     }
 
     pub(crate) async fn describe(&self) -> Result<v1::ClusterDescription> {
         let send = |mut client: Client, request| async move { client.describe_cluster(request).await };
         self.call("read the cluster's state", v1::DescribeClusterRequest {}, send).await
+    }
+
+    /// Fails if a restore has run since `before` was read, so that a cut from that time may have a part of it.
+    pub(crate) async fn ensure_no_restore_since(&self, before: &v1::ClusterDescription, copy: &str) -> Result<()> {
+        let now = self.describe().await?;
+        if now.restore == before.restore && now.fencing_token == before.fencing_token {
+            return Ok(());
+        }
+        Err(Error::Restoring(format!("a restore into this cluster began during the {copy}; try again after it")))
     }
 
     pub(crate) async fn take_cut(&self, description: &v1::ClusterDescription) -> Result<v1::Cut> {
@@ -148,6 +163,20 @@ fn cuts(channel: Authenticated) -> CutsClient<Authenticated> {
 
 pub(crate) fn header(description: &v1::ClusterDescription) -> Option<v1::BackupHeader> {
     Some(v1::BackupHeader { cluster_id: description.cluster_id.clone(), forwarded: false })
+}
+
+/// The restores that fence clients, and a whole one that an earlier release began.
+pub(crate) fn unfinished_restores(description: &v1::ClusterDescription) -> impl Iterator<Item = &v1::RestoreState> {
+    let listed = description.unfinished.as_ref().map_or(&[][..], |list| &list.restores);
+    let is_listed = listed.iter().any(|state| state.keys == Some(v1::RestoredKeys::default()));
+    listed.iter().chain(description.restore.as_ref().filter(|state| !state.done && !is_listed))
+}
+
+/// Fails while the cluster has only a part of a restore.
+pub(crate) fn ensure_restored(description: &v1::ClusterDescription) -> Result<()> {
+    let Some(state) = unfinished_restores(description).next() else { return Ok(()) };
+    let keys = state.keys.clone().unwrap_or_default();
+    Err(Error::Restoring(format!("a restore of {keys} into this cluster is unfinished; finish or abandon it first")))
 }
 
 pub(crate) async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

@@ -13,6 +13,12 @@ pub enum Error {
     /// The state of the cluster or the repository does not allow the operation.
     #[error("{0}")]
     Refused(String),
+    /// The cluster cannot be copied, because it has only a part of a restore.
+    #[error("{0}")]
+    Restoring(String),
+    /// A backup cannot be deleted, because a restore has written the pin with this URL.
+    #[error("a restore needs this backup; finish or abandon that restore, or delete its pin {0}")]
+    Pinned(String),
     /// The repository has no such backup.
     #[error("{0}")]
     NoBackup(String),
@@ -66,6 +72,15 @@ impl Error {
     /// Whether a node lacks the call.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Cluster { status, .. } if status.code() == tonic::Code::Unimplemented)
+    }
+
+    /// Whether the operation was turned down, as opposed to interrupted.
+    pub(crate) fn is_refusal(&self) -> bool {
+        use tonic::Code::{FailedPrecondition, PermissionDenied};
+        match self {
+            Self::Cluster { status, .. } => matches!(status.code(), FailedPrecondition | PermissionDenied),
+            other => matches!(other, Self::Refused(_) | Self::NoBackup(_)),
+        }
     }
 
     pub(crate) const fn is_damage(&self) -> bool {

@@ -5,7 +5,7 @@
 //! backups, and [`Repository::collect_garbage`] frees their space.
 //!
 //! Reading order: `format` and `manifest` (the stored formats), `chunk` (boundaries and patches), `store` and `repository` (I/O),
-//! `sorter`, `capture` and `catch_up` (reading a cluster at a cut), `backing_up`, `image`, `restoring`, then `lock` and `garbage`.
+//! `sorter`, `capture` and `catch_up` (reading a cluster at a cut), `backing_up`, `image`, `restoring`, then `lock`, `pin` and `garbage`.
 
 mod backing_up;
 mod capture;
@@ -21,6 +21,7 @@ mod location;
 mod lock;
 mod manifest;
 mod merge;
+mod pin;
 mod positions;
 mod previous;
 mod progress;
@@ -49,7 +50,9 @@ pub use manifest::{BackupName, Summary};
 pub use progress::{Monitor, Progress};
 pub use repository::{Listing, Repository};
 #[doc(hidden)]
-pub use restoring::{RestoreOptions, RestorePlan, abandon_restore};
+pub use restoring::{
+    KeyChoice, RestoreOptions, RestorePlan, Restored, SourceChoice, abandon_awaited_restore, abandon_restore,
+};
 pub use restoring::{restore, verify};
 pub use retention::Retention;
 pub use schedule::Schedule;

@@ -13,14 +13,14 @@ use crate::error::{Error, Result, chain};
 use crate::format::sha256;
 use crate::store::Store;
 
-const LOCKS: &str = "locks";
-const RENEW_EVERY: Duration = Duration::from_mins(1);
+pub(crate) const LOCKS: &str = "locks";
+pub(crate) const RENEW_EVERY: Duration = Duration::from_mins(1);
 /// A longer gap between two renewals ends the operation.
 const VALID_FOR: Duration = Duration::from_mins(7);
-const STALE_AFTER: Duration = Duration::from_mins(15);
+pub(crate) const STALE_AFTER: Duration = Duration::from_mins(15);
 /// A guarded change relies on a renewal of this age. GCS allows one write per second to an object.
 const FRESH_FOR: Duration = Duration::from_secs(10);
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {

@@ -88,6 +88,13 @@ pub struct Summary {
     pub uploaded_bytes: u64,
 }
 
+impl Summary {
+    /// It has no write from after this time.
+    pub(crate) fn state_time(&self) -> Timestamp {
+        self.consistent_at.unwrap_or(self.completed_at)
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub summary: Summary,

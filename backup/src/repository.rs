@@ -13,7 +13,6 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::chunk;
 use crate::error::{Error, Result};
 use crate::format::{self, Chunk, ChunkRef, MAX_OBJECT_BYTES, ObjectRef, Record, Sealed};
 use crate::location::{Location, S3Access};
@@ -21,6 +20,7 @@ use crate::manifest::{BackupName, MANIFESTS, Manifest, Summary};
 use crate::progress::Monitor;
 use crate::store::Store;
 use crate::window::{WINDOW_BYTES, windowed_by};
+use crate::{chunk, pin};
 
 pub(crate) const MAX_MANIFEST_BYTES: u64 = 64 << 20;
 const MANIFEST_WINDOW_BYTES: u64 = 8 << 20;
@@ -116,9 +116,10 @@ impl Repository {
     /// Deletes a backup's manifest. [`collect_garbage`](Self::collect_garbage) frees its space.
     ///
     /// # Errors
-    /// If there is no such backup, or the repository is unreachable.
+    /// If there is no such backup, a restore has pinned it, or the repository is unreachable.
     pub async fn delete(&self, name: &BackupName) -> Result<()> {
         self.store.head(&name.path()).await?.ok_or_else(|| self.no_backup(name))?;
+        pin::ensure_unpinned(&self.store, name).await?;
         self.store.delete(&name.path()).await
     }
 

@@ -10,7 +10,7 @@ use futures::stream::BoxStream;
 use thermocline_proto::v1::TieredRecord;
 
 use crate::capture::{Piece, capture};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ensure_restored};
 use crate::error::{Error, Result};
 use crate::ranges::{self, RangeSet};
 use crate::sorter::{Sorted, Sorter};
@@ -26,12 +26,14 @@ impl Snapshot {
     /// Copies the ranges. `id` is unique among the running operations.
     ///
     /// # Errors
-    /// If a node has no cuts, the cluster fails for too long, or the temporary files cannot be written.
+    /// If a node has no cuts, a restore is unfinished, the cluster fails for too long, or the temporary files cannot be written.
     pub async fn take(cluster: &Cluster, ranges: Vec<Range<Bytes>>, id: &str) -> Result<Self> {
         let description = cluster.describe().await?;
+        ensure_restored(&description)?;
         let (sender, pieces) = mpsc::channel(0);
         let reading = capture(cluster, &description, format!("export-{id}"), disjoint(ranges), sender);
         let (captured, base) = Box::pin(try_join(reading, collect(pieces, cluster))).await?;
+        cluster.ensure_no_restore_since(&description, "export").await?;
         let too_old = || Error::Refused("a node runs a version without consistent cuts; upgrade it first".to_owned());
         let (cut, changes) = captured.ok_or_else(too_old)?;
         Ok(Self { base, changes, time_ms: cut.time_ms })

@@ -94,6 +94,8 @@ documented! {
         ShippingStalled,
         /// Changes were dropped before a continuous backup shipped them. A new base backup follows.
         ChangeGap,
+        /// A restore that `spec.restoreFrom` does not drive is running or was interrupted. Clients cannot use its keys.
+        RestoreUnfinished,
     }
 }
 

@@ -4,12 +4,13 @@ use prost::Message;
 use thermocline_proto::v1::Positions;
 use tokio::task::spawn_blocking;
 
+use super::history::History;
 use super::segment::{HOUR_MS, LOGS, MAX_SKEW_MS, Point, SegmentRef};
 use super::windows::{Log, Window};
 use crate::error::{Error, Result};
 use crate::format::{self, MAX_OBJECT_BYTES, ObjectRef, Sealed};
 use crate::lock::Lock;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Summary};
 use crate::repository::Repository;
 
 impl Repository {
@@ -18,19 +19,17 @@ impl Repository {
     /// # Errors
     /// If the repository is unreachable, or has a newer format.
     pub async fn windows(&self) -> Result<Vec<Window>> {
-        let logs = self.logs().await?;
-        let mut windows: Vec<Window> = logs.iter().flat_map(Log::windows).collect();
-        windows.sort_by_key(|window| window.from);
-        Ok(windows)
+        Ok(self.history(self.list().await?.backups).await?.windows())
     }
 
-    pub(super) async fn logs(&self) -> Result<Vec<Log>> {
+    /// Adds the outlines of their logs to a listing of the backups.
+    pub(crate) async fn history(&self, backups: Vec<Summary>) -> Result<History> {
         let mut logs = Vec::new();
-        for (path, log) in Log::of(self.list().await?.backups) {
+        for (path, log) in Log::of(backups.clone()) {
             let last = self.last_segments(&path).await?;
             logs.push(Log { ends: last.iter().map(|segment| segment.at).collect(), ..log });
         }
-        Ok(logs)
+        Ok(History { location: self.store.location.to_string(), backups, logs })
     }
 
     /// The last segment of each run, ascending. It lists only a run's last hour.

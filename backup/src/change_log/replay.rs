@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
 use prost::Message;
 use thermocline_proto::v1::{Positions, RecordChange};
 
 use super::catalog::cut_of;
+use super::history::Source;
 use super::segment::{Changes, Point, Segment, SegmentRef, has_reached};
-use super::windows::{Log, MAX_CUT_AGE_MS, milliseconds, timestamp};
+use super::windows::{MAX_CUT_AGE_MS, timestamp};
 use crate::error::{Error, Result};
 use crate::format::{ObjectRef, Sealed};
 use crate::image::Image;
@@ -19,34 +19,11 @@ use crate::repository::Repository;
 use crate::sorter::Sorter;
 use crate::window::windowed_by;
 
-const WINDOWS_IN_ERROR: usize = 10;
-
 impl Repository {
-    /// The records of the latest cut that is not after `time`. The summary's id is unique to that cut.
-    pub(crate) async fn image_at(&self, time: Timestamp) -> Result<Image> {
-        let (log, point, base) = self.locate(&self.logs().await?, time)?;
-        Box::pin(self.image_from(log, point, base)).await
-    }
-
-    /// The image that [`image_at`](Self::image_at) returned with this id, whatever has been stored since. `None` without its base.
-    pub(crate) async fn image_with_id(&self, id: &str) -> Result<Option<Image>> {
-        for base in self.list().await?.backups {
-            if base.id == id {
-                return Ok(Some(Image::new(self, self.manifest(&base.name).await?)));
-            }
-            let cut = id.strip_prefix(base.id.as_str()).and_then(|rest| rest.strip_prefix('@')?.parse::<u64>().ok());
-            if let Some(cut) = cut {
-                let mut logs = self.logs().await?;
-                logs.retain(|log| log.bases.values().any(|name| *name == base.name));
-                let (log, point, _) = self.locate(&logs, timestamp(cut))?;
-                return Box::pin(self.image_from(log, point, base.name)).await.map(Some);
-            }
-        }
-        Ok(None)
-    }
-
-    async fn image_from(&self, log: String, point: Point, base: BackupName) -> Result<Image> {
-        let mut manifest = self.manifest(&base).await?;
+    /// The records of a source. The summary's id is unique to its cut.
+    pub(crate) async fn image(&self, source: &Source) -> Result<Image> {
+        let mut manifest = self.manifest(&source.base).await?;
+        let Some((log, point)) = source.changes.clone() else { return Ok(Image::new(self, manifest)) };
         let (base_time, positions) = cut_of(&manifest)?;
         let mut segments = self.segments(&log, base_time, point).await?;
         let later = segments.split_off(segments.partition_point(|segment| segment.at.time <= point.time));
@@ -70,30 +47,6 @@ impl Repository {
         manifest.summary.id = format!("{}@{}", manifest.summary.id, last.at.time);
         manifest.summary.consistent_at = Some(timestamp(last.at.time));
         Ok(Image::new(self, manifest).with_changes(sorter.finish()))
-    }
-
-    /// The log, the place in it, and the base for a time.
-    fn locate(&self, logs: &[Log], time: Timestamp) -> Result<(String, Point, BackupName)> {
-        let location = &self.store.location;
-        let found: Vec<_> = logs.iter().filter_map(|log| Some((log, log.locate(milliseconds(time))?))).collect();
-        let Some(&(log, (point, base))) = found.first() else {
-            let mut windows: Vec<_> = logs.iter().flat_map(Log::windows).collect();
-            windows.sort_by_key(|window| time.duration_since(time.clamp(window.from, window.to)).abs());
-            let nearest: Vec<String> = windows.iter().take(WINDOWS_IN_ERROR).map(ToString::to_string).collect();
-            return Err(Error::NoBackup(if nearest.is_empty() {
-                format!(
-                    "{location} has no window to restore {time} from; that takes a BackupSchedule with `continuous: true`"
-                )
-            } else {
-                format!("{time} is outside the windows that {location} can restore: {}", nearest.join(", "))
-            }));
-        };
-        if found.iter().any(|(other, _)| other.cluster_id != log.cluster_id) {
-            return Err(Error::Refused(format!(
-                "{location} has changes of several clusters at {time}; restore a backup by name"
-            )));
-        }
-        Ok((log.path(), point, base.clone()))
     }
 
     async fn replay(
@@ -132,7 +85,7 @@ impl Repository {
     /// If the repository is unreachable, or an object is missing or damaged.
     pub async fn verify_log(&self) -> Result<u64> {
         let mut verified = 0;
-        for log in self.logs().await? {
+        for log in self.history(self.list().await?.backups).await?.logs {
             let chains: BTreeMap<u64, Point> = log.ends.iter().map(|end| (end.chain, *end)).collect();
             for (chain, end) in chains {
                 let oldest = log.bases.range(chain..).next().filter(|(time, _)| **time <= end.time);

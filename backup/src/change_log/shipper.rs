@@ -16,7 +16,7 @@ use super::catalog::cut_of;
 use super::segment::{MAX_SKEW_MS, Point, Segment, has_reached, log_path};
 use super::windows::{Log, Window, milliseconds, timestamp};
 use super::writer::Writer;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ensure_restored};
 use crate::error::{Error, Result, unless_damaged};
 use crate::repository::Repository;
 
@@ -230,9 +230,10 @@ impl<'a> Run<'a> {
     }
 
     async fn take_cuts<'r>(&self, room: &'r Semaphore, queue: mpsc::Sender<(Cut, SemaphorePermit<'r>)>) -> Result<()> {
+        let mut known = self.cluster.describe().await?;
         loop {
             let started = Instant::now();
-            let cut = self.cluster.take_cut(&self.description).await?;
+            let cut = self.cut_between_restores(&mut known).await?;
             // Times never decrease in a chain, so one from the future would spoil all later cuts.
             if cut.time_ms.abs_diff(milliseconds((self.clock)())) > MAX_SKEW_MS {
                 let problem = format!("the cluster's time {} is over a minute off this host's", timestamp(cut.time_ms));
@@ -245,6 +246,23 @@ impl<'a> Run<'a> {
                 return Ok(());
             }
             sleep(CUT_INTERVAL.saturating_sub(started.elapsed()).max(CUT_INTERVAL / 3)).await;
+        }
+    }
+
+    /// A cut during a restore would have its deletes without its loads. `known` is a description from before the call.
+    async fn cut_between_restores(&self, known: &mut ClusterDescription) -> Result<Cut> {
+        loop {
+            while let Err(error) = ensure_restored(known) {
+                self.cluster.monitor.update(|progress| progress.obstacle = Some(error.to_string()));
+                sleep(CUT_INTERVAL).await;
+                *known = self.cluster.describe().await?;
+                self.cluster.monitor.update(|progress| progress.obstacle = None);
+            }
+            let cut = self.cluster.take_cut(&self.description).await?;
+            let before = std::mem::replace(known, self.cluster.describe().await?);
+            if before.fencing_token == known.fencing_token {
+                return Ok(cut);
+            }
         }
     }
 

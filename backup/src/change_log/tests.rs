@@ -7,6 +7,7 @@ use serde_json::json;
 use thermocline_proto::v1::record_change::Kind;
 use thermocline_proto::v1::{Cut, KeyInterval, Positions, RecordChange, TieredRecord};
 
+use super::History;
 use super::segment::{Point, log_path};
 use super::windows::timestamp;
 use super::writer::Writer;
@@ -17,6 +18,10 @@ fn open() -> (tempfile::TempDir, Repository) {
     let directory = tempfile::tempdir().unwrap();
     let location = format!("file://{}", directory.path().display()).parse().unwrap();
     (directory, Repository::open(location, &S3Access::default(), None, Monitor::new(Duration::ZERO)).unwrap())
+}
+
+async fn history(repository: &Repository) -> History {
+    repository.history(repository.list().await.unwrap().backups).await.unwrap()
 }
 
 fn log() -> String {
@@ -59,7 +64,7 @@ async fn ship(writer: &mut Writer<'_>, cut: Cut, changes: Vec<RecordChange>) {
 }
 
 async fn keys_at(repository: &Repository, second: u64) -> Result<String> {
-    let image = Box::pin(repository.image_at(timestamp(second * 1000))).await?;
+    let image = Box::pin(repository.image(&history(repository).await.at(timestamp(second * 1000))?)).await?;
     let records: Vec<TieredRecord> = image.records(ranges::all()).try_concat().await?;
     Ok(records.iter().map(|record| String::from_utf8_lossy(&record.key)).collect())
 }
@@ -105,11 +110,13 @@ async fn an_id_selects_the_same_cut_after_later_segments_and_bases() {
     let (_directory, repository) = open();
     let mut writer = base(&repository, 100).await;
     ship(&mut writer, cut(103), vec![put("a", 1)]).await;
-    let begun = Box::pin(repository.image_at(timestamp(107_000))).await.unwrap().manifest.summary.id;
+    let source = history(&repository).await.at(timestamp(107_000)).unwrap();
+    let begun = Box::pin(repository.image(&source)).await.unwrap().manifest.summary.id;
     ship(&mut writer, cut(106), vec![put("b", 1)]).await;
     base(&repository, 102).await;
     for (id, count) in [(begun.as_str(), 1), ("b100", 0)] {
-        let image = Box::pin(repository.image_with_id(id)).await.unwrap().unwrap();
+        let source = history(&repository).await.with_id(id).unwrap().unwrap();
+        let image = Box::pin(repository.image(&source)).await.unwrap();
         let records: Vec<TieredRecord> = image.records(ranges::all()).try_concat().await.unwrap();
         assert_eq!((image.manifest.summary.id.as_str(), records.len()), (id, count));
     }
@@ -182,4 +189,19 @@ async fn only_a_scheduled_backup_expires_bases() {
         };
         assert_eq!((expired(0), expired(100)), (by_count, by_age), "at {second}");
     }
+}
+
+#[tokio::test]
+async fn the_newest_state_before_a_time_is_a_cut_or_a_backup_across_any_gap() {
+    let (_directory, repository) = open();
+    let mut writer = base(&repository, 100).await;
+    ship(&mut writer, cut(103), vec![put("a", 1)]).await;
+    assert_eq!(history(&repository).await.latest().unwrap().time(), Some(timestamp(103_000)));
+    base(&repository, 900).await;
+    let history = history(&repository).await;
+    for (limit, base, time) in [(102, "b100", Some(102)), (899, "b100", Some(103)), (900, "b900", None)] {
+        let source = history.before(timestamp(limit * 1000), "ours").unwrap();
+        assert_eq!((source.base.as_str(), source.time()), (base, time.map(|time| timestamp(time * 1000))));
+    }
+    assert!(history.before(timestamp(99_000), "ours").is_err());
 }

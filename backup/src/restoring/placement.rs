@@ -160,7 +160,7 @@ fn relocation(nodes: &[NodeSpace], shard: &ShardPlacement, from: &NodeSpace, to:
     }
 }
 
-fn data_nodes(shard: &ShardPlacement) -> Vec<u64> {
+pub(super) fn data_nodes(shard: &ShardPlacement) -> Vec<u64> {
     shard.members.iter().filter(|member| member.votes && !member.witness).map(|member| member.node).collect()
 }
 
@@ -193,6 +193,7 @@ mod tests {
         ClusterPlacement {
             nodes: (0..nodes).map(node).collect(),
             shards: vec![ShardPlacement { end, members, ..Default::default() }],
+            ..Default::default()
         }
     }
 

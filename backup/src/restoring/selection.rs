@@ -1,4 +1,4 @@
-//! Selects the records of a prefix, and moves them to another. Pure.
+//! Selects the records of a key range or a prefix, and moves those of a prefix to another. Pure.
 //!
 //! A prefix applies to key names, in every Redis database. `docs/internals/redis-format.md` maps names to stored keys.
 
@@ -7,63 +7,93 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use thermocline_proto::MAX_KEY_BYTES;
-use thermocline_proto::v1::{RecordType, TieredRecord};
-use thermocline_structures::head_of;
+use thermocline_proto::v1::{RecordType, RestoredKeys, RestoredRange, TieredRecord};
 use thermocline_structures::keys::{self, DATABASES, Listed, MAX_NAME_BYTES, PREFIX};
+use thermocline_structures::{elements_end, head_of, split_point};
 
 use crate::error::{Error, Result};
+use crate::format::hex;
 use crate::ranges;
 
 /// The longest key of a collection with element records.
 const MAX_HEAD_BYTES: usize = 3018;
 
+/// The keys to restore.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeyChoice {
+    /// All records.
+    #[default]
+    All,
+    /// The names that start with `from`, in every Redis database. `to` takes its place.
+    Prefix { from: String, to: Option<String> },
+    /// The keys that a scan of `[start, end)` lists. With `stored`, also the mapped keys there, as in a shard's range.
+    Range { start: Option<Bytes>, end: Option<Bytes>, stored: bool },
+}
+
 pub(super) struct Selection {
-    /// Both are empty for a whole backup.
-    from: String,
-    to: String,
+    /// They differ only in their prefix.
+    pub source: RestoredKeys,
+    pub destination: RestoredKeys,
     /// The new names of the selected hashed keys, by their stored keys in the source.
     hashed: BTreeMap<Bytes, Bytes>,
 }
 
 impl Selection {
-    pub(super) fn new(from: Option<String>, to: Option<String>) -> Result<Self> {
-        if from.is_none() && to.is_some() {
-            return Err(Error::Invalid("a new prefix requires a prefix to restore".to_owned()));
-        }
-        // An unset shell variable must not select the whole cluster.
-        if from.iter().chain(&to).any(|prefix| !(1..=MAX_KEY_BYTES).contains(&prefix.len())) {
-            return Err(Error::Invalid(format!("a prefix must have 1 to {MAX_KEY_BYTES} bytes")));
-        }
-        let from = from.unwrap_or_default();
-        Ok(Self { to: to.unwrap_or_else(|| from.clone()), from, hashed: BTreeMap::new() })
+    pub(super) fn new(choice: &KeyChoice) -> Result<Self> {
+        let (source, destination) = match choice {
+            KeyChoice::All => Default::default(),
+            KeyChoice::Prefix { from, to } => (with_prefix(from)?, with_prefix(to.as_ref().unwrap_or(from))?),
+            KeyChoice::Range { start, end, stored } => {
+                let keys = between(start.clone(), end.clone(), *stored)?;
+                (keys.clone(), keys)
+            }
+        };
+        Ok(Self { source, destination, hashed: BTreeMap::new() })
     }
 
-    pub(super) const fn is_all(&self) -> bool {
-        self.from.is_empty()
+    pub(super) fn is_all(&self) -> bool {
+        self.source == RestoredKeys::default()
     }
 
-    pub(super) fn destination(&self) -> &str {
-        &self.to
+    const fn is_prefix(&self) -> bool {
+        !self.source.prefix.is_empty()
     }
 
     /// Distinguishes restores from the same backup.
     pub(super) fn id_suffix(&self) -> String {
-        if self.is_all() { String::new() } else { format!(" {:?} as {:?}", self.from, self.to) }
+        if self.is_prefix() {
+            return format!(" {:?} as {:?}", self.source.prefix, self.destination.prefix);
+        }
+        self.source
+            .ranges
+            .iter()
+            .flat_map(|range| [" ".to_owned(), hex(&range.start), "-".to_owned(), hex(&range.end)])
+            .collect()
     }
 
     /// The source ranges to read, in key order.
     pub(super) fn ranges(&self) -> Vec<Range<Bytes>> {
-        ranges_of(&self.from)
+        let mut ranges = ranges_of(&self.source);
+        // An end such as `k\0` lies between the head `k` and its elements.
+        for range in ranges.iter_mut().filter(|range| !self.is_prefix() && split_point(&range.end) != range.end) {
+            range.end = elements_end(split_point(&range.end)).max(range.end.clone());
+        }
+        ranges
     }
 
     /// The ranges whose records [`learn_names`](Self::learn_names) needs beforehand, because a name sorts after its key.
     pub(super) fn hashed_ranges(&self) -> Vec<Range<Bytes>> {
-        self.ranges().into_iter().filter(|range| keys::is_hashed(&range.start)).collect()
+        self.ranges().into_iter().filter(|range| self.is_prefix() && keys::is_hashed(&range.start)).collect()
     }
 
-    /// The destination ranges that hold no other keys.
+    /// The destination ranges that hold no other keys, with bounds at which a shard can split.
     pub(super) fn exclusive_ranges(&self) -> Vec<Range<Bytes>> {
-        ranges_of(&self.to).into_iter().filter(|range| !keys::is_hashed(&range.start)).collect()
+        let bound = |key: &Bytes| Bytes::copy_from_slice(split_point(key));
+        let ranges = ranges_of(&self.destination).into_iter();
+        let exclusive = ranges.filter(|range| !(self.is_prefix() && keys::is_hashed(&range.start)));
+        exclusive.map(|range| bound(&range.start)..bound(&range.end)).collect()
     }
 
     pub(super) fn learn_names(&mut self, records: &[TieredRecord]) -> Result<()> {
@@ -86,6 +116,11 @@ impl Selection {
         }
         let is_element = record.r#type() == RecordType::Element;
         let head_bytes = head_of(&record.key).filter(|_| is_element).map_or(record.key.len(), <[u8]>::len);
+        if !self.is_prefix() {
+            let head = &record.key[..head_bytes];
+            let is_selected = self.source.ranges.iter().any(|range| range.start <= head && range.end > head);
+            return Ok([is_selected.then_some(record), None]);
+        }
         let Some((head, name)) = self.new_key(&record.key.slice(..head_bytes)) else { return Ok([None, None]) };
         check_length(&head, if is_element { MAX_HEAD_BYTES } else { MAX_KEY_BYTES })?;
         let key: Bytes = [&head[..], &record.key[head_bytes..]].concat().into();
@@ -101,7 +136,7 @@ impl Selection {
     /// Whether two keys may be consecutive in one load. A node scans all records between them, so none of a live cluster's other keys
     /// should lie there.
     pub(super) fn may_follow(&self, previous: &[u8], key: &[u8]) -> bool {
-        previous < key && (self.is_all() || region(previous) == region(key))
+        previous < key && (!self.is_prefix() || region(previous) == region(key))
     }
 
     /// The stored key and the name that a selected key gets.
@@ -119,18 +154,57 @@ impl Selection {
     }
 
     fn rename(&self, name: &[u8]) -> Option<Bytes> {
-        Some([self.to.as_bytes(), name.strip_prefix(self.from.as_bytes())?].concat().into())
+        Some([self.destination.prefix.as_bytes(), name.strip_prefix(self.source.prefix.as_bytes())?].concat().into())
     }
 }
 
-fn ranges_of(prefix: &str) -> Vec<Range<Bytes>> {
-    if prefix.is_empty() {
-        return vec![ranges::all()];
+fn with_prefix(prefix: &str) -> Result<RestoredKeys> {
+    check_given("a prefix", prefix.as_bytes())?;
+    Ok(RestoredKeys { prefix: prefix.to_owned(), ranges: Vec::new() })
+}
+
+fn between(start: Option<Bytes>, end: Option<Bytes>, stored: bool) -> Result<RestoredKeys> {
+    start.iter().chain(&end).try_for_each(|bound| check_given("a bound of the range", bound))?;
+    let (start, end) = (start.unwrap_or_default(), end.unwrap_or_else(|| ranges::all().end));
+    let mut allowed = vec![(ranges::all().start, ranges::all().end)];
+    if !stored {
+        allowed = keys::ranges(0, b"");
+        allowed.retain(|(start, _)| !start.starts_with(PREFIX));
     }
-    (0..DATABASES)
-        .flat_map(|database| keys::ranges(database, prefix.as_bytes()))
-        .map(|(start, end)| start..end)
-        .collect()
+    let clipped = allowed
+        .into_iter()
+        .map(|(from, to)| RestoredRange { start: from.max(start.clone()), end: to.min(end.clone()) });
+    let ranges: Vec<RestoredRange> = clipped.filter(|range| range.start < range.end).collect();
+    if ranges.is_empty() {
+        let problem = if start < end && start.starts_with(PREFIX) {
+            "the range has only mapped Redis keys; pass --stored-keys to restore those"
+        } else {
+            "the range must start before its end, and before the bytes FF FF"
+        };
+        return Err(Error::Invalid(problem.to_owned()));
+    }
+    Ok(RestoredKeys { prefix: String::new(), ranges })
+}
+
+/// An unset shell variable must not select the whole cluster.
+fn check_given(name: &str, key: &[u8]) -> Result<()> {
+    if (1..=MAX_KEY_BYTES).contains(&key.len()) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!("{name} must have 1 to {MAX_KEY_BYTES} bytes")))
+}
+
+fn ranges_of(RestoredKeys { prefix, ranges }: &RestoredKeys) -> Vec<Range<Bytes>> {
+    if !prefix.is_empty() {
+        (0..DATABASES)
+            .flat_map(|database| keys::ranges(database, prefix.as_bytes()))
+            .map(|(start, end)| start..end)
+            .collect()
+    } else if ranges.is_empty() {
+        vec![ranges::all()]
+    } else {
+        ranges.iter().map(|range| range.start.clone()..range.end.clone()).collect()
+    }
 }
 
 /// The database, the form and any hash of a mapped key.
@@ -174,7 +248,7 @@ mod tests {
     }
 
     fn moved(from: &str, to: &str, records: Vec<TieredRecord>) -> Result<Vec<TieredRecord>> {
-        let mut selection = Selection::new(Some(from.to_owned()), Some(to.to_owned()))?;
+        let mut selection = Selection::new(&KeyChoice::Prefix { from: from.to_owned(), to: Some(to.to_owned()) })?;
         assert!(selection.ranges().is_sorted_by(|left, right| left.end <= right.start));
         selection.learn_names(&records)?;
         let mut found: Vec<TieredRecord> = Vec::new();
@@ -194,6 +268,16 @@ mod tests {
                 assert!(moved(from, to, source).unwrap() == named(to), "{database}, {length}, {from}, {to}");
             }
         }
+    }
+
+    #[test]
+    fn a_range_takes_a_collection_whole_or_not_at_all() {
+        let (start, end) = (Some(Bytes::from_static(b"a\0")), Some(Bytes::from_static(b"b\0")));
+        let selection = Selection::new(&KeyChoice::Range { start, end, stored: false }).unwrap();
+        let mut read = [collection(0, "a"), collection(0, "b"), collection(0, "b\0")].concat();
+        read.retain(|record| selection.ranges().iter().any(|range| range.contains(&record.key)));
+        let selected: Vec<_> = read.into_iter().flat_map(|record| selection.apply(record).unwrap()).flatten().collect();
+        assert_eq!(selected, collection(0, "b"));
     }
 
     #[test]

@@ -19,10 +19,11 @@ fn destination(id: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::restoring::selection::Selection;
+    use crate::restoring::selection::{KeyChoice, Selection};
 
     fn state(id: &str, prefix: Option<&str>, pages: u64) -> RestoreState {
-        let suffix = Selection::new(prefix.map(str::to_owned), None).unwrap().id_suffix();
+        let keys = prefix.map_or(KeyChoice::All, |from| KeyChoice::Prefix { from: from.to_owned(), to: None });
+        let suffix = Selection::new(&keys).unwrap().id_suffix();
         RestoreState { backup_id: format!("{id}{suffix}"), pages, ..RestoreState::default() }
     }
 

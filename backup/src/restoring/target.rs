@@ -21,8 +21,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct Target<'a> {
     cluster: &'a Cluster,
     header: Option<v1::BackupHeader>,
-    /// The destination. Empty for a whole backup.
-    prefix: String,
+    /// The destination.
+    keys: v1::RestoredKeys,
 }
 
 fn restores(channel: Authenticated) -> RestoresClient<Authenticated> {
@@ -39,12 +39,17 @@ fn explain_unimplemented(error: Error) -> Error {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn new(cluster: &'a Cluster, description: &v1::ClusterDescription, prefix: String) -> Self {
-        Self { cluster, header: header(description), prefix }
+    pub(super) fn new(cluster: &'a Cluster, description: &v1::ClusterDescription, keys: v1::RestoredKeys) -> Self {
+        Self { cluster, header: header(description), keys }
     }
 
     pub(super) fn is_whole(&self) -> bool {
-        self.prefix.is_empty()
+        self.keys == v1::RestoredKeys::default()
+    }
+
+    /// The same for all restores into these keys of this cluster.
+    pub(super) fn pin_holder(&self) -> String {
+        format!("restore of {} into {}", self.keys, self.header.as_ref().map_or("", |header| &header.cluster_id))
     }
 
     pub(super) async fn describe(&self) -> Result<v1::ClusterDescription> {
@@ -52,7 +57,11 @@ impl<'a> Target<'a> {
     }
 
     pub(super) async fn count_keys(&self) -> Result<v1::CountKeysResponse> {
-        let request = v1::CountKeysRequest { header: self.header.clone(), prefix: self.prefix.clone() };
+        let request = v1::CountKeysRequest {
+            header: self.header.clone(),
+            prefix: self.keys.prefix.clone(),
+            ranges: self.keys.ranges.clone(),
+        };
         let send = |channel, request| async move { restores(channel).count_keys(request).await };
         self.cluster.call_on("count the existing keys", request, send).await.map_err(explain_unimplemented)
     }
@@ -73,13 +82,20 @@ impl<'a> Target<'a> {
             .map_err(explain_unimplemented)
     }
 
+    /// Ends a restore that is not complete, and lifts its fence. An empty `outcome` says that nothing was loaded.
+    pub(super) async fn give_up(&self, state: &RestoreState, outcome: String, token: Option<u64>) -> Result<()> {
+        let keys = state.keys.clone();
+        self.set_state(RestoreState { backup_name: outcome, done: true, keys, ..RestoreState::default() }, token).await
+    }
+
     /// Deletes the destination's keys for a restore with this state.
     pub(super) async fn clear(&self, state: &RestoreState) -> Result<()> {
         // With another id, no restore resumes on top of a half-finished delete.
         let state_meanwhile = RestoreState { backup_id: format!("deleting for {}", state.backup_id), ..state.clone() };
         let request = v1::DeleteKeysRequest {
             header: self.header.clone(),
-            prefix: self.prefix.clone(),
+            prefix: self.keys.prefix.clone(),
+            ranges: self.keys.ranges.clone(),
             all: self.is_whole(),
             state: Some(state_meanwhile),
         };
@@ -128,7 +144,16 @@ impl<'a> Target<'a> {
 
     /// `None` from a node of an earlier release.
     pub(super) async fn placement(&self) -> Result<Option<v1::ClusterPlacement>> {
-        let request = v1::DescribePlacementRequest { header: self.header.clone() };
+        self.describe_placement(None).await
+    }
+
+    /// As [`placement`](Self::placement), with the free space that the nodes will have after [`clear`](Self::clear).
+    pub(super) async fn placement_when_cleared(&self) -> Result<Option<v1::ClusterPlacement>> {
+        self.describe_placement(Some(self.keys.clone())).await
+    }
+
+    async fn describe_placement(&self, replaced: Option<v1::RestoredKeys>) -> Result<Option<v1::ClusterPlacement>> {
+        let request = v1::DescribePlacementRequest { header: self.header.clone(), replaced };
         let send = |channel, request| async move { restores(channel).describe_placement(request).await };
         match self.cluster.call_on("read the placement of the shards", request, send).await {
             Err(error) if error.is_unimplemented() => Ok(None),

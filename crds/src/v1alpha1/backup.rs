@@ -83,12 +83,16 @@ pub struct RestoreFrom {
     /// Its repository.
     #[serde(flatten)]
     pub repository: BackupRepository,
-    /// Name of the backup. Default: the newest complete one.
+    /// Name of the backup. Default: the newest complete one, without later changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// Point in time to restore, in place of `backup`. It must lie in a window of a continuous BackupSchedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
+    /// Restore the newest state, including the changes that a continuous BackupSchedule has shipped since its last backup. In place of
+    /// `backup` and `time`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub latest: bool,
     /// Limit of the traffic from the repository, at least `1Ki`. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_rate")]

@@ -35,7 +35,7 @@ pub struct ClusterExtensions {
     /// Traffic distribution of the client Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic_distribution: Option<TrafficDistribution>,
-    /// Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
+    /// Backup to restore, once. The cluster must be empty. It refuses clients and is not Ready until the restore is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreFrom>,
     /// How a shard's leader confirms its leadership for a linearizable read.

@@ -8,6 +8,8 @@ use thermocline_proto::v1;
 use thermocline_shard::{Epoch, ShardId};
 use tokio::time::Instant;
 
+use crate::restore_fence;
+
 /// The deadline of a call whose client sets none, with its retries.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,6 +38,8 @@ pub struct Context {
     pub attempt: Option<AttemptId>,
     /// Allows the keys of the meta shard.
     pub own_keys: bool,
+    /// See [`restore_fence::bypass`].
+    pub bypasses_restore_fence: bool,
     /// The zone that the request declares. See [`client_zone`](Self::client_zone).
     pub zone: Bytes,
     pub deadline: Option<Instant>,
@@ -44,7 +48,11 @@ pub struct Context {
 impl Context {
     /// An unrouted request with the default deadline.
     pub fn unrouted() -> Self {
-        Self { deadline: Some(Instant::now() + CALL_TIMEOUT), ..Self::default() }
+        Self {
+            deadline: Some(Instant::now() + CALL_TIMEOUT),
+            bypasses_restore_fence: restore_fence::is_bypassed(),
+            ..Self::default()
+        }
     }
 
     /// A request of the `Kv` service.

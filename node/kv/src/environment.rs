@@ -12,6 +12,7 @@ use thermocline_shard::operation::Outcome;
 use thermocline_shard::{NodeId, ShardId};
 use tokio::time::Instant;
 
+use crate::restore_fence::RestoreFence;
 use crate::{Call, Context, KvError, Result};
 
 /// Where shards are.
@@ -88,6 +89,8 @@ pub trait Node: Send + Sync {
 
     /// Has this node's leaders evaluate their writes through `reader` from now on.
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>);
+
+    fn restore_fence(&self) -> &RestoreFence;
 
     /// The trusted time.
     fn time(&self) -> Time;

@@ -26,6 +26,8 @@ pub enum ErrorKind {
     Unavailable,
     /// The request needs an archived value, and the Authority layer does not respond. Nothing was written.
     ArchiveUnavailable,
+    /// An unfinished restore has fenced a key. Nothing was written.
+    Restoring,
     /// No connection to a peer was made, so nothing was sent.
     Unreachable,
     /// The connection to a peer broke before its response.

@@ -38,6 +38,7 @@ pub mod limits;
 mod queue_depth;
 mod reader;
 mod replicas;
+pub mod restore_fence;
 mod router;
 mod spill;
 mod status;

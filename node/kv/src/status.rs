@@ -42,6 +42,7 @@ impl ErrorKind {
             Self::Invalid => Code::InvalidArgument,
             Self::Precondition | Self::SpansShards => Code::FailedPrecondition,
             Self::Unavailable | Self::ArchiveUnavailable | Self::Unreachable | Self::Disconnected => Code::Unavailable,
+            Self::Restoring => Code::Unavailable,
             Self::Overloaded | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
             Self::DeadlineExceeded => Code::DeadlineExceeded,
             Self::TooLarge => Code::OutOfRange,
@@ -56,11 +57,12 @@ impl ErrorKind {
         }
     }
 
-    /// Tells apart the kinds that share RESOURCE_EXHAUSTED.
+    /// Tells apart the kinds that share a code.
     pub const fn shortage(self) -> Shortage {
         match self {
             Self::TiersFull => Shortage::TiersFull,
             Self::UnderReserve => Shortage::UnderReserve,
+            Self::Restoring => Shortage::Restoring,
             _ => Shortage::Unspecified,
         }
     }
@@ -69,9 +71,10 @@ impl ErrorKind {
         match code {
             Code::InvalidArgument => Self::Invalid,
             Code::FailedPrecondition | Code::AlreadyExists => Self::Precondition,
+            Code::Unavailable if matches!(shortage, Shortage::Restoring) => Self::Restoring,
             Code::Unavailable => Self::Unavailable,
             Code::ResourceExhausted => match shortage {
-                Shortage::Unspecified => Self::Overloaded,
+                Shortage::Unspecified | Shortage::Restoring => Self::Overloaded,
                 Shortage::TiersFull => Self::TiersFull,
                 Shortage::UnderReserve => Self::UnderReserve,
             },

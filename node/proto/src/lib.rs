@@ -8,6 +8,7 @@ use std::time::Duration;
 #[doc(hidden)]
 pub mod device_marker;
 mod member_fault;
+mod restores;
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::nursery)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::use_self, clippy::or_fun_call)]
@@ -93,6 +94,9 @@ pub const ZONE_METADATA: &str = "thermocline-zone-bin";
 pub const MAX_RESPONSE_METADATA: &str = "thermocline-max-response-bytes";
 /// The metadata key with which a BeginRestore call raises the versions of every shard above a decimal number.
 pub const VERSION_FLOOR_METADATA: &str = "thermocline-version-floor";
+/// The metadata key with which an Initialize call fences clients until a restore is done.
+#[doc(hidden)]
+pub const AWAIT_RESTORE_METADATA: &str = "thermocline-await-restore";
 /// The metadata key that marks a Write or Import call as part of a bulk load, whose records may bypass the faster tiers.
 #[doc(hidden)]
 pub const BULK_METADATA: &str = "thermocline-bulk";

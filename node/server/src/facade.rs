@@ -176,6 +176,7 @@ impl Facade {
             cluster_id: cluster.map(|cluster| cluster.id.clone()).unwrap_or_default(),
             state_damage: cluster.and_then(Cluster::state_damage).unwrap_or_default().to_owned(),
             leaving: self.leaving_until.lock().is_some_and(|until| Instant::now() < until),
+            restores: cluster.and_then(|cluster| cluster.book.restores()).map(Into::into),
             fenced_nodes: cluster.map(|cluster| cluster.book.fenced_nodes()).unwrap_or_default(),
             converts_replicas: cluster.is_some(),
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),

@@ -4,9 +4,11 @@ use std::{path::PathBuf, sync::LazyLock, time::Duration};
 
 use clap::Args;
 use jiff::Timestamp;
-use thermocline_backup::BackupName;
+use thermocline_backup::{BackupName, SourceChoice};
 
 use crate::output::{parse_bytes, parse_time};
+
+const RANGE_FLAGS: [&str; 4] = ["start", "end", "base64", "stored_keys"];
 
 static DEFAULT_REGION: LazyLock<String> = LazyLock::new(|| {
     let region = std::env::var("AWS_DEFAULT_REGION").ok().filter(|region| !region.is_empty());
@@ -62,23 +64,42 @@ pub struct RestoreArguments {
     /// Name of the backup. Without it, an unfinished restore resumes, or the newest backup is restored
     #[arg(long)]
     pub name: Option<BackupName>,
-    /// Restore the state at this time, e.g. 2026-05-04T09:30:00Z. Needs a continuous BackupSchedule
-    #[arg(long, value_name = "TIME", value_parser = parse_timestamp, conflicts_with = "name")]
-    pub at: Option<Timestamp>,
+    /// Restore the state at this time, e.g. 2026-05-04T09:30:00Z, which needs a continuous BackupSchedule. `latest` is the
+    /// newest state, including the changes since the newest backup
+    #[arg(long, value_name = "TIME", value_parser = parse_point, conflicts_with = "name")]
+    pub at: Option<SourceChoice>,
+    /// Restore the newest backup or point in time that is not after this time, however old it is
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp, conflicts_with_all = ["name", "at"])]
+    pub before: Option<Timestamp>,
     /// Restore only the keys with this prefix, in every Redis database. The cluster may have other keys
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = RANGE_FLAGS)]
     pub prefix: Option<String>,
     /// Give the restored keys this prefix in place of --prefix
-    #[arg(long = "as", value_name = "PREFIX", requires = "prefix")]
+    #[arg(long = "as", value_name = "PREFIX", requires = "prefix", conflicts_with_all = RANGE_FLAGS)]
     pub new_prefix: Option<String>,
-    /// First delete all keys under the destination prefix, or without --prefix all keys. Asks for confirmation
+    /// Restore only the keys from this one on, as `scan` lists them. The cluster may have other keys
+    #[arg(long, value_name = "KEY")]
+    pub start: Option<String>,
+    /// Restore only the keys before this one
+    #[arg(long, value_name = "KEY")]
+    pub end: Option<String>,
+    /// --start and --end are in base64
+    #[arg(long)]
+    pub base64: bool,
+    /// Take the range as that of a shard, with the other Redis databases and the function libraries that are stored in it
+    #[arg(long)]
+    pub stored_keys: bool,
+    /// First delete the keys of the destination prefix or range, or else all keys. Asks for confirmation
     #[arg(long)]
     pub replace: bool,
     /// Confirm --replace without a prompt
     #[arg(long)]
     pub yes: bool,
-    /// Give up an unfinished restore instead, and keep the records that it has loaded
-    #[arg(long, conflicts_with_all = ["name", "at", "prefix", "new_prefix", "replace"])]
+    /// Let --replace delete the keys even if the backup does not seem to fit
+    #[arg(long, requires = "replace")]
+    pub skip_space_check: bool,
+    /// Give up an unfinished restore instead, and let clients use the records that it has loaded. A prefix or range chooses among several
+    #[arg(long, conflicts_with_all = ["name", "at", "before", "replace"])]
     pub abandon: bool,
     #[command(flatten)]
     pub repository: RepositoryArguments,
@@ -94,6 +115,13 @@ pub struct VerifyArguments {
     pub all: bool,
     #[command(flatten)]
     pub repository: RepositoryArguments,
+}
+
+fn parse_point(text: &str) -> Result<SourceChoice, String> {
+    if text == "latest" {
+        return Ok(SourceChoice::Latest);
+    }
+    parse_timestamp(text).map(SourceChoice::At).map_err(|expected| format!("{expected}, or `latest`"))
 }
 
 fn parse_timestamp(text: &str) -> Result<Timestamp, String> {

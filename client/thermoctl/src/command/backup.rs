@@ -69,7 +69,7 @@ pub(super) async fn verify(context: &Context, arguments: &VerifyArguments) -> En
     Ok(ExitCode::Success)
 }
 
-fn outcome_line(summary: &Summary, outcome: &str) -> String {
+pub(super) fn outcome_line(summary: &Summary, outcome: &str) -> String {
     format!("the backup {} ({}, {}) {outcome}\n", summary.name, record_count(summary.records), bytes(summary.bytes))
 }
 
@@ -163,7 +163,7 @@ impl<'a> Command<'a> {
         Ok(ExitCode::Success)
     }
 
-    pub(super) fn report(&self, summary: &Summary, outcome: &str) -> Ended {
+    fn report(&self, summary: &Summary, outcome: &str) -> Ended {
         self.context.printer.print(summary, |summary| outcome_line(summary, outcome))?;
         Ok(ExitCode::Success)
     }

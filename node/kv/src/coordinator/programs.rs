@@ -77,6 +77,8 @@ impl Coordinator {
                     None => return Ok(outcome),
                 },
                 Err(Failure::SpansShards(_)) => {}
+                // Only a coordinator checks the undeclared keys against the fence.
+                Err(Failure::Refused(error)) if error.kind() == ErrorKind::Restoring => {}
                 // A leader admits a script before it runs. A coordinator submits its changes, which may need no space.
                 Err(Failure::Refused(error) | Failure::Unknown(error)) if error.kind() == ErrorKind::TiersFull => {}
                 Err(failure) => return Err(failure.into()),

@@ -169,6 +169,7 @@ impl Dispatcher {
         range: &KeyRange,
         consistency: Consistency,
     ) -> Result<Served<Permit>> {
+        let _admitted = self.replicas.pass_fence(context, |fenced| fenced.blocks_scan(context.api, range))?;
         let served = self.replicas.permit(context, range, None, consistency).await?;
         let Served::Here(permit) = &served else { return Ok(served) };
         let Filter { clock_ms, wall_ms } = self.replicas.filter(permit);

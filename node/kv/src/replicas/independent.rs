@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Permit, Replicas, Served};
 use crate::byte_bound::HeldBytes;
+use crate::restore_fence::FencedKeys;
 use crate::visibility::Visibility;
 use crate::{Context, Result};
 
@@ -48,6 +49,7 @@ struct Confirmed {
     context: Context,
     consistency: Consistency,
     permit: Permit,
+    _admitted: Arc<FencedKeys>,
 }
 
 struct Get {
@@ -217,10 +219,17 @@ impl<'a> IndependentReads<'a> {
 async fn confirm(replicas: &Replicas, first: u32, group: ReadGroup) -> Step {
     let ReadGroup { context, consistency, keys } = group;
     let Some(range) = hull(keys.iter()) else { return Step::Declined(first, keys.len(), None) };
+    let Ok(admitted) = replicas.pass_fence(&context, |fenced| fenced.contains_any(&keys)) else {
+        return Step::Declined(first, keys.len(), None);
+    };
     let permitted = replicas.permit(&context, &range, Some(&keys), consistency).await;
     let route = match permitted {
         Ok(Served::Here(permit)) => {
-            return Step::Confirmed(first, keys, Arc::new(Confirmed { context, consistency, permit }));
+            return Step::Confirmed(
+                first,
+                keys,
+                Arc::new(Confirmed { context, consistency, permit, _admitted: admitted }),
+            );
         }
         Ok(Served::Elsewhere(Some(_))) => replicas.router.topology().local_route(range.start()),
         Ok(Served::Elsewhere(None)) | Err(_) => None,

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use thermocline_engine::KeyRange;
 use thermocline_shard::NodeId;
 use thermocline_shard::host::Consistency;
-use thermocline_shard::operation::Outcome;
+use thermocline_shard::operation::{Outcome, is_dynamic};
 
 pub use self::independent::{IndependentReads, ReadGroup, ReadOutcome};
 pub use self::permit::{Permit, staleness_ms};
 use crate::environment::Node;
 use crate::evaluator::Evaluator;
+use crate::restore_fence::FencedKeys;
 use crate::spill::ReplicaSpill;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Router};
 
@@ -52,6 +53,9 @@ impl Replicas {
 
     /// `keys` is the smallest range that has the call's keys.
     pub(crate) async fn serve(&self, context: &Context, keys: &KeyRange, call: &Call) -> Result<Served<Outcome>> {
+        let _admitted = self.pass_fence(context, |fenced| {
+            fenced.blocks(context.api, keys, call) || self.may_reach_undeclared(fenced, keys, call)
+        })?;
         match call {
             Call::Operation(operation) => self.write(context, keys, operation).await,
             Call::GetMany(read) if read.any_shard => {
@@ -59,6 +63,27 @@ impl Replicas {
             }
             read => self.read(context, keys, read).await,
         }
+    }
+
+    /// Refuses a request that a restore's fence `blocks`. A restore that starts later waits until the result is dropped.
+    pub(crate) fn pass_fence(
+        &self,
+        context: &Context,
+        blocks: impl FnOnce(&FencedKeys) -> bool,
+    ) -> Result<Arc<FencedKeys>> {
+        let fenced = self.node.restore_fence().current();
+        if fenced.is_empty() || context.bypasses_restore_fence || !blocks(&fenced) {
+            return Ok(fenced);
+        }
+        let message = "the restore of these keys is unfinished; the request had no effect";
+        Err(ErrorKind::Restoring.error(message).without_effect())
+    }
+
+    /// A script can use any key of its shard. After a refusal a coordinator runs it, whose calls name every key.
+    fn may_reach_undeclared(&self, fenced: &FencedKeys, keys: &KeyRange, call: &Call) -> bool {
+        let shard = || self.router.topology().resident(keys.start())?.descriptor();
+        matches!(call, Call::Operation(operation) if operation.kind.as_ref().is_some_and(is_dynamic))
+            && shard().is_some_and(|shard| fenced.overlaps(&shard.range))
     }
 
     /// Turns a failed read of the local replica into a refusal that is retried, if an intact replica can take over.

@@ -181,6 +181,7 @@ impl Replicas {
 
     /// Reads keys of any shards that this node leads. After an error, the caller reads them shard by shard.
     pub(crate) async fn read_led_keys(&self, context: &Context, read: &wire::ReadKeys) -> Result<Outcome> {
+        let _admitted = self.pass_fence(context, |fenced| fenced.contains_any(&read.keys))?;
         let mark = self.mark();
         let (permits, permit_of_key) = self.permits(context, &read.keys).await?;
         let withdrawal = async { select_all(permits.iter().map(|permit| Box::pin(permit.withdrawal()))).await.0 };

@@ -79,6 +79,10 @@ impl<'a> Attempts<'a> {
         if !self.context.is_unrouted() || !error.had_no_effect() {
             return Err(error);
         }
+        // A restore outlasts the retries, during which a transaction would keep other keys locked.
+        if error.kind() == ErrorKind::Restoring {
+            return Err(error);
+        }
         if let Some(route) = error.first_of_several(self.keys) {
             return Err(KvError::spans_shards(route.clone()));
         }

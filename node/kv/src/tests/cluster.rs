@@ -25,10 +25,12 @@ use tokio::time::Instant;
 
 use crate::admission::{AdmissionPool, Limits};
 use crate::environment::{Feature, Node, Peers, Topology};
+use crate::restore_fence::RestoreFence;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Store};
 
 pub(super) struct Cluster {
     host: Arc<Host<Engine, NoPeers>>,
+    restore_fence: RestoreFence,
     _directory: tempfile::TempDir,
 }
 
@@ -50,7 +52,7 @@ impl Cluster {
         let host = Host::open(place, NoPeers).await.unwrap();
         let whole = ShardDescriptor { shard: ShardId(10), range: KeyRange::all(), epoch: Epoch(1), version_base: 0 };
         host.begin(ReplicaId(10), whole).await.unwrap();
-        let cluster = Arc::new(Self { host, _directory: directory });
+        let cluster = Arc::new(Self { host, restore_fence: RestoreFence::default(), _directory: directory });
         tokio::spawn(Arc::new(cluster.store()).resolve_transactions());
         cluster.route(b"").await.unwrap();
         for boundary in boundaries {
@@ -146,6 +148,10 @@ impl Node for Cluster {
 
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
         self.host.evaluate_with(reader);
+    }
+
+    fn restore_fence(&self) -> &RestoreFence {
+        &self.restore_fence
     }
 
     fn time(&self) -> Time {

@@ -21,7 +21,7 @@ pub(super) fn classify(path: &str) -> Option<(&str, Class)> {
         ("Transfer" | "Cuts", _)
         | ("Backups", "ExportShard" | "LoadRecords" | "AdvanceRestore")
         | ("Archive", "SetArchivePolicy")
-        | ("Restores", "CountKeys" | "DrainLoads" | "SetRestoreState") => Class::Repeated,
+        | ("Restores", "AnnounceRestores" | "CountKeys" | "DrainLoads" | "SetRestoreState") => Class::Repeated,
         ("Admin", "Status" | "Heat" | "Explain" | "PrintStats") | ("Capacity" | "Edge", _) => Class::Poll,
         (_, method) if ["Get", "List", "Describe"].into_iter().any(|verb| method.starts_with(verb)) => Class::Poll,
         _ => Class::Change,
@@ -46,7 +46,7 @@ pub(super) fn describer(action: &str) -> Option<Describe> {
         "Recovery/RecreateShard" => fields::<v1::RecreateShardRequest>,
         "Clocks/ResetShardClock" => fields::<v1::ResetShardClockRequest>,
         "Records/DeleteRange" => deleted_range,
-        "Restores/DeleteKeys" => deleted_prefix,
+        "Restores/DeleteKeys" => deleted_keys,
         "Restores/RelayShardChange" => fields::<v1::RelayShardChangeRequest>,
         "Scrub/StartScrub" => fields::<v1::StartScrubRequest>,
         _ => return None,
@@ -58,9 +58,11 @@ fn fields<M: Message + Default + Debug>(encoded: &[u8]) -> Option<String> {
     M::decode(encoded).ok().map(|message| format!("{message:?}"))
 }
 
-fn deleted_prefix(encoded: &[u8]) -> Option<String> {
-    let prefix = v1::DeleteKeysRequest::decode(encoded).ok()?.prefix;
-    Some(if prefix.is_empty() {
+fn deleted_keys(encoded: &[u8]) -> Option<String> {
+    let v1::DeleteKeysRequest { prefix, ranges, .. } = v1::DeleteKeysRequest::decode(encoded).ok()?;
+    Some(if let Some((first, last)) = ranges.first().zip(ranges.last()) {
+        format!("keys from '{}' to '{}'", first.start.escape_ascii(), last.end.escape_ascii())
+    } else if prefix.is_empty() {
         "all keys".to_owned()
     } else {
         format!("keys with the prefix '{}'", prefix.escape_debug())

@@ -7,9 +7,11 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, RwLock};
+use prost::Message;
 use serde::{Deserialize, Serialize};
+use thermocline_kv::restore_fence::RestoreFence;
 use thermocline_proto::replica::v1 as wire;
-use thermocline_proto::v1::{FencedNode, RecoveryFence};
+use thermocline_proto::v1::{FencedNode, RecoveryFence, UnfinishedRestores};
 use thermocline_shard::{NodeId, Role, offload};
 use tokio::sync::watch;
 
@@ -104,9 +106,16 @@ struct Kept {
     features: FeatureNames,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fence: Option<Fence>,
+    /// The encoded [`UnfinishedRestores`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restores: Option<Vec<u8>>,
 }
 
 impl Kept {
+    fn restores(&self) -> Option<UnfinishedRestores> {
+        UnfinishedRestores::decode(self.restores.as_deref()?).ok()
+    }
+
     /// Why this build must not run on the node's data.
     fn unsupported(&self) -> Option<String> {
         if let Some(version) = self.version.filter(|version| *version != VERSION) {
@@ -123,6 +132,8 @@ pub struct Book {
     path: PathBuf,
     kept: RwLock<Kept>,
     writing: Mutex<()>,
+    /// Follows the unfinished restores in `kept`.
+    pub(crate) restore_fence: RestoreFence,
     /// The source address of each node's last greeting. Unverified, and not stored.
     callers: watch::Sender<BTreeMap<NodeId, IpAddr>>,
     /// Not stored.
@@ -160,7 +171,10 @@ impl Book {
         let new = || Kept { cluster: cluster.to_owned(), node: number, ..Kept::default() };
         let kept = Kept { version: Some(VERSION), ..read(path.clone(), cluster)?.unwrap_or_else(new) };
         write(&path, &kept)?;
+        let restore_fence = RestoreFence::default();
+        restore_fence.set(kept.restores().unwrap_or_default().restores.iter().flat_map(|restore| &restore.keys));
         Ok(Self {
+            restore_fence,
             path,
             kept: RwLock::new(kept),
             writing: Mutex::default(),
@@ -290,6 +304,27 @@ impl Book {
         has_grown
     }
 
+    /// `None` if no restore has ever fenced clients.
+    pub(crate) fn restores(&self) -> Option<UnfinishedRestores> {
+        self.kept.read().restores()
+    }
+
+    /// Adopts a newer list of unfinished restores, and fences their keys.
+    pub(crate) fn learn_restores(&self, told: Option<&UnfinishedRestores>) {
+        let Some(told) = told else { return };
+        {
+            let mut kept = self.kept.write();
+            if told.revision <= kept.restores().map_or(0, |known| known.revision) {
+                return;
+            }
+            kept.restores = Some(told.encode_to_vec());
+            self.restore_fence.set(told.restores.iter().flat_map(|restore| &restore.keys));
+        }
+        if let Err(error) = self.keep() {
+            tracing::warn!(error = crate::telemetry::chain(&error), "cannot store the unfinished restores");
+        }
+    }
+
     /// The meta shard's epoch, counted from 0. Only a recovery changes it.
     pub(super) fn meta_generation(&self) -> u64 {
         self.kept.read().meta_changed_at >> META_INDEX_BITS
@@ -344,6 +379,7 @@ impl Book {
             fence: kept.fence.as_ref().map(Fence::message),
             node: kept.node,
             cluster: kept.cluster.clone(),
+            restores: kept.restores(),
             nodes: kept.nodes.values().map(message).collect(),
             meta: kept.meta.iter().map(member).collect(),
             meta_changed_at: kept.meta_changed_at,

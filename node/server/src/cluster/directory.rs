@@ -68,16 +68,6 @@ fn leases_key() -> Bytes {
     [FIRST_OWN_KEY, b"leases"].concat().into()
 }
 
-/// The key of the restore's state.
-fn restore_key() -> Bytes {
-    [FIRST_OWN_KEY, b"restore"].concat().into()
-}
-
-/// The key of the state of the latest restore of a prefix.
-fn prefix_restore_key() -> Bytes {
-    [FIRST_OWN_KEY, b"restore-prefix"].concat().into()
-}
-
 /// Where the shard is that begins at a key.
 fn index_key(start: &[u8]) -> Bytes {
     [FIRST_OWN_KEY, b"range/", start].concat().into()
@@ -164,41 +154,6 @@ impl Directory {
         Err(DirectoryError::Raced)
     }
 
-    /// The state of the cluster's restore, and the condition that it is unchanged.
-    pub(crate) async fn restore_state(&self) -> Result<(Option<v1::RestoreState>, Expected), DirectoryError> {
-        self.restore_state_at(restore_key()).await
-    }
-
-    /// As [`restore_state`](Self::restore_state), for the latest restore of a prefix.
-    pub(crate) async fn prefix_restore_state(&self) -> Result<(Option<v1::RestoreState>, Expected), DirectoryError> {
-        self.restore_state_at(prefix_restore_key()).await
-    }
-
-    async fn restore_state_at(&self, key: Bytes) -> Result<(Option<v1::RestoreState>, Expected), DirectoryError> {
-        let Some(found) = self.get(key).await? else { return Ok((None, Expected::Absent(true))) };
-        let state =
-            v1::RestoreState::decode(found.value).map_err(|_| DirectoryError::Damaged("the restore's state"))?;
-        Ok((Some(state), Expected::VersionEquals(found.version)))
-    }
-
-    /// Returns whether the condition held.
-    pub(crate) async fn set_restore_state(
-        &self,
-        state: &v1::RestoreState,
-        expected: Expected,
-    ) -> Result<bool, DirectoryError> {
-        self.put_if(restore_key(), state.encode_to_vec().into(), expected).await
-    }
-
-    /// Returns whether the condition held.
-    pub(crate) async fn set_prefix_restore_state(
-        &self,
-        state: &v1::RestoreState,
-        expected: Expected,
-    ) -> Result<bool, DirectoryError> {
-        self.put_if(prefix_restore_key(), state.encode_to_vec().into(), expected).await
-    }
-
     /// Writes down where a shard is, unless something newer is there.
     ///
     /// # Errors
@@ -282,7 +237,7 @@ impl Directory {
             .map_err(|_| DirectoryError::Damaged("invalid shard index entry"))
     }
 
-    async fn get(&self, key: Bytes) -> Result<Option<v1::Record>, DirectoryError> {
+    pub(super) async fn get(&self, key: Bytes) -> Result<Option<v1::Record>, DirectoryError> {
         let ask = |mut kv: KvClient<Channel>| {
             let request = v1::GetRequest { header: Some(header()), key: key.clone(), read: None };
             async move { Ok(kv.get(within(request)).await?.into_inner().record) }
@@ -303,10 +258,17 @@ impl Directory {
         expected: Expected,
         mutation: v1::mutation::Kind,
     ) -> Result<bool, DirectoryError> {
+        self.write(&[v1::Condition { key, expected: Some(expected) }], &[v1::Mutation { kind: Some(mutation) }]).await
+    }
+
+    /// Returns whether the conditions held.
+    pub(super) async fn write(
+        &self,
+        conditions: &[v1::Condition],
+        mutations: &[v1::Mutation],
+    ) -> Result<bool, DirectoryError> {
         let ask = |mut kv: KvClient<Channel>| {
-            let condition = v1::Condition { key: key.clone(), expected: Some(expected) };
-            let mutation = v1::Mutation { kind: Some(mutation.clone()) };
-            let (conditions, mutations) = (vec![condition], vec![mutation]);
+            let (conditions, mutations) = (conditions.to_vec(), mutations.to_vec());
             // Without a number: sent twice, the second one finds its condition not to hold, which is looked at again.
             let request = v1::WriteRequest { header: Some(header()), conditions, mutations, durability: 0 };
             async move { Ok(kv.write(within(request)).await?.into_inner().condition_failed.is_none()) }

@@ -7,6 +7,7 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use thermocline_engine::{Engine, chain};
 use thermocline_kv::environment::{self, Node, Topology};
+use thermocline_kv::restore_fence::RestoreFence;
 use thermocline_kv::{Context, ErrorKind, KvError, Result};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::clock::Time;
@@ -97,6 +98,10 @@ impl Node for LocalNode {
 
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
         self.cluster.host.evaluate_with(reader);
+    }
+
+    fn restore_fence(&self) -> &RestoreFence {
+        &self.cluster.book.restore_fence
     }
 
     fn time(&self) -> Time {

@@ -50,7 +50,9 @@ pub(super) async fn fetch_fence(book: &Book, lines: &Lines, seeds: &[String]) ->
             for _ in 0..FENCE_ATTEMPTS {
                 let mut client = lines.peer_at(&address).ok()?;
                 if let Ok(answer) = client.greet(wire::GreetRequest { from: None }).await {
-                    return answer.into_inner().fence;
+                    let told = answer.into_inner();
+                    book.learn_restores(told.restores.as_ref().filter(|_| !book.is_fenced(NodeId(told.node))));
+                    return told.fence;
                 }
                 tokio::time::sleep(FENCE_BACKOFF).await;
             }
@@ -196,6 +198,7 @@ async fn exchange(
             if book.is_fenced(NodeId(told.node)) {
                 return None;
             }
+            book.learn_restores(told.restores.as_ref());
             freshness::adopt(&cluster.host, &told.bounds, Duration::from_millis(sent.steady_ms));
             // A seed may be this node's own address.
             if told.node != book.me().0 {

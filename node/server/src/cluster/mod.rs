@@ -40,6 +40,7 @@ mod peers_test;
 mod publishing;
 mod relay;
 mod repair;
+mod restores;
 mod routes;
 mod routing;
 mod rtt;
@@ -87,6 +88,7 @@ pub use lines::Lines;
 pub(crate) use lines::{LineError, PeerPath, RedisPeer};
 pub(crate) use relay::RelayService;
 pub(crate) use repair::RepairService;
+pub(crate) use restores::{RestoreRecords, Slot};
 pub use routing::Router;
 pub use rtt::RoundTrips;
 pub(crate) use salvage::SalvageService;
@@ -324,10 +326,11 @@ impl Cluster {
 
     /// Begins the cluster with this node: the meta group and a first shard of all other keys, each with one replica here.
     /// Whoever asks has made sure that no other node is asked. Done twice it changes nothing.
+    /// With `awaits_restore`, clients are fenced before the first shard exists.
     ///
     /// # Errors
     /// When the disks do not take it.
-    pub async fn initialize(&self) -> Result<(), ClusterError> {
+    pub async fn initialize(&self, awaits_restore: bool) -> Result<(), ClusterError> {
         // In the middle of a recovery, the cluster can look half initialized.
         if self.book.fence().is_some() {
             return Ok(());
@@ -345,6 +348,9 @@ impl Cluster {
         self.book.learn(Vec::new(), &[member], 0);
         // Before the first shard: whoever finds both groups takes the cluster for begun, and nobody begins it again.
         self.directory.begin(FIRST_FREE).await?;
+        if awaits_restore && self.host.resident(FIRST_REPLICA).is_none() {
+            Box::pin(self.fence_until_restored()).await?;
+        }
         Ok(self.host.begin(FIRST_REPLICA, shard(FIRST_SHARD, users)).await?)
     }
 

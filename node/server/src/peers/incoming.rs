@@ -121,7 +121,7 @@ async fn serve(store: &Store, call: wire::ShardCall) -> Result<Outcome, KvError>
     };
     let context = match call.header {
         Some(header) => Context::of_header(header, None),
-        None => Context { zone: call.zone, ..Context::default() },
+        None => Context { zone: call.zone, bypasses_restore_fence: call.bypasses_restore_fence, ..Context::default() },
     };
     let context = Context { is_forwarded: true, own_keys: false, attempt: call.attempt, deadline, ..context };
     store.serve_peer(&context, &kind).await

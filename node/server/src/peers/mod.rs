@@ -80,7 +80,15 @@ impl Peers for PeerLinks {
         let timeout = timeout.saturating_sub(DEADLINE_MARGIN.min(timeout / 10));
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
         let (kind, attempt) = (Some(call.clone()), context.attempt);
-        let call = ShardCall { kind, zone, header, timeout_ms, attempt, ..ShardCall::default() };
+        let call = ShardCall {
+            kind,
+            zone,
+            header,
+            timeout_ms,
+            attempt,
+            bypasses_restore_fence: context.bypasses_restore_fence,
+            ..ShardCall::default()
+        };
         let exchanges = if needs_unary { &self.large_writes } else { &self.exchanges };
         Box::pin(exchanges.call(lines, node, call))
     }

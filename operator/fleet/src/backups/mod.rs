@@ -21,6 +21,7 @@ use thermocline_security::Dialer;
 use tokio::sync::watch;
 
 use self::context::Context;
+pub(crate) use self::restore::is_pending as awaits_restore;
 use crate::home::Home;
 
 /// The backups and the restore of one cluster.
@@ -59,13 +60,17 @@ impl Backups {
                 Err(error) => Err(error),
             });
         }
+        let is_restoring = restore::is_pending(cluster) || self.restore.is_unfinished();
+        if is_restoring {
+            self.runner.interrupt();
+        }
         let was_pruning = self.pruner.is_running();
-        self.pruner.reconcile(&context, &schedules, &backups, !self.runner.is_running()).await?;
+        self.pruner.reconcile(&context, &schedules, &backups, !self.runner.is_running() && !is_restoring).await?;
         if was_pruning && !self.pruner.is_running() {
             self.shippers.backups_changed();
         }
         let blockers = [
-            (restore::is_pending(cluster), "waiting for the cluster's restore"),
+            (is_restoring, "waiting for the cluster's restore"),
             (!is_reachable, "waiting for the cluster's nodes"),
             (self.pruner.is_running(), "waiting for the deletion of expired backups"),
         ];

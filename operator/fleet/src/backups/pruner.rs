@@ -79,9 +79,12 @@ async fn start<H: Home>(
     let (holder, now) = (context.cluster_id(), (context.clock)());
     let work = move |_, repository: Repository| async move {
         let backups = repository.list().await?.intact()?;
-        let expired = retention?.expired(&backups, now);
-        for name in &expired {
-            repository.delete(name).await?;
+        let mut expired = Vec::new();
+        for name in retention?.expired(&backups, now) {
+            match repository.delete(&name).await {
+                Err(Error::Pinned(pin)) => tracing::info!(%name, pin, "keeping an expired backup that a restore needs"),
+                deleted => expired.push(deleted.map(|()| name)?),
+            }
         }
         let kept =
             backups.into_iter().filter(|backup| !expired.contains(&backup.name)).map(|backup| backup.id).collect();

@@ -1,4 +1,4 @@
-//! Carries out `spec.restoreFrom`, and keeps the cluster from being Ready until it is done.
+//! Carries out `spec.restoreFrom`, and keeps the cluster from being Ready until it is done. Also reports other unfinished restores.
 //!
 //! The cluster itself records a finished restore, so a re-created StorageCluster on the same volumes is not restored again.
 
@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use thermocline_backup::{Cluster, RestoreOptions, RestorePlan};
+use thermocline_backup::{
+    Cluster, Error, Monitor, Repository, RestoreOptions, RestorePlan, SourceChoice, abandon_awaited_restore,
+};
 use thermocline_crds::Extensible;
-use thermocline_crds::condition::BackupReason::{RestoreCompleted, RestoreFailed, Restoring};
+use thermocline_crds::condition::BackupReason::{RestoreCompleted, RestoreFailed, RestoreUnfinished, Restoring};
 use thermocline_crds::condition::{self, BackupCondition, BackupReason, ConditionType};
 use thermocline_crds::v1alpha1::{RestoreFrom, StorageCluster};
+use thermocline_proto::v1::RestoreReport;
 use tokio::time::Instant;
 
 use super::job::Job;
@@ -25,17 +28,21 @@ pub(crate) struct Restore {
     /// Whether the cluster would be Ready without its restore. Earlier, new replicas would need snapshots of the restored data.
     may_start: bool,
     attempt: Option<Box<Attempt>>,
+    /// The newest one of any node.
+    report: RestoreReport,
+    /// Opens a new cluster whose `spec.restoreFrom` was removed before its restore began.
+    opening: Option<Job<()>>,
 }
 
 struct Attempt {
     spec: RestoreFrom,
-    /// Returns the backup's name.
+    /// Returns what was restored.
     job: Job<String>,
     ended_at: Option<Instant>,
 }
 
 /// Whether the cluster's status does not show its declared restore as done.
-pub(super) fn is_pending(cluster: &StorageCluster) -> bool {
+pub(crate) fn is_pending(cluster: &StorageCluster) -> bool {
     let is_done = conditions(cluster).iter().any(|one| is_restored(one) && one.reason == RestoreCompleted.as_str());
     !is_done && cluster.extensions().restore_from.is_some()
 }
@@ -48,7 +55,60 @@ fn conditions(cluster: &StorageCluster) -> &[Condition] {
     cluster.status.as_ref().map_or(&[], |status| &status.conditions)
 }
 
+fn source(spec: &RestoreFrom) -> Result<SourceChoice, Error> {
+    match (&spec.backup, &spec.time, spec.latest) {
+        (None, None, false) => Ok(SourceChoice::Unspecified),
+        (Some(name), None, false) => name.parse().map(SourceChoice::Named),
+        (None, Some(time), false) => Ok(SourceChoice::At(time.0)),
+        (None, None, true) => Ok(SourceChoice::Latest),
+        _ => Err(Error::Invalid("specify at most one of backup, time and latest".to_owned())),
+    }
+}
+
+async fn restore(
+    cluster: Cluster,
+    repository: Repository,
+    spec: RestoreFrom,
+    clock: fn() -> Timestamp,
+) -> Result<String, Error> {
+    if let Some(name) = cluster.restored_from().await? {
+        return Ok(name);
+    }
+    let mut options = RestoreOptions::default();
+    (options.source, options.is_declared) = (source(&spec)?, true);
+    let plan = Box::pin(RestorePlan::new(&cluster, &repository, options, clock)).await?;
+    let restored = Box::pin(plan.run()).await?;
+    let until = restored.summary.consistent_at.filter(|_| spec.latest || spec.time.is_some());
+    let changes = until.map(|time| format!(" and its changes until {time}")).unwrap_or_default();
+    Ok(format!("{}{changes}; {}", restored.summary.name, restored.warnings.join("; ")))
+}
+
+/// Overrides a condition that was just computed. Starting from the stored one keeps its transition time.
+fn overrule(
+    cluster: &mut StorageCluster,
+    stored: &StorageCluster,
+    (about, holds): (ConditionType, bool),
+    reason: BackupReason,
+    message: &str,
+    now: Timestamp,
+) {
+    let (generation, all) = (cluster.metadata.generation, &mut cluster.status.get_or_insert_default().conditions);
+    if let Some(before) = condition::get(conditions(stored), about) {
+        all.iter_mut().filter(|one| one.type_ == before.type_).for_each(|one| one.clone_from(before));
+    }
+    condition::set_named(all, about.as_str(), holds.into(), reason.as_str(), message, generation, now);
+}
+
 impl Restore {
+    /// Takes the reports of the reachable nodes.
+    pub(crate) fn observe<'a>(&mut self, reports: impl Iterator<Item = &'a RestoreReport>) {
+        self.report = reports.max_by_key(|report| report.revision).cloned().unwrap_or_default();
+    }
+
+    pub(super) const fn is_unfinished(&self) -> bool {
+        !self.report.unfinished.is_empty()
+    }
+
     pub(super) async fn reconcile<H: Home>(&mut self, context: &Context<'_, H>) -> Result<(), H::Error> {
         if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.ended_at.is_none())
             && attempt.job.outcome().is_some()
@@ -61,26 +121,27 @@ impl Restore {
                 .await;
         }
         let wanted = context.cluster.extensions().restore_from.filter(|_| is_pending(context.cluster));
+        self.open_unless(wanted.is_some(), context);
         self.attempt.take_if(|attempt| {
             Some(&attempt.spec) != wanted.as_ref() || attempt.ended_at.is_some_and(|at| at.elapsed() >= RETRY_AFTER)
         });
         if let Some(spec) = wanted.filter(|_| self.attempt.is_none() && self.may_start) {
-            let backup = spec.backup.as_deref().map(str::parse).transpose();
-            let time = spec.time.as_ref().map(|time| time.0);
-            let work = |cluster: Cluster, repository| async move {
-                if let Some(name) = cluster.restored_from().await? {
-                    return Ok(name);
-                }
-                let mut options = RestoreOptions::default();
-                (options.name, options.at) = (backup?, time);
-                let plan = Box::pin(RestorePlan::new(&cluster, &repository, options)).await?;
-                let name = Box::pin(plan.run()).await?.name;
-                Ok(time.map_or_else(|| name.to_string(), |time| format!("{name} and its changes until {time}")))
-            };
+            let work = |cluster, repository| restore(cluster, repository, spec.clone(), context.clock);
             let job = context.start(&spec.repository, spec.bytes_per_second.as_deref(), work).await?;
             self.attempt = Some(Box::new(Attempt { spec, job, ended_at: None }));
         }
         Ok(())
+    }
+
+    fn open_unless<H: Home>(&mut self, is_declared: bool, context: &Context<'_, H>) {
+        self.opening.take_if(|job| is_declared || job.outcome().is_some());
+        let is_awaited = self.report.unfinished.iter().any(|restore| restore.source.is_empty());
+        if is_awaited && !is_declared && self.opening.is_none() {
+            let monitor = Monitor::new(RETRY_AFTER);
+            let cluster = context.connect(monitor.clone());
+            self.opening =
+                Some(Job::spawn_now(monitor, Box::pin(async move { abandon_awaited_restore(&cluster).await })));
+        }
     }
 
     fn finding(&self) -> (BackupReason, String) {
@@ -111,9 +172,14 @@ impl Restore {
                 condition::set_named(all, about, false.into(), reason, message, generation, now);
             }
             all.iter_mut().filter(|one| is_restored(one)).for_each(|one| one.observed_generation = generation);
-            return;
+            return self.describe_unfinished(cluster, stored, now);
         }
-        let (reason, message) = self.finding();
+        let (reason, message) = match self.finding() {
+            (RestoreCompleted, _) if self.is_unfinished() => {
+                (Restoring, "waiting for the nodes to admit clients".to_owned())
+            }
+            finding => finding,
+        };
         let verdict = (reason == RestoreCompleted).into();
         condition::set_named(
             all,
@@ -125,12 +191,29 @@ impl Restore {
             now,
         );
         if self.may_start && reason != RestoreCompleted {
-            // Starting from the stored condition keeps its transition time.
-            let ready = ConditionType::Ready;
-            if let Some(before) = condition::get(conditions(stored), ready) {
-                all.iter_mut().filter(|one| one.type_ == before.type_).for_each(|one| one.clone_from(before));
-            }
-            condition::set_named(all, ready.as_str(), verdict, reason.as_str(), message, generation, now);
+            overrule(cluster, stored, (ConditionType::Ready, false), reason, &message, now);
+        }
+    }
+
+    fn describe_unfinished(&self, cluster: &mut StorageCluster, stored: &StorageCluster, now: Timestamp) {
+        let Some((first, others)) = self.report.unfinished.split_first() else { return };
+        let source = if first.source.is_empty() { "spec.restoreFrom" } else { &first.source };
+        let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+        let message = format!(
+            "the restore of {} from {source} is unfinished{more}, so clients cannot use them and backups wait; if it has stopped, \
+             run `thermoctl restore` again, or with --abandon",
+            first.keys
+        );
+        let (degraded, all) = (ConditionType::Degraded, &mut cluster.status.get_or_insert_default().conditions);
+        match all.iter_mut().find(|one| {
+            one.type_ == degraded.as_str() && one.status == "True" && one.reason != RestoreUnfinished.as_str()
+        }) {
+            Some(other) if other.message.ends_with(&message) => {}
+            Some(other) => other.message = format!("{}; {message}", other.message),
+            None => overrule(cluster, stored, (degraded, true), RestoreUnfinished, &message, now),
+        }
+        if first.whole && self.may_start {
+            overrule(cluster, stored, (ConditionType::Ready, false), RestoreUnfinished, &message, now);
         }
     }
 }

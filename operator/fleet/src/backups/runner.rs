@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use thermocline_backup::{BackupRequest, Progress, Summary, back_up};
+use thermocline_backup::{BackupRequest, Error, Progress, Summary, back_up};
 use thermocline_crds::condition::{self, BackupReason, ConditionType};
 use thermocline_crds::v1alpha1::{Backup, BackupPhase, BackupStatus};
 use tokio::time::Instant;
@@ -16,6 +16,9 @@ use crate::home::Home;
 
 /// The least time between two status updates that change only counters.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// A backup that meets a restore starts over. If that restore lasts, the nodes report it, and the backup is interrupted meanwhile.
+const RESTARTS: usize = 5;
+const RESTART_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Runner {
@@ -33,6 +36,11 @@ enum State<'a> {
 impl Runner {
     pub(super) const fn is_running(&self) -> bool {
         self.running.is_some()
+    }
+
+    /// Makes a running Backup pending again. Its next attempt reuses the uploads.
+    pub(super) fn interrupt(&mut self) {
+        self.running.take_if(|(_, job)| job.outcome().is_none());
     }
 
     /// `blocker` is the reason why no backup may start.
@@ -95,7 +103,15 @@ async fn start<H: Home>(context: &Context<'_, H>, backup: &Backup) -> Result<Job
         request
     });
     let clock = context.clock;
-    let work = move |cluster, repository| async move { back_up(&cluster, &repository, &request?, clock).await };
+    let work = move |cluster, repository| async move {
+        let (request, mut restarts) = (request?, 0..RESTARTS);
+        loop {
+            match back_up(&cluster, &repository, &request, clock).await {
+                Err(Error::Restoring(_)) if restarts.next().is_some() => tokio::time::sleep(RESTART_AFTER).await,
+                outcome => return outcome,
+            }
+        }
+    };
     context.start(&backup.spec.destination, backup.spec.bytes_per_second.as_deref(), work).await
 }
 

@@ -11,6 +11,7 @@ impl<H: Home> Controller<H> {
     pub(super) async fn back_up(&mut self, objects: &[Object]) {
         let Some(cluster) = secure::cluster(objects) else { return };
         let heard = self.watches.heard();
+        self.backups.restore.observe(heard.values().filter_map(|(status, _)| status.restores.as_ref()));
         let has_leader = heard.values().flat_map(|(status, _)| &status.shards).any(|shard| shard.leads);
         let nodes = heard.keys().filter(|_| has_leader).filter_map(|node| self.watches.heard_at(node)).collect();
         if let Err(error) = self.backups.reconcile(&*self.home, cluster, nodes, &self.security.dialer, self.clock).await

@@ -1,9 +1,10 @@
 //! The part of a round that begins a cluster with shards.
 
 use thermocline_crds::{Kind, Object};
-use thermocline_proto::v1;
+use thermocline_proto::{AWAIT_RESTORE_METADATA, v1};
 
 use super::Controller;
+use crate::backups::awaits_restore;
 use crate::begin::{self, Begin};
 use crate::desired::Desired;
 use crate::home::Home;
@@ -38,7 +39,7 @@ impl<H: Home> Controller<H> {
             }
             Begin::Initialize(node) => {
                 let id = cluster.metadata.uid.clone().unwrap_or_default();
-                match self.initialize(&node, id).await {
+                match self.initialize(&node, id, awaits_restore(cluster)).await {
                     Ok(()) => {
                         self.note(Kind::StorageCluster, &name, "Begun", &format!("bootstrapped the cluster on {node}"))
                             .await
@@ -50,10 +51,14 @@ impl<H: Home> Controller<H> {
         Ok(false)
     }
 
-    async fn initialize(&self, node: &str, cluster_id: String) -> Result<(), String> {
+    async fn initialize(&self, node: &str, cluster_id: String, awaits_restore: bool) -> Result<(), String> {
         let uri = self.watches.heard_at(node).ok_or_else(|| format!("{node} is unreachable"))?;
         let mut client = watch::admin_with(&self.security.dialer, &uri).map_err(|error| error.to_string())?;
-        match tokio::time::timeout(PATIENCE, client.initialize(v1::InitializeRequest { cluster_id })).await {
+        let mut request = tonic::Request::new(v1::InitializeRequest { cluster_id });
+        if awaits_restore {
+            request.metadata_mut().insert(AWAIT_RESTORE_METADATA, 1.into());
+        }
+        match tokio::time::timeout(PATIENCE, client.initialize(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err(format!("no response within {PATIENCE:?}")),

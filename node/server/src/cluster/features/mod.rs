@@ -15,6 +15,8 @@ pub enum Feature {
     PlacementHints,
     /// The log command that loads restored records.
     Restore,
+    /// Nodes refuse requests for the keys of unfinished restores, and restore key ranges.
+    RestoreFence,
     /// The log command for expiry, range deletes, transactions, Redis commands and archive stubs.
     Operations,
     /// The log command that sets a shard's clock back.
@@ -36,6 +38,7 @@ impl Feature {
     pub const SUPPORTED: &[Self] = &[
         Self::PlacementHints,
         Self::Restore,
+        Self::RestoreFence,
         Self::Operations,
         Self::ClockReset,
         Self::RequestCore,
@@ -51,6 +54,7 @@ impl Feature {
         match self {
             Self::PlacementHints => "placement-hints",
             Self::Restore => "restore",
+            Self::RestoreFence => "restore-fence",
             Self::Operations => "operations",
             Self::ClockReset => "clock-reset",
             Self::RequestCore => "request-core",

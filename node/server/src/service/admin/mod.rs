@@ -177,7 +177,8 @@ impl Admin for AdminService {
 
     async fn initialize(&self, request: Request<v1::InitializeRequest>) -> Answer<v1::InitializeResponse> {
         let cluster = shards::cluster(self.facade.cluster.as_ref())?;
-        let answer = shards::initialize(cluster, request.into_inner()).await?;
+        let awaits_restore = request.metadata().contains_key(thermocline_proto::AWAIT_RESTORE_METADATA);
+        let answer = shards::initialize(cluster, request.into_inner(), awaits_restore).await?;
         self.facade.changed();
         Ok(Response::new(answer))
     }

@@ -36,6 +36,7 @@ pub(super) fn cluster(cluster: Option<&Arc<Cluster>>) -> Result<&Arc<Cluster>, S
 pub(super) async fn initialize(
     cluster: &Arc<Cluster>,
     request: v1::InitializeRequest,
+    awaits_restore: bool,
 ) -> Result<v1::InitializeResponse, Status> {
     if request.cluster_id != cluster.id {
         let (ours, theirs) = (&cluster.id, request.cluster_id);
@@ -46,7 +47,7 @@ pub(super) async fn initialize(
     if has_joined || cluster.book.meta_nodes().iter().any(|meta| meta.0 != node) {
         return Err(Status::failed_precondition("the cluster was already bootstrapped on another node"));
     }
-    cluster.initialize().await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
+    cluster.initialize(awaits_restore).await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
     Ok(v1::InitializeResponse { node })
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A call gets one attempt, here or over one hop. The caller retries.
 
+mod destination;
 mod export;
 mod fence;
 mod last_backup;
@@ -11,6 +12,7 @@ mod placement;
 mod prefix;
 mod restore;
 mod restores;
+mod unfinished;
 mod versions;
 
 use std::sync::Arc;
@@ -120,12 +122,18 @@ impl Backups for BackupsService {
         &self,
         _: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::ClusterDescription>, Status> {
-        let (restore, whole) = self.cluster.directory.restore_state().await.map_err(unavailable)?;
-        let (prefix_restore, prefix) = self.cluster.directory.prefix_restore_state().await.map_err(unavailable)?;
+        let can_fence = self.cluster.can_fence_restores().await.map_err(unavailable)?;
+        let records = self.cluster.restore_records().await.map_err(unavailable)?;
         let index = self.cluster.directory.shards_from(&[], 0).await.map_err(unavailable)?;
         let shards = index.iter().filter(|route| route.start < FIRST_OWN_KEY).count() as u64;
-        let (cluster_id, fencing_token) = (self.cluster.id.clone(), fence::token(&whole, &prefix));
-        Ok(Response::new(v1::ClusterDescription { cluster_id, shards, restore, prefix_restore, fencing_token }))
+        Ok(Response::new(v1::ClusterDescription {
+            cluster_id: self.cluster.id.clone(),
+            shards,
+            fencing_token: records.fencing_token(),
+            restore: records.whole,
+            prefix_restore: records.partial,
+            unfinished: can_fence.then_some(records.unfinished),
+        }))
     }
 
     async fn export_shard(
@@ -162,6 +170,7 @@ impl Backups for BackupsService {
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
         let state = restore::begin(&self.cluster, &self.store, request.state.unwrap_or_default()).await?;
+        self.await_fence(&state).await?;
         if let Some(version_floor) = version_floor {
             self.raise_versions(version_floor).await?;
         }

@@ -13,13 +13,26 @@ use crate::cluster::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn describe(cluster: &Cluster) -> v1::ClusterPlacement {
+/// The space of the `replaced` keys counts as free.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    replaced: Option<&v1::RestoredKeys>,
+) -> Result<v1::ClusterPlacement, Status> {
     let calls = cluster.book.nodes().into_iter().map(|entry| timeout(TIMEOUT, status_of(cluster, entry.node)));
     let mut placement = v1::ClusterPlacement::default();
-    for status in join_all(calls).await.into_iter().flatten().flatten() {
+    let statuses: Vec<_> = join_all(calls).await.into_iter().flatten().flatten().collect();
+    for status in statuses {
         let (node, is_serving) = (status.node_id, status.health() == v1::Health::Serving);
         let tiers = status.tiers.iter().filter(|tier| is_serving && !tier.under_reserve);
-        let free_bytes = tiers.map(|tier| tier.capacity_bytes.saturating_sub(tier.used_bytes)).sum();
+        let mut free_bytes: u64 = tiers.map(|tier| tier.capacity_bytes.saturating_sub(tier.used_bytes)).sum();
+        if let Some(keys) = replaced.filter(|_| is_serving || status.health() == v1::Health::ReadOnly) {
+            let part = describe_keys(cluster, node, keys).await?;
+            let (used, capacity) =
+                status.tiers.iter().fold((0, 0), |sum, tier| (sum.0 + tier.used_bytes, sum.1 + tier.capacity_bytes));
+            let freed = if *keys == v1::RestoredKeys::default() { used } else { part.bytes.min(used) };
+            free_bytes = (free_bytes + freed).min(capacity);
+            placement.future_clock_ms = placement.future_clock_ms.max(part.future_clock_ms);
+        }
         placement.nodes.push(v1::NodeSpace { node, zone: status.zone, free_bytes, leaving: status.leaving });
         for led in status.shards.into_iter().filter(|shard| shard.leads && shard.start < FIRST_OWN_KEY) {
             let busy = led.job.is_some() || led.changing_members || led.frozen;
@@ -37,7 +50,18 @@ pub(super) async fn describe(cluster: &Cluster) -> v1::ClusterPlacement {
         }
     }
     placement.shards.sort_by(|left, right| left.start.cmp(&right.start));
-    placement
+    Ok(placement)
+}
+
+async fn describe_keys(
+    cluster: &Cluster,
+    node: u64,
+    keys: &v1::RestoredKeys,
+) -> Result<v1::DescribeKeysResponse, Status> {
+    let header = Some(v1::BackupHeader { cluster_id: cluster.id.clone(), forwarded: true });
+    let mut client = cluster.lines.restores(NodeId(node)).map_err(unavailable)?;
+    let call = client.describe_keys(v1::DescribeKeysRequest { header, keys: Some(keys.clone()) });
+    Ok(timeout(TIMEOUT, call).await.map_err(unavailable)??.into_inner())
 }
 
 async fn status_of(cluster: &Cluster, node: u64) -> Option<v1::NodeStatus> {

@@ -1,23 +1,26 @@
 //! Counts and deletes the keys whose names have a prefix, in every Redis database.
 
 use bytes::Bytes;
+use thermocline_engine::KeyRange;
 use thermocline_kv::Store;
+use thermocline_proto::device_marker;
 use thermocline_proto::v1::RecordType;
 use thermocline_structures::keys::{self, DATABASES};
 use thermocline_structures::{elements_end, head_of};
 use tonic::Status;
 
-pub(super) const MAX_COUNT: u64 = 10_000;
 const PAGE_RECORDS: usize = 1000;
 
-/// Stops at [`MAX_COUNT`].
-pub(super) async fn count(store: &Store, prefix: &[u8]) -> Result<u64, Status> {
+/// Counts only the stored keys `within` some disjoint ranges, and stops at `limit`.
+pub(super) async fn count(store: &Store, prefix: &[u8], within: &[KeyRange], limit: u64) -> Result<u64, Status> {
+    let parts: Vec<Scan> =
+        scans(prefix).iter().flat_map(|scan| within.iter().map(|range| scan.within(range))).collect();
     let mut found = 0;
-    for mut scan in scans(prefix) {
+    for mut scan in parts {
         while let Some(page) = scan.next_page(store, prefix).await? {
-            found += page.len() as u64;
-            if found >= MAX_COUNT {
-                return Ok(MAX_COUNT);
+            found += page.iter().filter(|key| !device_marker::is_marker(key)).count() as u64;
+            if found >= limit {
+                return Ok(limit);
             }
         }
     }
@@ -56,6 +59,11 @@ struct Scan {
 }
 
 impl Scan {
+    fn within(&self, range: &KeyRange) -> Self {
+        let end = range.end().map_or(&self.end[..], |end| end.min(&self.end[..]));
+        Self { start: Bytes::copy_from_slice(range.start().max(&self.start[..])), end: Bytes::copy_from_slice(end) }
+    }
+
     /// The stored keys of the matching names among the next records; `None` at the end.
     async fn next_page(&mut self, store: &Store, prefix: &[u8]) -> Result<Option<Vec<Bytes>>, Status> {
         if self.start >= self.end {

@@ -1,31 +1,26 @@
 //! The state of the cluster's restore. It is a record of the meta shard, so any caller can resume the restore.
 
-use bytes::Bytes;
 use thermocline_kv::Store;
-use thermocline_proto::v1::condition::Expected;
-use thermocline_proto::v1::{RecordType, RestoreState, ScanRequest};
-use thermocline_structures::rdb::Libraries;
-use thermocline_structures::{elements_end, head_of, keys};
+use thermocline_proto::v1::{RestoreState, RestoredKeys};
 use tonic::Status;
 
-use super::{fence, unavailable};
-use crate::cluster::{Cluster, Feature};
+use super::{destination, fence, unavailable, unfinished};
+use crate::cluster::{Cluster, Feature, RestoreRecords, Slot};
 
 pub(super) async fn begin(cluster: &Cluster, records: &Store, wanted: RestoreState) -> Result<RestoreState, Status> {
     cluster.book.require(Feature::Restore).map_err(unavailable)?;
-    let (stored, unchanged) = cluster.directory.restore_state().await.map_err(unavailable)?;
-    let has_data = has_records(cluster).await? || Box::pin(has_mapped_records(records)).await?;
-    let state = starting_state(stored, wanted, has_data).map_err(Status::failed_precondition)?;
-    store(cluster, state, unchanged).await
+    let read = fence::check(cluster, 0).await?;
+    let has_data = destination::count(records, &RestoredKeys::default(), 1).await? > 0;
+    let state = starting_state(read.whole.clone(), wanted, has_data).map_err(Status::failed_precondition)?;
+    store(cluster, &read, Slot::Whole, &state).await.map(|()| state)
 }
 
 pub(super) async fn advance(cluster: &Cluster, state: RestoreState, token: u64) -> Result<RestoreState, Status> {
-    let (stored, unchanged) = cluster.directory.restore_state().await.map_err(unavailable)?;
-    fence::check(cluster, token).await?;
-    let stored = stored.filter(|stored| stored.backup_id == state.backup_id);
+    let read = fence::check(cluster, token).await?;
+    let stored = read.whole.clone().filter(|stored| stored.backup_id == state.backup_id);
     let stored = stored.ok_or_else(|| Status::failed_precondition("the cluster is not restoring this backup"))?;
     let state = RestoreState { pages: stored.pages.max(state.pages), done: stored.done || state.done, ..stored };
-    store(cluster, state, unchanged).await
+    store(cluster, &read, Slot::Whole, &state).await.map(|()| state)
 }
 
 /// The state from which a restore runs, or why it must not.
@@ -41,40 +36,27 @@ fn starting_state(
             running.backup_name
         )),
         _ if !has_records => Ok(RestoreState { pages: 0, done: false, ..wanted }),
-        Some(running) => Ok(running),
+        Some(running) => Ok(RestoreState { keys: wanted.keys, ..running }),
         None => Err("the cluster is not empty; restore into a new cluster, or run `thermoctl restore` with --replace or --prefix".to_owned()),
     }
 }
 
-async fn store(cluster: &Cluster, state: RestoreState, expected: Expected) -> Result<RestoreState, Status> {
-    let is_stored = cluster.directory.set_restore_state(&state, expected).await.map_err(unavailable)?;
-    is_stored.then_some(state).ok_or_else(|| Status::aborted("the state of the restore changed concurrently"))
-}
-
-async fn has_records(cluster: &Cluster) -> Result<bool, Status> {
-    let mut kv = cluster.lines.kv(cluster.book.me()).map_err(unavailable)?;
-    let mut chunks = kv.scan(ScanRequest { limit: 1, keys_only: true, ..ScanRequest::default() }).await?.into_inner();
-    while let Some(chunk) = chunks.message().await? {
-        if !chunk.records.is_empty() {
-            return Ok(true);
-        }
+/// Stores a state, and with it raises or lifts the fence of its keys.
+pub(super) async fn store(
+    cluster: &Cluster,
+    read: &RestoreRecords,
+    slot: Slot,
+    state: &RestoreState,
+) -> Result<(), Status> {
+    if let Some(keys) = &state.keys {
+        destination::check(keys)?;
+        cluster.book.require(Feature::RestoreFence).map_err(unavailable)?;
     }
-    Ok(false)
-}
-
-/// Whether there are Redis keys or function libraries that `Kv.Scan` hides. Cached scripts and settings do not count.
-async fn has_mapped_records(store: &Store) -> Result<bool, Status> {
-    if !store.runs_v2_programs() {
-        return Ok(false);
-    }
-    let (mut start, end) = (Bytes::from_static(keys::PREFIX), keys::system(b""));
-    while let Some(record) = store.scan(&start, &end, false, 1, true).await?.pop() {
-        match head_of(&record.key).filter(|_| record.r#type() == RecordType::Element) {
-            Some(deleted) => start = elements_end(deleted),
-            None => return Ok(true),
-        }
-    }
-    Ok(store.get(Libraries::key()).await?.is_some())
+    let unfinished =
+        unfinished::updated(&read.unfinished.restores, slot, state).map_err(Status::failed_precondition)?;
+    let is_stored =
+        Box::pin(cluster.write_restore_records(read, Some((slot, state)), unfinished)).await.map_err(unavailable)?;
+    is_stored.then_some(()).ok_or_else(|| Status::aborted("the state of the restore changed concurrently"))
 }
 
 #[cfg(test)]
@@ -88,7 +70,7 @@ mod tests {
             backup_name: id.into(),
             pages,
             done,
-            generation: 0,
+            ..RestoreState::default()
         };
         for (stored, has_records, first_page) in [
             (None, false, Some(0)),

@@ -1,14 +1,15 @@
-//! `thermocline.v1.Restores`: clears and spreads the key ranges that a restore is about to load.
+//! `thermocline.v1.Restores`: fences, clears and spreads the key ranges that a restore is about to load.
 
+use thermocline_proto::v1;
 use thermocline_proto::v1::restores_client::RestoresClient;
 use thermocline_proto::v1::restores_server::Restores;
-use thermocline_proto::{MAX_KEY_BYTES, v1};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::{BackupsService, fence, placement, prefix, unavailable, user_key};
-use crate::cluster::Lines;
-use crate::service::limits;
+use super::{BackupsService, destination, fence, placement, restore, user_key};
+use crate::cluster::{Lines, Slot};
+
+const MAX_COUNT: u64 = 10_000;
 
 #[tonic::async_trait]
 impl Restores for BackupsService {
@@ -18,9 +19,10 @@ impl Restores for BackupsService {
     ) -> Result<Response<v1::CountKeysResponse>, Status> {
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
-        limits::at_most("prefix", "bytes", request.prefix.len(), MAX_KEY_BYTES)?;
-        let keys = Box::pin(prefix::count(&self.store, request.prefix.as_bytes())).await?;
-        Ok(Response::new(v1::CountKeysResponse { keys, truncated: keys == prefix::MAX_COUNT }))
+        let counted = v1::RestoredKeys { prefix: request.prefix, ranges: request.ranges };
+        destination::check(&counted)?;
+        let keys = destination::count(&self.store, &counted, MAX_COUNT).await?;
+        Ok(Response::new(v1::CountKeysResponse { keys, truncated: keys == MAX_COUNT }))
     }
 
     async fn delete_keys(
@@ -29,24 +31,25 @@ impl Restores for BackupsService {
     ) -> Result<Response<v1::DeleteKeysResponse>, Status> {
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
-        limits::at_most("prefix", "bytes", request.prefix.len(), MAX_KEY_BYTES)?;
-        if request.prefix.is_empty() && !request.all {
+        let keys = v1::RestoredKeys { prefix: request.prefix, ranges: request.ranges };
+        destination::check(&keys)?;
+        let slot = if keys == v1::RestoredKeys::default() { Slot::Whole } else { Slot::Partial };
+        if slot == Slot::Whole && !request.all {
             return Err(Status::invalid_argument("prefix is empty; set `all` to delete every key"));
         }
-        let (header, state, of_prefix) = (request.header, request.state, !request.prefix.is_empty());
-        if of_prefix {
-            let (whole, _) = self.cluster.directory.restore_state().await.map_err(unavailable)?;
-            if let Some(running) = whole.filter(|whole| !whole.done) {
-                return Err(Status::failed_precondition(format!(
-                    "the restore of backup {} is unfinished; finish it, or run `thermoctl restore` with --abandon",
-                    running.backup_name
-                )));
-            }
+        let state = request.state.ok_or_else(|| Status::invalid_argument("state is missing"))?;
+        // A shard without a leader stops the restore before it fences clients.
+        self.shard_starts().await?;
+        let read = fence::check(&self.cluster, 0).await?;
+        if let Some(running) = read.whole.as_ref().filter(|whole| slot == Slot::Partial && !whole.done) {
+            return Err(Status::failed_precondition(format!(
+                "the restore of backup {} is unfinished; finish it, or run `thermoctl restore` with --abandon",
+                running.backup_name
+            )));
         }
-        self.set_restore_state(Request::new(v1::SetRestoreStateRequest { header, state, of_prefix, fencing_token: 0 }))
-            .await?;
+        restore::store(&self.cluster, &read, slot, &state).await?;
         Box::pin(self.drain_all_shards()).await?;
-        Box::pin(prefix::delete(&self.store, request.prefix.as_bytes())).await?;
+        destination::delete(&self.store, &keys).await?;
         Ok(Response::new(v1::DeleteKeysResponse {}))
     }
 
@@ -74,18 +77,11 @@ impl Restores for BackupsService {
         let mut request = request.into_inner();
         self.accept(&mut request.header)?;
         let state = request.state.ok_or_else(|| Status::invalid_argument("state is missing"))?;
-        let directory = &self.cluster.directory;
-        let is_stored = if request.of_prefix {
-            let (_, unchanged) = directory.prefix_restore_state().await.map_err(unavailable)?;
-            fence::check(&self.cluster, request.fencing_token).await?;
-            directory.set_prefix_restore_state(&state, unchanged).await
-        } else {
-            let (_, unchanged) = directory.restore_state().await.map_err(unavailable)?;
-            fence::check(&self.cluster, request.fencing_token).await?;
-            directory.set_restore_state(&state, unchanged).await
-        };
-        if !is_stored.map_err(unavailable)? {
-            return Err(Status::aborted("the state of the restore changed concurrently"));
+        let slot = if request.of_prefix { Slot::Partial } else { Slot::Whole };
+        let read = fence::check(&self.cluster, request.fencing_token).await?;
+        restore::store(&self.cluster, &read, slot, &state).await?;
+        if request.fencing_token == 0 {
+            self.await_fence(&state).await?;
         }
         Ok(Response::new(v1::SetRestoreStateResponse {}))
     }
@@ -94,8 +90,32 @@ impl Restores for BackupsService {
         &self,
         request: Request<v1::DescribePlacementRequest>,
     ) -> Result<Response<v1::ClusterPlacement>, Status> {
-        self.accept(&mut request.into_inner().header)?;
-        Ok(Response::new(placement::describe(&self.cluster).await))
+        let mut request = request.into_inner();
+        self.accept(&mut request.header)?;
+        placement::describe(&self.cluster, request.replaced.as_ref()).await.map(Response::new)
+    }
+
+    async fn describe_keys(
+        &self,
+        request: Request<v1::DescribeKeysRequest>,
+    ) -> Result<Response<v1::DescribeKeysResponse>, Status> {
+        let mut request = request.into_inner();
+        self.accept(&mut request.header)?;
+        let keys = request.keys.unwrap_or_default();
+        destination::check(&keys)?;
+        destination::describe(&self.cluster, &keys).await.map(Response::new)
+    }
+
+    async fn announce_restores(
+        &self,
+        request: Request<v1::AnnounceRestoresRequest>,
+    ) -> Result<Response<v1::AnnounceRestoresResponse>, Status> {
+        let mut request = request.into_inner();
+        self.accept(&mut request.header)?;
+        let unfinished = request.unfinished.unwrap_or_default();
+        unfinished.restores.iter().flat_map(|restore| &restore.keys).try_for_each(destination::check)?;
+        self.cluster.book.learn_restores(Some(&unfinished));
+        Ok(Response::new(v1::AnnounceRestoresResponse {}))
     }
 
     async fn relay_shard_change(

@@ -21,7 +21,7 @@ impl BackupsService {
     pub(super) async fn raise_versions(&self, version_floor: u64) -> Result<(), Status> {
         let mut raised = BTreeSet::new();
         loop {
-            let mut starts = self.store.shard_starts().await.map_err(|status| Status::unavailable(status.message()))?;
+            let mut starts = self.shard_starts().await?;
             starts.retain(|start| raised.insert(start.clone()));
             if starts.is_empty() {
                 return Ok(());

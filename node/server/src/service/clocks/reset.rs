@@ -5,6 +5,7 @@
 //! 3. If requested, move the expiries that were counted from the wrong clock back with it.
 //!
 //! The shard serves throughout. A reset that ends before step 2 has only reclaimed space, and can be repeated.
+//! It bypasses the fence of a restore, which may be waiting for it.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use thermocline_engine::{Engine, EngineError, KeyRange, ScanOptions};
 use thermocline_kv::Store;
+use thermocline_kv::restore_fence::bypass;
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::{Consistency, Resident};
@@ -174,7 +176,7 @@ impl Reset {
         let (mut start, end) =
             (self.descriptor.range.start().to_vec(), self.descriptor.range.end().unwrap_or_default());
         while !self.shifted.is_empty() {
-            let mut records = Box::pin(self.store.scan(&start, end, false, PAGE_RECORDS, true)).await?;
+            let mut records = bypass(Box::pin(self.store.scan(&start, end, false, PAGE_RECORDS, true))).await?;
             let Some(last) = records.last() else { break };
             start = [&last.key[..], &[0]].concat();
             records.retain(|record| record.version <= version && self.shifted.contains(&record.expires_at_ms));
@@ -193,7 +195,7 @@ impl Reset {
 
 /// Rewrites a record with an earlier expiry, unless it has changed since it was listed. Returns whether it did.
 async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Result<bool, Status> {
-    let Some(record) = Box::pin(store.peek(listed.key)).await? else { return Ok(false) };
+    let Some(record) = bypass(Box::pin(store.peek(listed.key))).await? else { return Ok(false) };
     let unchanged = v1::Condition { key: record.key.clone(), expected: Some(Expected::VersionEquals(listed.version)) };
     let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: listed.expires_at_ms - by_ms });
     let change = Change {
@@ -204,7 +206,7 @@ async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Res
         frees_space: true,
         ..Change::default()
     };
-    Ok(Box::pin(store.write(vec![unchanged], vec![change])).await?.condition_failed.is_none())
+    Ok(bypass(Box::pin(store.write(vec![unchanged], vec![change]))).await?.condition_failed.is_none())
 }
 
 fn read_page(engine: &Engine, range: &KeyRange, clock_ms: u64) -> Result<Page, EngineError> {

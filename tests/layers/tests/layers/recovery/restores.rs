@@ -17,22 +17,22 @@ use thermocline_proto::v1::{
 
 use crate::transfer::{command, connect, fill};
 
-fn refused(cluster: &Cluster, arguments: &[&str], code: i32, cause: &str) -> Result<()> {
+pub(super) fn refused(cluster: &Cluster, arguments: &[&str], code: i32, cause: &str) -> Result<()> {
     let output = cluster.thermoctl(arguments).output()?;
     let names_cause = String::from_utf8_lossy(&output.stderr).contains(cause);
     ensure!(output.status.code() == Some(code) && names_cause, "{arguments:?}: {output:?}");
     Ok(())
 }
 
-fn get(redis: &mut Connection, key: &str) -> Result<Option<String>> {
+pub(super) fn get(redis: &mut Connection, key: &str) -> Result<Option<String>> {
     Ok(command(&format!("GET {key}")).query(redis)?)
 }
 
-fn repository(cluster: &Cluster) -> String {
+pub(super) fn repository(cluster: &Cluster) -> String {
     format!("file://{}/repository", cluster.directory().display())
 }
 
-fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
+pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
     let mut objects = Vec::new();
     for directory in fs::read_dir(cluster.directory().join("repository/objects"))? {
         for file in fs::read_dir(directory?.path())? {
@@ -172,6 +172,7 @@ fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
         ("verify file:///backups", 2),
         ("restore URL --replace", 2),
         ("restore URL --prefix a/ --as b/", 0),
+        ("restore URL --at latest --base64 --start=YQ== --end=Yf8= --stored-keys --replace --yes", 0),
         ("scrub --status", 0),
     ] {
         let mut plugin = Command::new(&thermoctl);
@@ -187,7 +188,7 @@ fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
 }
 
 /// 64 KiB that do not compress.
-fn noise(seed: u64) -> Vec<u8> {
+pub(super) fn noise(seed: u64) -> Vec<u8> {
     let mut state = seed;
     let next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -197,7 +198,7 @@ fn noise(seed: u64) -> Vec<u8> {
 }
 
 /// Starts a restore as the plugin does for a user at a terminal, and waits for its question.
-fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, ChildStdin)> {
+pub(super) fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, ChildStdin)> {
     let mut thermoctl = cluster.thermoctl(restore);
     let mut process =
         thermoctl.args(["--replace", "--relayed"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
@@ -221,6 +222,12 @@ async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -
     client.put("a/last", last.clone()).await?;
     client.put("b/live", "value").await?;
     cluster.run(&["backup", &url, "--name", "first"])?;
+    // A newer backup, which appears once the restore is unfinished.
+    client.put("a/000", "newer").await?;
+    cluster.run(&["backup", &url, "--name", "second"])?;
+    let (manifest, hidden) =
+        (cluster.directory().join("repository/backups/second.json"), cluster.directory().join("hidden"));
+    fs::rename(&manifest, &hidden)?;
     let restore = ["restore", &url, "--prefix", "a/", "--as", "b/"];
 
     let (mut disconnected, _) = asking(&cluster, &restore)?;
@@ -235,16 +242,26 @@ async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -
     fs::rename(&last_chunk, &aside)?;
     writeln!(input, "y")?;
     assert_eq!(interrupted.wait()?.code(), Some(1));
-    assert!(client.get("b/000").await?.is_some() && client.get("b/last").await?.is_none());
     fs::rename(aside, last_chunk)?;
 
-    client.put("a/last", "newer").await?;
-    client.delete("b/000").await?;
-    cluster.run(&["backup", &url, "--name", "second"])?;
+    fs::rename(hidden, manifest)?;
     refused(&cluster, &[&restore[..], &["--name", "second"]].concat(), 1, "has keys with the prefix")?;
+    let mut backups = BackupsClient::new(cluster.channel(cluster.admin("main-0")?)?);
+    let begun = backups
+        .describe_cluster(v1::DescribeClusterRequest {})
+        .await?
+        .into_inner()
+        .prefix_restore
+        .context("no state")?;
     cluster.run(&restore)?;
-    assert!(client.get("b/000").await?.is_none(), "the restore started over");
-    for number in 1..128 {
+    let ended = backups
+        .describe_cluster(v1::DescribeClusterRequest {})
+        .await?
+        .into_inner()
+        .prefix_restore
+        .context("no state")?;
+    assert!(begun.pages > 0 && ended.generation == begun.generation, "the restore started over: {begun:?}, {ended:?}");
+    for number in 0..128 {
         let record = client.get(format!("b/{number:03}")).await?;
         ensure!(record.is_some_and(|record| record.value == noise(number)), "record {number} differs");
     }

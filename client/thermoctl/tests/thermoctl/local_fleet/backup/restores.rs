@@ -30,11 +30,8 @@ async fn a_damaged_or_missing_object_fails_the_restore_by_name_and_the_restore_r
     s3.assert_fails(&target, &["restore"], &format!("{path} is missing"));
     s3.assert_fails(&target, &["backup"], "is unfinished");
 
-    let restored = target.client().await;
-    restored.delete(key(598)).await.unwrap();
-    for client in [&client, &restored] {
-        client.put(key(599), "written during the restore").await.unwrap();
-    }
+    let refusal = target.client().await.put(key(599), "written during the restore").await.unwrap_err();
+    assert!(format!("{refusal:?}").contains("is unfinished"), "{refusal:?}");
     target.ok(&["local", "down"]);
     bucket.put(&path, intact.into()).await.unwrap();
     let output = up(&target, 1, json!({"restoreFrom": s3.destination()}), &[s3.secret()]);
