@@ -9,5 +9,7 @@ mod manual;
 pub(crate) mod point_in_time;
 mod quorum;
 mod range_deletes;
+mod restore_fence;
+mod restore_plans;
 mod restores;
 mod stale;
