@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::lease::{Fences, Leases};
+use crate::read::held::HeldSnapshots;
 use crate::read::readers::Readers;
 use crate::write::stripes::{Stripes, WRITING};
 
@@ -12,6 +13,7 @@ use crate::write::stripes::{Stripes, WRITING};
 pub(crate) struct Locks {
     pub(crate) stripes: Stripes,
     pub(crate) readers: Readers,
+    pub(crate) held_snapshots: HeldSnapshots,
     pub(crate) leases: Arc<Leases>,
     pub(crate) fences: Fences,
     /// The ranges that a load is writing to slower tiers. They count as being written, but refuse no writer.
@@ -25,6 +27,7 @@ impl Locks {
         Self {
             stripes: Stripes::new(),
             readers: Readers::default(),
+            held_snapshots: HeldSnapshots::default(),
             leases,
             fences: Fences::default(),
             loading: Fences::default(),

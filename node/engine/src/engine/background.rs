@@ -14,6 +14,7 @@ use crate::error::{EngineError, chain};
 use crate::mover::{run_evictor, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
 use crate::prefetch::run_prefetch;
+use crate::read::held::run_spiller;
 use crate::read::part_readers::run_part_reader;
 use crate::storage::Storage;
 use crate::write::buffered::MAX_AGE;
@@ -54,6 +55,7 @@ impl Background {
             }
             if components.storage.tiers.len() > 1 {
                 threads.push(spawn("promoter", &components.mover, run_promoter));
+                threads.push(spawn("spiller", &components.reader, run_spiller));
             }
         }
         Self {

@@ -1,7 +1,7 @@
 //! Dropping the records that an eviction has streamed down, and freeing their space.
 //!
 //! A compaction filter drops them in the compaction that frees the space anyway. A snapshot that is older than their copies
-//! still needs them: then each one is deleted instead, which the snapshot does not see.
+//! still needs them: then each one is deleted instead, which the snapshot does not see. Held snapshots are detached first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,12 +66,24 @@ impl Mover {
         let (clock, copied_at) =
             (&self.storage.environment.clock, self.storage.database.raw().latest_sequence_number());
         let waits = if self.capacity.backpressure.is_flooded(clock.monotonic()) { SNAPSHOT_WAITS } else { 0 };
-        self.storage.database.begin_purge(tier, records, copied_at).or_else(|| {
+        let begin = || {
+            self.detach_snapshots();
+            self.storage.database.begin_purge(tier, records, copied_at)
+        };
+        begin().or_else(|| {
             (0..waits).find_map(|_| {
                 clock.sleep(SNAPSHOT_WAIT);
-                self.storage.database.begin_purge(tier, records, copied_at)
+                begin()
             })
         })
+    }
+
+    /// Under a snapshot, a compaction would write the evicted records a second time instead of dropping them.
+    fn detach_snapshots(&self) {
+        // Otherwise no spiller bounds the files that a detached snapshot pins.
+        if self.capacity.backpressure.enforced {
+            self.locks.held_snapshots.detach();
+        }
     }
 
     /// Works down from level 0. The last level holds the hot records, and is rewritten only if the upper ones were not enough.
@@ -106,6 +118,7 @@ impl Mover {
 
     /// Drops overwritten records only.
     pub(super) fn compact_overwritten(&self, tier: usize, range: &KeyRange) -> Result<()> {
+        self.detach_snapshots();
         let now = self.storage.database.raw().latest_sequence_number();
         match self
             .storage

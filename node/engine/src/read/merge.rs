@@ -11,7 +11,7 @@ use crate::guard::Guard;
 use crate::quarantine::{LostRange, QuarantineView};
 use crate::range::KeyRange;
 
-type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
+pub(super) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
 
 /// Iterators over the tiers, fastest first, positioned on or past the same place.
 pub(crate) struct TierMerge<'a> {
@@ -19,6 +19,8 @@ pub(crate) struct TierMerge<'a> {
     /// One bit for each tier whose iterator has ended without an error.
     exhausted: u32,
     reverse: bool,
+    /// Whether the barrier's range may end before the iterators' bounds.
+    is_clipped: bool,
     /// The last key passed: says where an unreadable block is.
     near: Vec<u8>,
     barrier: Barrier<'a>,
@@ -62,6 +64,13 @@ pub(crate) struct Merged {
     pub(crate) tier: usize,
 }
 
+impl Merged {
+    pub(super) fn copy_of(data_key: &[u8], record: RecordRef<'_>, tier: usize) -> Self {
+        let RecordRef { kind, version, attributes, payload } = record;
+        Self { data_key: data_key.to_vec(), kind, version, attributes, payload: payload.to_vec(), tier }
+    }
+}
+
 /// Why the merge could not go on.
 #[derive(Debug)]
 pub(crate) enum MergeError {
@@ -89,14 +98,46 @@ impl<'a> TierMerge<'a> {
                 iterator.seek_to_first();
             }
         }
-        Self { iterators, exhausted: 0, reverse, near: Vec::new(), barrier }
+        Self { reverse, ..Self::unpositioned(iterators, barrier) }
+    }
+
+    /// Reads nothing until it is given a range to [`seek`](Self::seek).
+    pub(super) const fn unpositioned(iterators: Vec<RawIterator<'a>>, barrier: Barrier<'a>) -> Self {
+        Self { iterators, exhausted: 0, reverse: false, is_clipped: false, near: Vec::new(), barrier }
+    }
+
+    /// Starts over with a range within the iterators' bounds.
+    pub(super) fn seek(&mut self, range: &KeyRange, reverse: bool) {
+        let (start, end) = keys::bounds(range);
+        for iterator in &mut self.iterators {
+            if reverse {
+                iterator.seek_for_prev(&end);
+                if iterator.key() == Some(&end[..]) {
+                    iterator.prev();
+                }
+            } else {
+                iterator.seek(&start);
+            }
+        }
+        (self.exhausted, self.reverse, self.is_clipped) = (0, reverse, true);
+        self.near.clear();
+        self.barrier = Barrier::new(self.barrier.quarantine.clone(), range, reverse);
+    }
+
+    /// A [`seek`](Self::seek) must follow any change.
+    pub(super) fn iterator_mut(&mut self, tier: usize) -> &mut RawIterator<'a> {
+        &mut self.iterators[tier]
+    }
+
+    /// A change takes effect with the next [`seek`](Self::seek).
+    pub(super) const fn quarantine_mut(&mut self) -> &mut QuarantineView<'a> {
+        &mut self.barrier.quarantine
     }
 
     /// The next record in order, tombstones included.
     pub(crate) fn next(&mut self, with_payload: bool) -> Result<Option<Merged>, MergeError> {
-        self.next_with(|data_key, RecordRef { kind, version, attributes, payload }, tier| {
-            let payload = if with_payload { payload.to_vec() } else { Vec::new() };
-            Merged { data_key: data_key.to_vec(), kind, version, attributes, payload, tier }
+        self.next_with(|data_key, record, tier| {
+            Merged::copy_of(data_key, if with_payload { record } else { RecordRef { payload: &[], ..record } }, tier)
         })
     }
 
@@ -109,6 +150,8 @@ impl<'a> TierMerge<'a> {
         let winner = (nearest != 0)
             .then(|| if Guard::FasterWins.on() { nearest.trailing_zeros() } else { nearest.ilog2() } as usize);
         let next = winner.and_then(|tier| Some((tier, self.iterators[tier].item()?)));
+        let is_in_range = |data_key| keys::decode(data_key).is_some_and(|key| self.barrier.range.contains(key));
+        let next = next.filter(|&(_, (data_key, _))| !self.is_clipped || is_in_range(data_key));
         self.barrier.pass(next.map(|(_, (key, _))| key), self.reverse)?;
         let Some((tier, (key, value))) = next else {
             return Ok(None);

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use rocksdb::SnapshotWithThreadMode;
 
 use super::Reader;
-use super::merge::{Barrier, MergeError, TierMerge};
+use super::held::Cursor;
+use super::merge::{Barrier, MergeError, RawIterator, TierMerge};
 use super::point::Record;
 use super::probe::{ALL_TIERS, Probe, is_out_of_reach, read_options};
 use super::slab::Slab;
@@ -79,7 +80,7 @@ pub struct Snapshot<'a> {
 /// Small neighbouring records share an allocation of 16 KiB, which lives as long as any of them. Copy a record to keep it for long.
 pub struct Scan<'a> {
     reader: &'a Reader,
-    merge: TierMerge<'a>,
+    source: Source<'a>,
     options: ScanOptions,
     left: u64,
     deadline: Duration,
@@ -87,6 +88,12 @@ pub struct Scan<'a> {
     slab: Slab,
     adds_heat: bool,
     ended: bool,
+}
+
+/// Where a scan gets its records.
+enum Source<'a> {
+    Tiers(TierMerge<'a>),
+    Held(Cursor),
 }
 
 impl Reader {
@@ -195,17 +202,7 @@ impl<'a> Snapshot<'a> {
     }
 
     fn begin_scan(&self, range: &KeyRange, options: ScanOptions, reach: Reach) -> Scan<'_> {
-        Scan {
-            reader: self.reader,
-            merge: self.merge(range, options.reverse, reach),
-            left: options.limit.unwrap_or(u64::MAX),
-            deadline: self.taken.saturating_add(options.max_lifetime),
-            options,
-            cancel: None,
-            slab: Slab::default(),
-            adds_heat: true,
-            ended: false,
-        }
+        Scan::new(self.reader, Source::Tiers(self.merge(range, options.reverse, reach)), options, self.taken)
     }
 
     /// The caller's own records whose keys begin with `prefix`, as they were, in the order of their keys.
@@ -239,45 +236,54 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The merged view of a range, tombstones included.
-    pub(crate) fn merge(&self, range: &KeyRange, reverse: bool, reach: Reach) -> TierMerge<'_> {
+    pub(crate) fn merge(&self, range: &KeyRange, reverse: bool, reach: Reach) -> TierMerge<'a> {
         self.merge_within(range, reverse, reach, ALL_TIERS)
     }
 
     /// A merge that may read the devices of the first `devices` tiers.
-    fn merge_within(&self, range: &KeyRange, reverse: bool, reach: Reach, devices: usize) -> TierMerge<'_> {
-        let tiers = self.reader.storage.database.tier_count();
-        let iterators = (0..tiers).map(|tier| {
-            let mut read = read_options(tier, devices);
-            if devices == 0 {
-                read.set_max_skippable_internal_keys(STEPS_IN_MEMORY);
-            }
-            let (start, end) = keys::bounds(range);
-            read.set_iterate_lower_bound(start);
-            read.set_iterate_upper_bound(end);
-            read.fill_cache(match reach {
-                Reach::Short => true,
-                // Cold blocks would push hot ones out of the one cache.
-                Reach::Scan => tier == 0,
-                Reach::Few | Reach::Whole => false,
-            });
-            if reach == Reach::Whole {
-                let is_slowest = tier + 1 == tiers && tiers > 1;
-                let wanted = if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES };
-                read.set_readahead_size(self.reader.storage.database.readahead(tier, wanted));
-            } else {
-                // What was learned of one file is used in the next.
-                read.set_adaptive_readahead(true);
-                if tier < devices && reach != Reach::Few {
-                    self.reader.storage.database.count_seek(tier);
-                }
-            }
-            if Guard::ScanSnapshot.on() {
-                self.snapshot.raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
-            } else {
-                self.reader.storage.database.raw().raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
-            }
-        });
+    fn merge_within(&self, range: &KeyRange, reverse: bool, reach: Reach, devices: usize) -> TierMerge<'a> {
+        let iterators = (0..self.reader.storage.tiers.len()).map(|tier| self.iterator(tier, range, reach, devices));
         TierMerge::new(iterators.collect(), reverse, Barrier::new(self.quarantine.clone(), range, reverse))
+    }
+
+    /// A merge that has read no device yet, and whose seeks are cheap.
+    pub(super) fn unpositioned_merge(&self, range: &KeyRange) -> TierMerge<'a> {
+        let iterators =
+            (0..self.reader.storage.tiers.len()).map(|tier| self.iterator(tier, range, Reach::Few, ALL_TIERS));
+        TierMerge::unpositioned(iterators.collect(), Barrier::new(self.quarantine.clone(), range, false))
+    }
+
+    /// An iterator may outlive the snapshot: RocksDB copies the sequence number, and pins the tier's files and memtables.
+    pub(super) fn iterator(&self, tier: usize, range: &KeyRange, reach: Reach, devices: usize) -> RawIterator<'a> {
+        let tiers = self.reader.storage.database.tier_count();
+        let mut read = read_options(tier, devices);
+        if devices == 0 {
+            read.set_max_skippable_internal_keys(STEPS_IN_MEMORY);
+        }
+        let (start, end) = keys::bounds(range);
+        read.set_iterate_lower_bound(start);
+        read.set_iterate_upper_bound(end);
+        read.fill_cache(match reach {
+            Reach::Short => true,
+            // Cold blocks would push hot ones out of the one cache.
+            Reach::Scan => tier == 0,
+            Reach::Few | Reach::Whole => false,
+        });
+        if reach == Reach::Whole {
+            let is_slowest = tier + 1 == tiers && tiers > 1;
+            let wanted = if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES };
+            read.set_readahead_size(self.reader.storage.database.readahead(tier, wanted));
+        } else {
+            // What was learned of one file is used in the next.
+            read.set_adaptive_readahead(true);
+            if tier < devices && reach != Reach::Few {
+                self.reader.storage.database.count_seek(tier);
+            }
+        }
+        if Guard::ScanSnapshot.on() {
+            read.set_snapshot(&self.snapshot);
+        }
+        self.reader.storage.database.raw().raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
     }
 }
 
@@ -289,7 +295,26 @@ fn copy_live(slab: &mut Slab, data_key: &[u8], record: &RecordRef<'_>) -> Option
     })
 }
 
-impl Scan<'_> {
+impl<'a> Scan<'a> {
+    fn new(reader: &'a Reader, source: Source<'a>, options: ScanOptions, taken: Duration) -> Self {
+        Self {
+            reader,
+            source,
+            left: options.limit.unwrap_or(u64::MAX),
+            deadline: taken.saturating_add(options.max_lifetime),
+            options,
+            cancel: None,
+            slab: Slab::default(),
+            adds_heat: true,
+            ended: false,
+        }
+    }
+
+    /// A scan of a held snapshot, which adds no heat.
+    pub(super) fn of_held(reader: &'a Reader, cursor: Cursor, options: ScanOptions, taken: Duration) -> Self {
+        Self { adds_heat: false, ..Self::new(reader, Source::Held(cursor), options, taken) }
+    }
+
     /// Ends the scan with [`EngineError::Cancelled`] once this is asked for, also between two records far apart.
     #[must_use]
     pub fn cancelled_by(mut self, cancel: Arc<Cancel>) -> Self {
@@ -321,11 +346,15 @@ impl Iterator for Scan<'_> {
                 self.ended = true;
                 return Some(Err(error));
             }
-            let next = self.merge.next_with(|data_key, record, tier| {
+            let copy = |data_key: &[u8], record: RecordRef<'_>, tier: usize| {
                 let payload = if self.options.keys_only { &[] } else { record.payload };
                 let (key, record) = copy_live(&mut self.slab, data_key, &RecordRef { payload, ..record })?;
                 Some((key, record, tier))
-            });
+            };
+            let next = match &mut self.source {
+                Source::Tiers(merge) => merge.next_with(copy).map_err(|error| self.reader.storage.merge_error(error)),
+                Source::Held(cursor) => cursor.next_with(copy),
+            };
             match next {
                 Ok(None) => {
                     self.ended = true;
@@ -341,7 +370,7 @@ impl Iterator for Scan<'_> {
                 }
                 Err(error) => {
                     self.ended = true;
-                    return Some(Err(self.reader.storage.merge_error(error)));
+                    return Some(Err(error));
                 }
             }
         }

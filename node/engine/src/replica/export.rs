@@ -10,15 +10,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use self_cell::self_cell;
 
 use super::manifest::{ExportManifest, FILE};
 use super::packing::Packing;
 use crate::error::{IoContext, Result};
 use crate::range::KeyRange;
 use crate::read::Reader;
-use crate::read::held::RangeSnapshot;
-use crate::read::merge::TierMerge;
+use crate::read::held::{Cursor, RangeSnapshot};
 use crate::read::scan::{Reach, Snapshot};
 use crate::tier::identity;
 
@@ -34,20 +32,10 @@ pub struct ExportPart {
     pub content: Bytes,
 }
 
-/// `None`: closed, and opened again behind the last record that was read.
-type Iterators<'a> = Option<TierMerge<'a>>;
-
-self_cell!(
-    struct Source {
-        owner: RangeSnapshot,
-        #[not_covariant]
-        dependent: Iterators,
-    }
-);
-
 /// An export under way. Not to be used after an error.
 pub struct Export {
-    source: Source,
+    cursor: Cursor,
+    snapshot: RangeSnapshot,
     packing: Packing,
     estimated_bytes: u64,
 }
@@ -66,7 +54,7 @@ impl Export {
         }
         let (packing, estimated_bytes) =
             (Packing::new(reader, range.clone()).with_lost(snapshot.lost()), reader.range_size(range)?.bytes());
-        Ok(Box::new(Self { source: Source::new(snapshot, |_| None), packing, estimated_bytes }))
+        Ok(Box::new(Self { cursor: snapshot.cursor(range.clone()), snapshot, packing, estimated_bytes }))
     }
 
     /// Whether it has ranges in quarantine. Internal to Thermocline.
@@ -87,17 +75,15 @@ impl Export {
     /// # Errors
     /// When a tier cannot be read.
     pub fn next_part(&mut self) -> Result<Option<ExportPart>> {
-        let packing = &mut self.packing;
-        self.source.with_dependent_mut(|snapshot, iterators| {
-            let merge = iterators.get_or_insert_with(|| snapshot.merge(&packing.unread()));
-            packing.next_part(snapshot.reader(), merge)
-        })
+        let part = self.packing.next_part(self.snapshot.reader(), || self.cursor.next_record())?;
+        self.snapshot.release_before(self.cursor.unread().start());
+        Ok(part)
     }
 
     /// Closes its iterators until the next part. They keep every file and write buffer that the store had when they were opened,
     /// of all ranges: so this is to be called every few seconds, and before a pause.
     pub fn rest(&mut self) {
-        self.source.with_dependent_mut(|_, iterators| *iterators = None);
+        self.cursor.close_iterators();
     }
 
     /// Writes all of it into a new folder.
@@ -111,7 +97,7 @@ impl Export {
 
 impl fmt::Debug for Export {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Export").field("unread", &self.packing.unread()).finish_non_exhaustive()
+        formatter.debug_struct("Export").field("unread", &self.cursor.unread()).finish_non_exhaustive()
     }
 }
 
@@ -119,7 +105,9 @@ impl Reader {
     /// Writes what the range held at the moment of a snapshot into a new folder.
     pub(crate) fn export_at(&self, snapshot: &Snapshot<'_>, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
         let (mut packing, mut merge) = (Packing::new(self, range.clone()), snapshot.merge(range, false, Reach::Whole));
-        write_parts(folder, || packing.next_part(self, &mut merge))
+        write_parts(folder, || {
+            packing.next_part(self, || merge.next(true).map_err(|error| self.storage.merge_error(error)))
+        })
     }
 }
 

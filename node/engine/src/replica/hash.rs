@@ -9,6 +9,7 @@ use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::range::KeyRange;
 use crate::read::Reader;
+use crate::read::merge::Merged;
 use crate::read::scan::{Reach, Snapshot};
 
 /// What a range holds, in 128 bits: equal for replicas that applied the same entries.
@@ -72,8 +73,17 @@ impl Reader {
         effort: Effort,
     ) -> Result<LogicalHash> {
         let mut merge = snapshot.merge(range, false, Reach::Whole);
+        self.hash_records(|| merge.next(true).map_err(|error| self.storage.merge_error(error)), effort)
+    }
+
+    /// The hash of merged records in key order.
+    pub(crate) fn hash_records(
+        &self,
+        mut next: impl FnMut() -> Result<Option<Merged>>,
+        effort: Effort,
+    ) -> Result<LogicalHash> {
         let (mut hasher, mut breaks) = (RangeHasher::default(), Breaks::new(&self.storage, effort));
-        while let Some(merged) = merge.next(true).map_err(|error| self.storage.merge_error(error))? {
+        while let Some(merged) = next()? {
             if merged.kind != RecordKind::Tombstone {
                 let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
                 hasher.add(key, merged.version, merged.attributes, &merged.payload);

@@ -13,7 +13,7 @@ use crate::format::record::{self, RecordKind};
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::read::Reader;
-use crate::read::merge::{Merged, TierMerge};
+use crate::read::merge::Merged;
 use crate::rocks::{PART_BYTES, TableStream};
 
 /// A file is ended after so many bytes of records, as the largest of a tier's own.
@@ -30,8 +30,6 @@ pub(super) struct Packing {
     files: Vec<ExportFile>,
     hasher: RangeHasher,
     highest_version: u64,
-    /// The data key of the last record that was read.
-    last_key: Option<Vec<u8>>,
     tables_begun: u64,
     buffer: Vec<u8>,
     stage: Stage,
@@ -64,7 +62,6 @@ impl Packing {
             files: Vec::new(),
             hasher: RangeHasher::default(),
             highest_version: 0,
-            last_key: None,
             tables_begun: 0,
             buffer: Vec::new(),
             stage: Stage::Records,
@@ -80,20 +77,18 @@ impl Packing {
         !self.lost.is_empty()
     }
 
-    /// What of the range is not read yet.
-    pub(super) fn unread(&self) -> KeyRange {
-        let after = |data_key: &Vec<u8>| [keys::decode(data_key).unwrap_or(data_key), &[0]].concat();
-        self.last_key.as_ref().map_or_else(|| self.range.clone(), |last| self.range.from_key(&after(last)))
-    }
-
-    /// Reads on in a merge over what is [`unread`](Self::unread) until there is a part; `None` after the manifest.
-    pub(super) fn next_part(&mut self, reader: &Reader, merge: &mut TierMerge<'_>) -> Result<Option<ExportPart>> {
+    /// Takes the range's records from `next` until there is a part; `None` after the manifest.
+    pub(super) fn next_part(
+        &mut self,
+        reader: &Reader,
+        mut next: impl FnMut() -> Result<Option<Merged>>,
+    ) -> Result<Option<ExportPart>> {
         loop {
             if let Some(part) = self.part_of_a_table()? {
                 return Ok(Some(part));
             }
             match &mut self.stage {
-                Stage::Records => self.read_record(reader, merge)?,
+                Stage::Records => self.take_record(reader, next()?)?,
                 Stage::Ending => self.stage = Stage::Ended(self.last_parts(reader)?),
                 Stage::Ended(parts) => return Ok(parts.pop_front()),
             }
@@ -111,15 +106,14 @@ impl Packing {
         self.open.iter_mut().flatten().find_map(|table| table.take().transpose()).transpose()
     }
 
-    fn read_record(&mut self, reader: &Reader, merge: &mut TierMerge<'_>) -> Result<()> {
-        let Some(merged) = merge.next(true).map_err(|error| reader.storage.merge_error(error))? else {
+    fn take_record(&mut self, reader: &Reader, next: Option<Merged>) -> Result<()> {
+        let Some(merged) = next else {
             self.stage = Stage::Ending;
             return (0..self.open.len()).try_for_each(|tier| self.end_table(tier));
         };
         if merged.kind != RecordKind::Tombstone {
             self.add(reader, &merged)?;
         }
-        self.last_key = Some(merged.data_key);
         Ok(())
     }
 

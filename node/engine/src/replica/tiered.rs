@@ -60,8 +60,8 @@ impl RangeSnapshot {
     /// When a tier cannot be read.
     pub fn page(&self, from: &[u8], bytes: usize) -> Result<TieredPage> {
         let (reader, mut page, mut passed) = (self.reader(), TieredPage::default(), 0);
-        let mut merge = self.merge(&self.range().from_key(from));
-        while let Some(merged) = merge.next(true).map_err(|error| reader.storage.merge_error(error))? {
+        let mut cursor = self.cursor(self.range().from_key(from));
+        while let Some(merged) = cursor.next_record()? {
             let key = keys::decode(&merged.data_key).unwrap_or(&merged.data_key);
             passed += size_of::<TieredRecord>() + key.len() + merged.payload.len();
             page.highest_version = page.highest_version.max(merged.version).max(merged.attributes.visible_version);

@@ -37,6 +37,13 @@ impl Replaced {
 }
 
 impl Database {
+    /// The bytes of a tier's files that are no longer live, but stay on the device because an iterator or a compaction is open.
+    pub(crate) fn pinned_bytes(&self, tier: usize) -> u64 {
+        let live = self.file_bytes(tier);
+        let referenced = self.property(tier, "rocksdb.total-sst-files-size").saturating_sub(live);
+        referenced.max(self.release_replaced_files(tier))
+    }
+
     /// Frees the space of a tier's replaced files, unless a reader or a checkpoint may still need one. Returns the bytes that
     /// stay on the device only until a running compaction or move ends.
     pub(crate) fn release_replaced_files(&self, tier: usize) -> u64 {

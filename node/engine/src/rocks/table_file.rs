@@ -5,10 +5,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{DB, IngestExternalFileOptions, LiveFile, Options, ReadOptions};
+use rocksdb::{DB, DBRawIterator, IngestExternalFileOptions, LiveFile, Options, ReadOptions};
 
 use crate::error::{EngineError, IoContext, Result, RocksContext};
+use crate::format::keys;
 use crate::limits::READAHEAD_BYTES;
+use crate::range::KeyRange;
 
 /// An open table file.
 pub(crate) struct TableFile {
@@ -56,6 +58,14 @@ impl TableFile {
             Some(TableFacts { first: file.start_key?, last: file.end_key?, entries: file.num_entries })
         };
         Ok(files.into_iter().find_map(facts))
+    }
+
+    /// An unpositioned iterator over a range.
+    pub(crate) fn iterator(&self, range: &KeyRange) -> Option<DBRawIterator<'_>> {
+        let (mut read, (start, end)) = (ReadOptions::default(), keys::bounds(range));
+        read.fill_cache(false);
+        read.set_iterate_range(start..end);
+        Some(self.database.as_ref()?.raw_iterator_opt(read))
     }
 
     /// Shows every record, up to the first error; returns how many.

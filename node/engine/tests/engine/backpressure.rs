@@ -42,6 +42,23 @@ fn a_snapshot_that_holds_the_evicted_records_does_not_stop_writers() {
 }
 
 #[test]
+fn an_idle_export_pins_no_file_of_the_faster_tiers_and_still_has_its_records() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[16, 32, 1024]);
+    fill(&engine, hashed, 0..30_000);
+    engine.flush().unwrap();
+    let hash = engine.logical_hash(&KeyRange::all()).unwrap();
+    let mut export = Export::begin(engine.hold_snapshot().unwrap().confine(KeyRange::all())).unwrap();
+    export.next_part().unwrap();
+    let files = |tier: &str| std::fs::read_dir(directory.path().join(tier).join("data")).unwrap();
+    let old: Vec<_> = files("hot").chain(files("warm")).map(|file| file.unwrap().path()).collect();
+    fill(&engine, hashed, 0..100_000);
+    crate::support::move_all(&engine, "cold");
+    eventually("the files are deleted", || old.iter().all(|file| !file.exists()));
+    assert_eq!(export.write_to(&directory.path().join("rest")).unwrap().logical_hash, hash);
+}
+
+#[test]
 fn a_full_store_refuses_puts_by_name_and_takes_them_again_after_deletes() {
     let directory = tempfile::tempdir().unwrap();
     let engine = sized::open(directory.path(), &[16, 32]);
