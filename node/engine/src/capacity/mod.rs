@@ -2,13 +2,15 @@
 
 mod backpressure;
 mod relief;
+mod reservation;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 
 use self::backpressure::Backpressure;
+pub(crate) use self::reservation::Reservation;
 use crate::classify::ValidPolicy;
 use crate::placement::Occupancy;
 use crate::storage::Storage;
@@ -22,6 +24,8 @@ pub(crate) struct Capacity {
     policy: Arc<ArcSwap<ValidPolicy>>,
     pub(crate) backpressure: Backpressure,
     reclaim_soon: AtomicBool,
+    /// The sum of all [`Reservation`]s.
+    reserved: Arc<AtomicU64>,
 }
 
 impl Capacity {
@@ -31,6 +35,7 @@ impl Capacity {
             policy,
             backpressure: Backpressure::new(is_enforced),
             reclaim_soon: AtomicBool::new(false),
+            reserved: Arc::default(),
         }
     }
 
@@ -39,7 +44,7 @@ impl Capacity {
         let used = self.storage.database.tier_bytes(tier);
         Occupancy {
             capacity: self.storage.space.usable(tier, settings.size_bytes, used),
-            used,
+            used: used + if tier == 0 { self.reserved.load(Ordering::Relaxed) } else { 0 },
             transient: if tier == 0 { self.storage.database.transient_bytes(self.backpressure.leaving()) } else { 0 },
             high_watermark: settings.high_watermark,
             low_watermark: settings.low_watermark,

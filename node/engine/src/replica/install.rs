@@ -96,12 +96,14 @@ impl Replicas {
         self.watches.note_range(range);
         self.writer.loads.note_range(range, manifest.highest_version);
         // Those of one rank do not overlap, and go in together: each ingest flushes the tier and holds up all writers for a moment.
-        for (number, files) in staged.files.chunk_by(|left, right| left.rank == right.rank).enumerate() {
+        let groups = staged.files.chunk_by(|left, right| (left.rank, left.tier) == (right.rank, right.tier));
+        for (number, files) in groups.enumerate() {
             self.storage.ingest_synced(lease, files[0].tier, files.iter().map(|file| file.path.clone()).collect())?;
             if number == 0 {
                 self.storage.environment.pass(CrashPoint::InstallHalfDone)?;
             }
         }
+        staged.reservation.release();
         self.storage.stats.loaded.add(manifest.files.iter().map(|file| file.records).sum());
         if let Some(digest) = &staged.heat {
             self.placer.heat.import(digest);

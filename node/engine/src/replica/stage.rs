@@ -13,6 +13,7 @@ use super::Replicas;
 use super::checksum::checksum_in_steps;
 use super::effort::{Breaks, Effort};
 use super::manifest::{ExportFile, ExportManifest, HEAT_FILE};
+use crate::capacity::Reservation;
 use crate::error::{EngineError, IoContext, Result, printable_key};
 use crate::format::attributes::Attributes;
 use crate::format::keys;
@@ -35,6 +36,7 @@ pub struct StagedExport {
     pub(super) heat: Option<Vec<u8>>,
     /// Tells its store from others.
     pub(super) store: Weak<Leases>,
+    pub(super) reservation: Reservation,
 }
 
 /// A checked file on its tier's device, removed when dropped. Ingested, it has left this name.
@@ -60,30 +62,39 @@ impl Replicas {
         self.storage.database.check()?;
         check_version(manifest.highest_version)?;
         let lost = manifest.read_lost(folder)?;
-        self.admit_export(folder, &manifest)?;
+        let reservation = self.capacity.empty_reservation();
+        let tiers = self.place_files(folder, &manifest, &reservation)?;
         let stage = || {
             let mut breaks = Breaks::new(&self.storage, effort);
             manifest
                 .files
                 .iter()
-                .map(|file| self.stage_file(folder, &manifest, file, &mut breaks))
+                .zip(tiers)
+                .map(|(file, tier)| self.stage_file(folder, &manifest, file, tier, &mut breaks))
                 .collect::<Result<Vec<_>>>()
         };
         let mut files = effort.spend(stage).on("verify", folder)??;
-        files.sort_by_key(|file| file.rank);
+        files.sort_by_key(|file| (file.rank, file.tier));
         let heat = fs::read(folder.join(HEAT_FILE)).ok();
-        Ok(StagedExport { manifest, lost, files, heat, store: Arc::downgrade(&self.locks.leases) })
+        Ok(StagedExport { manifest, lost, files, heat, store: Arc::downgrade(&self.locks.leases), reservation })
     }
 
+    /// Chooses the tier of each file. No two files share a key, so any choice is correct.
+    ///
     /// Refuses an export for which a tier has no room: all of it stands beside the old range until that is dropped. What is on
     /// the tier's device already has its room.
-    fn admit_export(&self, folder: &Path, manifest: &ExportManifest) -> Result<()> {
+    fn place_files(&self, folder: &Path, manifest: &ExportManifest, reservation: &Reservation) -> Result<Vec<usize>> {
+        let mut placed = Vec::new();
         let mut needed = vec![0_u64; self.storage.tiers.len()];
         for file in &manifest.files {
             // What is copied counts, whatever the manifest says.
             let source = source(folder, file)?;
             let bytes = fs::metadata(&source).on("stat the export file", &source)?.len();
-            let tier = self.storage.tier_for_rank(file.rank);
+            let tier = match self.storage.tier_for_rank(file.rank) {
+                0 => self.capacity.place_hot_file(bytes, reservation),
+                slower => slower,
+            };
+            placed.push(tier);
             let incoming = self.storage.tiers[tier].layout.incoming();
             let is_linked = self.storage.environment.probe.is_one_device(&source, &incoming).on("stat", &incoming)?;
             if !is_linked {
@@ -92,7 +103,8 @@ impl Replicas {
         }
         self.storage.refresh_space();
         let mut tiers = needed.into_iter().enumerate().filter(|(_, bytes)| *bytes > 0);
-        tiers.try_for_each(|(tier, bytes)| self.storage.space.admit_files(tier, bytes))
+        tiers.try_for_each(|(tier, bytes)| self.storage.space.admit_files(tier, bytes))?;
+        Ok(placed)
     }
 
     fn stage_file(
@@ -100,10 +112,10 @@ impl Replicas {
         folder: &Path,
         manifest: &ExportManifest,
         file: &ExportFile,
+        tier: usize,
         breaks: &mut Breaks<'_>,
     ) -> Result<Staged> {
         let source = source(folder, file)?;
-        let tier = self.storage.tier_for_rank(file.rank);
         // Under no lease yet.
         let mut staged =
             Staged { rank: file.rank, tier, path: self.storage.incoming_file(tier, 0), has_attributes: false };

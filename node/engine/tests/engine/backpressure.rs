@@ -59,6 +59,26 @@ fn an_idle_export_pins_no_file_of_the_faster_tiers_and_still_has_its_records() {
 }
 
 #[test]
+fn arriving_hot_records_take_the_fastest_tier_only_while_it_has_room() {
+    let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (sender, receiver) = (sized::open(one.path(), &[1024, 1024]), sized::open(two.path(), &[32, 1024]));
+    fill(&sender, hashed, 0..9000);
+    let (all, folder) = (KeyRange::all(), one.path().join("export"));
+    let hash = sender.export(&all, &folder).unwrap().logical_hash;
+    let stage = || receiver.stage(&folder, Effort::Full).unwrap();
+    let staged_files =
+        || ["hot", "cold"].map(|tier| two.path().join(tier).join("incoming").read_dir().unwrap().count());
+    let (first, second) = (stage(), stage());
+    assert_eq!(staged_files(), [1, 1]);
+    receiver.install_staged(&receiver.lease_range(&all).unwrap(), &second, &[]).unwrap();
+    assert_eq!(receiver.logical_hash(&all).unwrap(), hash);
+    drop(first);
+    let _third = stage();
+    assert_eq!(staged_files(), [1, 0], "the first has given its room back");
+    audit(&receiver);
+}
+
+#[test]
 fn a_full_store_refuses_puts_by_name_and_takes_them_again_after_deletes() {
     let directory = tempfile::tempdir().unwrap();
     let engine = sized::open(directory.path(), &[16, 32]);
