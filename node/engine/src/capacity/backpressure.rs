@@ -28,6 +28,8 @@ const POLL: Duration = Duration::from_millis(2);
 const LONGEST_STALL: Duration = Duration::from_secs(60);
 /// A replica cannot refuse what is committed. It goes on after this long, and exceeds the limit by one batch.
 const LONGEST_APPLY_STALL: Duration = Duration::from_secs(2);
+/// At the hard limit, only batches under this size do. They include the cluster's own records.
+const SMALL_BATCH_BYTES: u64 = 16 << 10;
 /// The duration of an eviction before one was measured, and the least that is assumed.
 const SHORTEST_EVICTION: Duration = Duration::from_millis(50);
 /// A flood counts as over when there was no sign of it for one eviction and this long.
@@ -64,6 +66,7 @@ pub(crate) struct Backpressure {
     /// A moving average.
     eviction: Mutex<Duration>,
     pinned: AtomicBool,
+    is_at_hard_limit: AtomicBool,
     /// The bytes that the running eviction takes from the fastest tier.
     leaving: AtomicU64,
     /// Until when the writes count as a flood, on the monotonic clock.
@@ -90,6 +93,7 @@ impl Backpressure {
             bucket: Bucket::default(),
             eviction: Mutex::new(SHORTEST_EVICTION),
             pinned: AtomicBool::new(false),
+            is_at_hard_limit: AtomicBool::new(false),
             leaving: AtomicU64::new(0),
             flood_until: Mutex::default(),
             refused: AtomicU64::new(0),
@@ -188,7 +192,9 @@ impl Capacity {
             Some(WritePace::Unlimited)
         };
         let now = self.storage.environment.clock.monotonic();
-        let is_relieved = now < *state.relief_until.lock();
+        let is_at_hard_limit = usual == Some(WritePace::Stalled) && on_device.used >= on_device.hard_limit();
+        state.is_at_hard_limit.store(is_at_hard_limit, Ordering::Relaxed);
+        let is_relieved = !is_at_hard_limit && now < *state.relief_until.lock();
         let relief_rate = if is_relieved { self.relief_rate(usual, &occupancy, paused) } else { None };
         *verdict = match (relief_rate, usual) {
             (Some(rate), _) => Verdict::Relieved { rate, usual },
@@ -275,7 +281,9 @@ impl Capacity {
             return Ok(());
         }
         self.note_put(bytes);
-        self.wait_while_stalled(LONGEST_APPLY_STALL, || self.storage.database.check()).map(drop)
+        let must_wait = bytes >= SMALL_BATCH_BYTES && self.backpressure.is_at_hard_limit.load(Ordering::Relaxed);
+        let timeout = if must_wait { LONGEST_STALL } else { LONGEST_APPLY_STALL };
+        self.wait_while_stalled(timeout, || self.storage.database.check()).map(drop)
     }
 
     /// Returns whether the stall ended in time.

@@ -59,6 +59,14 @@ impl Capacity {
         })
     }
 
+    /// Whether only evictions may compact a tier. In a flood, the fastest one has no room for a second copy of its level 0.
+    pub(crate) fn is_left_to_eviction(&self, tier: usize) -> bool {
+        self.storage.database.is_manual(tier) && {
+            let occupancy = self.occupancy(tier);
+            occupancy.used >= occupancy.flood_mark()
+        }
+    }
+
     /// Asks the reclaimer not to wait for a pause in the writes.
     pub(crate) fn reclaim_soon(&self) {
         self.reclaim_soon.store(true, Ordering::Relaxed);

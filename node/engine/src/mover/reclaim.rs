@@ -362,6 +362,9 @@ impl<'a> Reclaimer<'a> {
 
     fn compact(&mut self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
         self.mover.storage.check_open()?;
+        if self.mover.capacity.is_left_to_eviction(tier) {
+            return Ok(());
+        }
         // A compaction needs space before it frees any. For a range without records, it rewrites only the files at the ends.
         let (start, end) = keys::bounds(range);
         let is_all_dead = || !self.mover.storage.database.may_have_records(tier, Some((&start, &end)));

@@ -9,8 +9,8 @@ const LARGEST_MARGIN: f64 = 0.5;
 /// ... and in a tier under this size, which the smallest WAL and files would otherwise leave no room in.
 const SMALL_TIER: u64 = 48 << 20;
 const SMALL_TIER_MARGIN: f64 = 0.2;
-/// The share of the capacity that keeps writes flowing while a snapshot holds the rest.
-const PINNED_ALLOWANCE: f64 = 0.1;
+/// The share of the capacity by which the limit yields: to committed entries, to relief, and while a snapshot holds the rest.
+const ALLOWANCE: f64 = 0.1;
 /// Writers are paced within this share of the capacity under the limit.
 const PACED_ZONE: f64 = 0.15;
 /// Eviction begins at least this share of the capacity under the limit, whatever the high watermark is.
@@ -57,6 +57,11 @@ impl Occupancy {
     pub(crate) fn limit(&self) -> u64 {
         let largest = if self.capacity < SMALL_TIER { SMALL_TIER_MARGIN } else { LARGEST_MARGIN };
         self.capacity - self.transient.saturating_sub(self.share(OVERSHOOT)).min(self.share(largest))
+    }
+
+    /// Writes that may pass the limit stop here.
+    pub(crate) fn hard_limit(&self) -> u64 {
+        self.limit().saturating_add(self.share(ALLOWANCE))
     }
 
     /// Eviction begins here ...
@@ -106,7 +111,7 @@ impl Occupancy {
     ///
     /// A snapshot keeps evicted records on the device. While one is `pinned`, the tier may exceed its limit a little.
     pub(crate) fn write_pace(&self, eviction: Duration, pinned: bool) -> WritePace {
-        let limit = self.limit() + if pinned { self.share(PINNED_ALLOWANCE) } else { 0 };
+        let limit = if pinned { self.hard_limit() } else { self.limit() };
         match limit.saturating_sub(self.used) {
             0 => WritePace::Stalled,
             room if room > self.share(PACED_ZONE) => WritePace::Unlimited,

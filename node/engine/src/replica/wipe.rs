@@ -25,7 +25,9 @@ impl Replicas {
             self.locks.fences.lift(lease.range());
             self.storage.quarantine.lift(&self.storage.database, lease.range());
             // Bytes that a dropped range hides count as used: a node that gave its shards away would give away more and more.
-            (0..self.storage.database.tier_count()).try_for_each(|tier| self.storage.compact(tier, lease.range()))
+            (0..self.storage.database.tier_count())
+                .filter(|tier| !self.capacity.is_left_to_eviction(*tier))
+                .try_for_each(|tier| self.storage.compact(tier, lease.range()))
         } else {
             fence.stay();
             wiped
@@ -64,7 +66,7 @@ impl Replicas {
         let mut batch = WriteBatch::default();
         self.mover.close_journal(lease, &mut batch)?;
         // Any snapshot, also that of another shard's move, makes the compaction after the wipe keep the records.
-        if self.storage.database.has_snapshot_from(u64::MAX) {
+        if self.storage.database.has_snapshot_from(u64::MAX) || self.storage.database.is_manual(0) {
             self.mover.stage_dead_range(&mut batch, range)?;
         }
         self.storage.database.write(&batch, &self.storage.database.sync, "finish a wipe")
