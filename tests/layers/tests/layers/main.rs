@@ -22,6 +22,7 @@ mod leases;
 mod lost_state;
 mod mobile;
 mod model;
+mod moves;
 mod outages;
 mod pools;
 mod recovery;
