@@ -11,8 +11,8 @@ use crate::read::Reader;
 use crate::rocks::TableFile;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
-/// An eviction waits for a spill that is no larger than the largest eviction.
-const LARGEST_AWAITED_SPILL: u64 = 512 << 20;
+/// An eviction waits for spills that together are no larger than the largest eviction.
+const AWAITED_BYTES: u64 = 512 << 20;
 /// Iterators may pin replaced files up to this part of a tier's size ...
 const SIZE_SHARE: u64 = 16;
 /// ... and of the room on its device.
@@ -39,11 +39,13 @@ impl HeldSnapshots {
 
     /// Has each release its RocksDB snapshot, which keeps evicted records in their tier. Large ones do so in the background.
     pub(crate) fn detach(&self) {
-        for held in self.all().filter(|held| held.is_attached()) {
-            if held.is_queued.load(Ordering::Relaxed) || held.spill_bytes()[0] > LARGEST_AWAITED_SPILL {
-                held.is_queued.store(true, Ordering::Relaxed);
-            } else {
+        let mut budget = AWAITED_BYTES;
+        for held in self.all().filter(|held| held.is_attached() && !held.is_queued.load(Ordering::Relaxed)) {
+            if let Some(left) = budget.checked_sub(held.spill_bytes()[0]) {
+                budget = left;
                 held.spill(0);
+            } else {
+                held.is_queued.store(true, Ordering::Relaxed);
             }
         }
     }
