@@ -29,6 +29,9 @@ pub struct DelOptions {
     /// Delete every record of the cluster
     #[arg(long, conflicts_with_all = ["prefix", "start", "end"])]
     pub all: bool,
+    /// Delete the keys with --prefix in every Redis database, as `restore --prefix` selects them. Needs admin rights
+    #[arg(long, requires = "prefix", conflicts_with_all = ["all", "start", "end"])]
+    pub all_databases: bool,
 }
 
 impl DelOptions {
@@ -36,7 +39,12 @@ impl DelOptions {
     fn extend(command: clap::Command) -> clap::Command {
         const RANGE: [&str; 4] = ["prefix", "start", "end", "all"];
         augment::<Self>(command).mut_args(|argument| match argument.get_id().as_str() {
-            "keys" => argument.required(false).required_unless_present_any(RANGE).conflicts_with_all(RANGE),
+            "keys" => argument
+                .required(false)
+                .required_unless_present_any(RANGE)
+                .conflicts_with_all(RANGE)
+                .conflicts_with("all_databases"),
+            "base64" => argument.conflicts_with("all_databases"),
             "if_version" => argument.conflicts_with_all(RANGE),
             _ => argument,
         })

@@ -59,7 +59,8 @@ type Ended = Result<ExitCode, CommandError>;
 /// # Errors
 /// What the command met.
 pub fn run(arguments: Cli, added: &AddedOptions) -> Ended {
-    let context = Context::new(arguments.global, arguments.client, arguments.command.is_administrative());
+    let is_administrative = arguments.command.is_administrative() || added.del.all_databases;
+    let context = Context::new(arguments.global, arguments.client, is_administrative);
     let command = arguments.command;
     if let AnyCommand::Base(command) = &command {
         match &**command {

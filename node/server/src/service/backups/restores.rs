@@ -6,7 +6,7 @@ use thermocline_proto::v1::restores_server::Restores;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::{BackupsService, destination, fence, placement, restore, user_key};
+use super::{BackupsService, destination, fence, placement, prefix, restore, user_key};
 use crate::cluster::{Lines, Slot};
 
 const MAX_COUNT: u64 = 10_000;
@@ -36,6 +36,10 @@ impl Restores for BackupsService {
         let slot = if keys == v1::RestoredKeys::default() { Slot::Whole } else { Slot::Partial };
         if slot == Slot::Whole && !request.all {
             return Err(Status::invalid_argument("prefix is empty; set `all` to delete every key"));
+        }
+        if request.state.is_none() && !keys.prefix.is_empty() {
+            Box::pin(prefix::delete(&self.store, keys.prefix.as_bytes())).await?;
+            return Ok(Response::new(v1::DeleteKeysResponse {}));
         }
         let state = request.state.ok_or_else(|| Status::invalid_argument("state is missing"))?;
         // A shard without a leader stops the restore before it fences clients.

@@ -47,6 +47,11 @@ async fn an_open_range_spares_other_databases_and_functions_and_the_flushes_do_n
     cluster.run(&["restore", &url, "--replace", "--yes"])?;
     assert_eq!(sizes(&cluster)?, [4, 4, 4]);
 
+    cluster.run(&["restore", &url, "--prefix", "zz/", "--as", "old/"])?;
+    assert_eq!(sizes(&cluster)?, [7, 7, 7]);
+    cluster.run(&["del", "--prefix", "old/", "--all-databases"])?;
+    assert_eq!(sizes(&cluster)?, [4, 4, 4]);
+
     redis::<()>(&cluster, 1, &["FLUSHDB"])?;
     assert_eq!(sizes(&cluster)?, [4, 0, 4]);
     redis::<()>(&cluster, 0, &["FLUSHALL"])?;
