@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use serde_json::{Value, json};
 use thermocline_client::{Client, Error, KeyRange, WatchOptions};
@@ -15,6 +16,7 @@ use thermocline_proto::CLUSTER_METADATA;
 use thermocline_proto::replica::v1::{self as wire, shard_calls_client::ShardCallsClient};
 use thermocline_proto::v1::{self, cuts_client::CutsClient, recovery_client::RecoveryClient};
 
+use super::point_in_time::restorable_from;
 use crate::watch::catch_up;
 
 const LEFT: Range<u32> = 0..20;
@@ -134,6 +136,43 @@ async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
     cluster.split(&key(10))?;
     cluster.merge(&key(20))?;
     check(&client, ALL, "new")?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_commands_confirm_the_plan_and_restore_only_the_recreated_range() -> Result<()> {
+    let (cluster, client) = start(Spec::default().redis()).await?;
+    let survivor = witness_of_meta(&cluster, &key(0), &key(20))?;
+    let url = format!("file://{}/repository", cluster.directory().display());
+    let schedule = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": {"url": url}});
+    cluster.apply("BackupSchedule", "always", schedule)?;
+    restorable_from(&cluster, Timestamp::now())?;
+    // Only the change log has these writes. The other databases are stored in the last shard.
+    write(&client, "logged").await?;
+    let database = redis::Client::open(format!("redis://{}/1", cluster.redis(&survivor)?))?;
+    redis::cmd("SET").arg("job").arg("logged").exec(&mut database.get_connection()?)?;
+    restorable_from(&cluster, Timestamp::now() + Duration::from_secs(1))?;
+    let outdated = cluster.run(&["recover"])?["plan"].as_str().context("the plan has no digest")?.to_owned();
+    destroy_others(&cluster, &survivor, &["root", "tiers"])?;
+
+    let plan = until("a plan is printed", || cluster.run(&["recover"]))?;
+    let refused = cluster.thermoctl(&["recover", "--yes", "--plan", &outdated]).output()?;
+    ensure!(refused.status.code() == Some(1) && format!("{refused:?}").contains("the plan has changed"), "{refused:?}");
+    let report = cluster.run(&["recover", "--yes", "--plan", plan["plan"].as_str().unwrap_or_default()])?;
+    check(&client, LEFT, "logged")?;
+    client.put(key(0), "newer").await?;
+    // The newest backup then lacks the range.
+    restorable_from(&cluster, Timestamp::now())?;
+
+    let shards = report["shards"].as_array().into_iter().flatten();
+    let commands: Vec<&str> = shards.filter_map(|shard| shard["restore"].as_str()).collect();
+    ensure!(commands.len() == 1, "{report}");
+    cluster.run(&Vec::from_iter(commands[0].split(' ').skip(1)))?;
+    for number in ALL {
+        let found = client.get(key(number)).await?.with_context(|| format!("{number} is missing"))?;
+        assert_eq!(found.value, if number == 0 { "newer" } else { "logged" }, "{number}");
+    }
+    assert_eq!(redis::cmd("GET").arg("job").query::<String>(&mut database.get_connection()?)?, "logged");
     cluster.finish()
 }
 
