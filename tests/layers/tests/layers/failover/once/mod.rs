@@ -2,10 +2,11 @@
 
 mod clients;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use layers::{Cluster, NODES, Spec};
 
 use self::clients::{Clients, SIDES};
+use super::order::Load;
 
 /// A supervisor doubles its pause before each restart of a node, and a new one starts over.
 const KILLS_PER_SUPERVISOR: usize = 8;
@@ -27,6 +28,7 @@ fn round(cluster: &Cluster, number: usize, faults: impl FnOnce(&str, &Clients) -
 /// Every `reshape_every` kills, a shard splits, moves or merges under the same load.
 fn kill_leaders(kills: usize, reshape_every: usize) -> Result<()> {
     let cluster = start(Spec::default())?;
+    let impatient_clients = Load::start(&cluster, &NODES, &SIDES)?;
     for kill in 0..kills {
         round(&cluster, kill, |leader, clients| {
             cluster.kill(leader)?;
@@ -42,6 +44,7 @@ fn kill_leaders(kills: usize, reshape_every: usize) -> Result<()> {
             cluster.start_supervisor()?;
         }
     }
+    ensure!(impatient_clients.finish()? > 0, "no write timed out, so the clients' order was not tested");
     cluster.finish()
 }
 
