@@ -6,8 +6,10 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use layers::{Cluster, until};
+use thermocline_client::Authenticated;
+use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::kv_client::KvClient;
-use thermocline_proto::v1::{condition, mutation};
+use thermocline_proto::v1::mutation;
 use thermocline_proto::{MISROUTED_METADATA, v1};
 
 use crate::structures::connection::{Connection, Frame, command};
@@ -164,31 +166,40 @@ impl Client {
 
     /// Each write requires the version that the last one returned, so a repeated or a lost write fails a condition.
     fn write_over_grpc(&self, cluster: &Cluster, steps: impl Iterator<Item = u64>) -> Result<()> {
-        let put = |key: &String| v1::Mutation {
-            kind: Some(mutation::Kind::Put(mutation::Put { key: key.clone().into(), value: "value".into() })),
-        };
+        let keys = [self.near.as_str(), self.far.as_str()];
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let (mut kv, mut expected) = (KvClient::new(cluster.channel(self.kv)?), condition::Expected::Absent(true));
+            let (mut kv, mut expected) = (KvClient::new(cluster.channel(self.kv)?), Expected::Absent(true));
             for step in steps {
-                let request = v1::WriteRequest {
-                    conditions: vec![v1::Condition { key: self.near.clone().into(), expected: Some(expected) }],
-                    mutations: [&self.near, &self.far].into_iter().take(1 + step as usize % 2).map(put).collect(),
-                    ..v1::WriteRequest::default()
-                };
-                let mut retries = 0..8;
-                let response = loop {
-                    match kv.write(request.clone()).await {
-                        Err(status)
-                            if status.metadata().get_bin(MISROUTED_METADATA).is_some() && retries.next().is_some() => {}
-                        response => break response?.into_inner(),
-                    }
-                };
-                ensure!(response.condition_failed.is_none(), "{response:?}");
-                expected = condition::Expected::VersionEquals(response.version);
+                expected = put_if(&mut kv, &keys[..=step as usize % 2], 10, expected).await?;
             }
             Ok(())
         })
     }
+}
+
+/// Writes keys without a request id. The condition on the first must hold. Returns the condition for the next write.
+pub(super) async fn put_if(
+    kv: &mut KvClient<Authenticated>,
+    keys: &[&str],
+    bytes: usize,
+    expected: Expected,
+) -> Result<Expected> {
+    let put =
+        |key: &str| mutation::Kind::Put(mutation::Put { key: key.to_owned().into(), value: vec![7; bytes].into() });
+    let request = v1::WriteRequest {
+        conditions: vec![v1::Condition { key: keys[0].to_owned().into(), expected: Some(expected) }],
+        mutations: keys.iter().map(|key| v1::Mutation { kind: Some(put(key)) }).collect(),
+        ..v1::WriteRequest::default()
+    };
+    let mut retries = 0..8;
+    let response = loop {
+        match kv.write(request.clone()).await {
+            Err(status) if status.metadata().get_bin(MISROUTED_METADATA).is_some() && retries.next().is_some() => {}
+            response => break response?.into_inner(),
+        }
+    };
+    ensure!(response.condition_failed.is_none(), "{response:?}");
+    Ok(Expected::VersionEquals(response.version))
 }
 
 fn had_no_effect(reply: &Frame) -> bool {

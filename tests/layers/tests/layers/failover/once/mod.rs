@@ -4,8 +4,10 @@ mod clients;
 
 use anyhow::{Context, Result, ensure};
 use layers::{Cluster, NODES, Spec};
+use thermocline_proto::v1::condition::Expected;
+use thermocline_proto::v1::kv_client::KvClient;
 
-use self::clients::{Clients, SIDES};
+use self::clients::{Clients, SIDES, put_if};
 use super::order::Load;
 
 /// A supervisor doubles its pause before each restart of a node, and a new one starts over.
@@ -67,6 +69,32 @@ fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> 
 #[ignore = "long: make test-faults"]
 fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
     kill_leaders(50, 5)
+}
+
+/// Large writes take a stream of their own to the leader.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: make test-faults"]
+async fn a_large_write_takes_effect_once_through_a_leader_kill() -> Result<()> {
+    let cluster = Cluster::start(Spec::default())?;
+    let shard = cluster.shard_of("a")?;
+    let mut kv = KvClient::new(cluster.channel(cluster.kv(shard.witness()?)?)?);
+    let (written, mut writes) = tokio::sync::watch::channel(0);
+    let writer = tokio::spawn(async move {
+        let mut expected = Expected::Absent(true);
+        while !written.is_closed() {
+            expected = put_if(&mut kv, &["a"], 3 << 20, expected).await?;
+            written.send_modify(|count| *count += 1);
+        }
+        anyhow::Ok(())
+    });
+    if writes.changed().await.is_ok() {
+        cluster.kill(&shard.leader)?;
+        let before = *writes.borrow();
+        drop(writes.wait_for(|count| *count >= before + 2).await);
+    }
+    drop(writes);
+    writer.await??;
+    cluster.finish()
 }
 
 /// The leader wakes up with the attempts that were fenced meanwhile.
