@@ -60,7 +60,10 @@ impl Dispatcher {
         let (attempt, started) = (self.session.begin()?, Instant::now());
         let tracked = Context { attempt: Some(attempt.id), ..context.clone() };
         match self.router.try_write(&tracked, peer, &call).await {
-            Err(error) if is_in_doubt(&error) => Box::pin(self.resolve(context, key, attempt.id, started, error)).await,
+            // This timeout is that of the peer call, not of the command.
+            Err(error) if is_in_doubt(&error) || error.kind() == ErrorKind::DeadlineExceeded => {
+                Box::pin(self.resolve(context, key, attempt.id, started, error)).await
+            }
             result => result,
         }
     }

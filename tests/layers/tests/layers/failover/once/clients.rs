@@ -86,7 +86,9 @@ impl Clients {
                 ensure!(client.steps() >= before + 2 || self.is_over(), "{} is stuck", client.near);
             }
             Ok(())
-        })
+        })?;
+        ensure!(!self.is_over(), "a client has failed");
+        Ok(())
     }
 
     fn is_over(&self) -> bool {
