@@ -137,6 +137,10 @@ impl Backpressure {
         self.pinned.store(pinned, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.pinned.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_leaving(&self, bytes: u64) {
         self.leaving.store(bytes, Ordering::Relaxed);
     }
@@ -179,7 +183,7 @@ impl Capacity {
         let occupancy = self.occupancy(0);
         let on_device =
             Occupancy { used: occupancy.used + self.storage.database.release_replaced_files(0), ..occupancy };
-        let pace = on_device.write_pace(*state.eviction.lock(), state.pinned.load(Ordering::Relaxed));
+        let pace = on_device.write_pace(*state.eviction.lock(), state.is_pinned());
         let paused = self.policy.load().paused;
         let usual = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
             Some(pace)

@@ -17,8 +17,9 @@ use crate::lease::RangeLease;
 use crate::range::KeyRange;
 use crate::rocks::{Purge, RecordSet, last_level};
 
-/// While writers wait, a purge waits so many times for older snapshots to end. Most scans are short.
-const SNAPSHOT_WAITS: u32 = 10;
+/// While writers wait, a purge waits so many times for older snapshots to end. Most scans are short. One that has outlasted an
+/// eviction is not waited for again.
+const SNAPSHOT_WAITS: u32 = 100;
 const SNAPSHOT_WAIT: Duration = Duration::from_millis(5);
 /// A purge spares the remaining levels once they hold less than this part of its bytes ...
 const LEFT_SHARE: u64 = 8;
@@ -65,7 +66,9 @@ impl Mover {
     fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>) -> Option<Purge<'_>> {
         let (clock, copied_at) =
             (&self.storage.environment.clock, self.storage.database.raw().latest_sequence_number());
-        let waits = if self.capacity.backpressure.is_flooded(clock.monotonic()) { SNAPSHOT_WAITS } else { 0 };
+        let backpressure = &self.capacity.backpressure;
+        let waits =
+            if backpressure.is_flooded(clock.monotonic()) && !backpressure.is_pinned() { SNAPSHOT_WAITS } else { 0 };
         let begin = || {
             self.detach_snapshots();
             self.storage.database.begin_purge(tier, records, copied_at)
