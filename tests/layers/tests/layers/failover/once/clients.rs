@@ -45,7 +45,7 @@ struct Client {
     steps: AtomicU64,
 }
 
-/// Each workload on each side and node.
+/// Each workload on each node. The nodes take the sides in turn.
 pub(super) struct Clients {
     clients: Vec<Client>,
     is_over: AtomicBool,
@@ -60,10 +60,11 @@ impl Clients {
         faults: impl FnOnce(&Self) -> Result<()>,
     ) -> Result<()> {
         let mut clients = Vec::new();
-        for node in nodes {
+        for (number, node) in nodes.iter().enumerate() {
             let (redis, kv) = (cluster.redis(node)?, cluster.kv(node)?);
-            for (workload, side) in WORKLOADS.into_iter().flat_map(|workload| [(workload, 0), (workload, 1)]) {
-                let owner = if workload == Workload::SharedMulti { String::new() } else { format!("{node}:{side}") };
+            let side = (number + round / 2) % SIDES.len();
+            for workload in WORKLOADS {
+                let owner = if workload == Workload::SharedMulti { "" } else { *node };
                 let [near, far] = [side, 1 - side].map(|side| format!("{}:{workload:?}:{round}:{owner}", SIDES[side]));
                 clients.push(Client { workload, redis, kv, near, far, steps: AtomicU64::new(0) });
             }

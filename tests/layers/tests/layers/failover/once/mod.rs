@@ -28,15 +28,13 @@ fn round(cluster: &Cluster, number: usize, faults: impl FnOnce(&str, &Clients) -
 }
 
 /// Every `reshape_every` kills, a shard splits, moves or merges under the same load.
-fn kill_leaders(kills: usize, reshape_every: usize) -> Result<()> {
-    let cluster = start(Spec::default())?;
-    let impatient_clients = Load::start(&cluster, &NODES, &SIDES)?;
+fn kill_leaders(cluster: &Cluster, kills: usize, reshape_every: usize) -> Result<()> {
     for kill in 0..kills {
-        round(&cluster, kill, |leader, clients| {
+        round(cluster, kill, |leader, clients| {
             cluster.kill(leader)?;
             if kill.is_multiple_of(reshape_every) {
                 clients.progress()?;
-                reshape(&cluster, kill / reshape_every)?;
+                reshape(cluster, kill / reshape_every)?;
             }
             Ok(())
         })?;
@@ -46,8 +44,7 @@ fn kill_leaders(kills: usize, reshape_every: usize) -> Result<()> {
             cluster.start_supervisor()?;
         }
     }
-    ensure!(impatient_clients.finish()? > 0, "no write timed out, so the clients' order was not tested");
-    cluster.finish()
+    Ok(())
 }
 
 fn reshape(cluster: &Cluster, number: usize) -> Result<()> {
@@ -62,13 +59,19 @@ fn reshape(cluster: &Cluster, number: usize) -> Result<()> {
 
 #[test]
 fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> Result<()> {
-    kill_leaders(3, 1)
+    let cluster = start(Spec::default())?;
+    kill_leaders(&cluster, 3, 1)?;
+    cluster.finish()
 }
 
 #[test]
 #[ignore = "long: make test-faults"]
 fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
-    kill_leaders(50, 5)
+    let cluster = start(Spec::default())?;
+    let impatient_clients = Load::start(&cluster, &NODES, &SIDES)?;
+    kill_leaders(&cluster, 50, 5)?;
+    ensure!(impatient_clients.finish()? > 0, "no write timed out, so the clients' order was not tested");
+    cluster.finish()
 }
 
 /// Large writes take a stream of their own to the leader.
