@@ -30,6 +30,8 @@ const LONGEST_STALL: Duration = Duration::from_secs(60);
 const LONGEST_APPLY_STALL: Duration = Duration::from_secs(2);
 /// At the hard limit, only batches under this size do. They include the cluster's own records.
 const SMALL_BATCH_BYTES: u64 = 16 << 10;
+/// Writers wait this long for a scan to release replaced files. Its owner may be one of them.
+const LONGEST_AWAITED_SCAN: Duration = Duration::from_secs(5);
 /// The duration of an eviction before one was measured, and the least that is assumed.
 const SHORTEST_EVICTION: Duration = Duration::from_millis(50);
 /// A flood counts as over when there was no sign of it for one eviction and this long.
@@ -67,6 +69,8 @@ pub(crate) struct Backpressure {
     eviction: Mutex<Duration>,
     pinned: AtomicBool,
     is_at_hard_limit: AtomicBool,
+    /// A sequence number, and its time on the monotonic clock. It advances while no snapshot is older.
+    snapshot_mark: Mutex<(u64, Duration)>,
     /// The bytes that the running eviction takes from the fastest tier.
     leaving: AtomicU64,
     /// Until when the writes count as a flood, on the monotonic clock.
@@ -94,6 +98,7 @@ impl Backpressure {
             eviction: Mutex::new(SHORTEST_EVICTION),
             pinned: AtomicBool::new(false),
             is_at_hard_limit: AtomicBool::new(false),
+            snapshot_mark: Mutex::default(),
             leaving: AtomicU64::new(0),
             flood_until: Mutex::default(),
             refused: AtomicU64::new(0),
@@ -181,8 +186,7 @@ impl Capacity {
         // Locked throughout, so that an older measurement never replaces a newer one.
         let mut verdict = state.verdict.lock();
         let occupancy = self.occupancy(0);
-        let on_device =
-            Occupancy { used: occupancy.used + self.storage.database.release_replaced_files(0), ..occupancy };
+        let on_device = Occupancy { used: occupancy.used + self.replaced_bytes(), ..occupancy };
         let pace = on_device.write_pace(*state.eviction.lock(), state.is_pinned());
         let paused = self.policy.load().paused;
         let usual = if pace == WritePace::Unlimited || (!paused && self.eviction_target(0).is_some()) {
@@ -210,6 +214,20 @@ impl Capacity {
         };
         state.limited.store(*verdict != Verdict::Pace(WritePace::Unlimited), Ordering::Relaxed);
         state.refresh_bytes.store((occupancy.capacity / REFRESH_SHARE).min(REFRESH_BYTES), Ordering::Relaxed);
+    }
+
+    /// The bytes of the fastest tier's replaced files that writers can expect to be freed soon.
+    fn replaced_bytes(&self) -> u64 {
+        let (database, now) = (&self.storage.database, self.storage.environment.clock.monotonic());
+        let bytes = database.release_replaced_files(0);
+        if bytes == 0 {
+            return 0;
+        }
+        let mut mark = self.backpressure.snapshot_mark.lock();
+        if !database.has_snapshot_from(mark.0) {
+            *mark = (database.raw().latest_sequence_number(), now);
+        }
+        if now.saturating_sub(mark.1) < LONGEST_AWAITED_SCAN { bytes } else { 0 }
     }
 
     fn relief_rate(&self, usual: Option<WritePace>, fastest: &Occupancy, paused: bool) -> Option<u64> {

@@ -45,7 +45,7 @@ impl Database {
     }
 
     /// Frees the space of a tier's replaced files, unless a reader or a checkpoint may still need one. Returns the bytes that
-    /// stay on the device only until a running compaction or move ends.
+    /// stay on the device only until a running compaction, move or scan ends.
     pub(crate) fn release_replaced_files(&self, tier: usize) -> u64 {
         let is_of_tier = |(family, _): &mut (String, PathBuf)| family == self.tier_name(tier);
         // Taken before the checks, so that every one of them was replaced before the checks.
@@ -64,7 +64,7 @@ impl Database {
         let mut bytes = 0;
         files.retain(|(_, file)| fs::metadata(file).map(|found| bytes += found.len()).is_ok());
         self.events.replaced.0.lock().append(&mut files);
-        if is_deletable && !self.has_snapshot_from(u64::MAX) { bytes } else { 0 }
+        if is_deletable { bytes } else { 0 }
     }
 }
 
