@@ -113,3 +113,13 @@ fn writes_wait_for_a_slow_second_copy_until_the_witness_stands_in() {
     replace(&mut world, witness, witness.1, Role::Data);
     heal_and_check(world, slow);
 }
+
+#[test]
+fn a_slow_witness_is_replaced() {
+    let mut world = world(KEPT_BYTES);
+    let slow = follower(&world, Role::Witness);
+    world.nodes.get_mut(&slow.1).unwrap().latency = SLOW_SYNC_MS;
+    lasting_fault(&mut world, slow);
+    replace(&mut world, slow, SPARE, Role::Witness);
+    heal_and_check(world, slow);
+}

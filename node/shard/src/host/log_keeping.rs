@@ -162,6 +162,9 @@ impl Watch {
             Sample { elapsed: passed.min(LONGEST_GAP), was_throttled: self.is_throttled, applied, ..Sample::default() };
         for (&replica, member) in &group.members {
             let matched = group.matched.get(&replica).copied().flatten();
+            let is_witness = member.role == Role::Witness;
+            let needs_snapshot =
+                raft.copies_to(replica).is_some() || matched.is_some_and(|matched| matched < raft.purged());
             let sample = if replica == group.replica {
                 Sample { matched: applied, unfit: fitness.of_local(replica), ..common }
             } else {
@@ -169,9 +172,8 @@ impl Watch {
                     matched: matched.unwrap_or_default(),
                     silent: silence(&**raft, group, replica),
                     unfit: fitness.of_peer(member.node, replica),
-                    is_rebuilding: raft.copies_to(replica).is_some()
-                        || matched.is_some_and(|matched| matched < raft.purged())
-                        || arrivals.iter().any(|new| new.replica == replica),
+                    is_witness,
+                    is_rebuilding: (needs_snapshot && !is_witness) || arrivals.iter().any(|new| new.replica == replica),
                     ..common
                 }
             };

@@ -54,7 +54,8 @@ pub(super) struct Sample {
     pub(super) matched: u64,
     pub(super) silent: Duration,
     pub(super) unfit: Option<Cause>,
-    /// It is joining or needs a snapshot, so its lag does not show its speed.
+    pub(super) is_witness: bool,
+    /// It is joining or needs a snapshot with records, so its lag does not show its speed.
     pub(super) is_rebuilding: bool,
 }
 
@@ -102,7 +103,9 @@ impl Lag {
         let written = sample.applied.saturating_sub(self.first_applied) as f64;
         let demand = written / self.unthrottled.max(sample.elapsed).as_secs_f64();
         let is_outpaced = replicated / self.lasted.as_secs_f64() * SLOW_FACTOR <= demand;
-        self.responsive >= FAULT_AFTER && (is_outpaced || self.delay.max(self.previous_delay) >= LONGEST_LAG)
+        // A witness stores no records, so no load explains its lag.
+        let limit = if sample.is_witness { FAULT_AFTER } else { LONGEST_LAG };
+        self.responsive >= FAULT_AFTER && (is_outpaced || self.delay.max(self.previous_delay) >= limit)
     }
 }
 
