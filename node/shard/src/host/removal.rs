@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use thermocline_engine::KeyRange;
 use thermocline_engine::log::StateKey;
+use thermocline_engine::{EngineError, KeyRange};
 use tokio::sync::{MutexGuard, oneshot};
 
 use super::{Host, HostError, chain};
+use crate::fitness::Cause;
 use crate::machine::{
     APPLIED, DESCRIPTOR, ExportedData, FIRST_KEY, INSTALLING, JOBS, MEMBERSHIP, REMOVED, RESIDENT, Residence, SESSION,
     ShardStore, decode_descriptor, decode_residence, encode_residence, key, replica_of,
@@ -23,6 +24,10 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     /// # Errors
     /// When its data cannot be wiped or the node's records not be written; to be asked again.
     pub async fn remove(&self, replica: ReplicaId) -> Result<(), HostError> {
+        // The marker's sync would block a runtime thread while a device hangs. The sweep finds the replica later.
+        if let Some(reason) = self.fitness.reason(Cause::DiskFailed) {
+            return Err(HostError::Store(EngineError::StorageFailed { reason }));
+        }
         let _removing = self.removing.lock().await;
         let alone = self.changing.lock().await;
         let known = self.place.store.records(&key(RESIDENT, replica))?.into_iter().next();

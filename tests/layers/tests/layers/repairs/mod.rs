@@ -83,6 +83,12 @@ async fn the_replicas_of_a_sick_node_move_to_a_spare() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-faults"]
+async fn the_replicas_of_a_node_with_a_hung_log_move_to_a_spare() -> Result<()> {
+    stay_sick(4, Disk::Log, Fault::Hang).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-faults"]
 async fn witnesses_stand_in_for_a_sick_node_until_it_heals() -> Result<()> {
     stay_sick(3, Disk::Cold, Fault::Eio).await
 }
