@@ -117,6 +117,8 @@ pub fn reconcile(desired: &Desired, facts: Facts<'_>) -> Plan {
                 }
                 let alone = || desired.nodes.keys().all(|other| other == name || serves(statuses.get(other)));
                 let may_go = match status {
+                    // It may serve again at any moment, and a partition can isolate all nodes at once.
+                    Some(told) if told.isolated && !serves(status) => alone() && !replacing,
                     // A node that does not serve takes nothing away by being replaced.
                     Some(_) if !serves(status) => true,
                     Some(told) if alone() && !replacing => {

@@ -123,6 +123,17 @@ fn nodes_are_replaced_one_at_a_time_and_only_while_all_others_serve() {
 }
 
 #[test]
+fn a_partition_does_not_restart_its_isolated_nodes_together() {
+    let mut fleet = Fleet::settled();
+    for (name, expected) in [("main-0", vec![Action::Replace("main-0".into())]), ("main-1", vec![])] {
+        fleet.outdate(name);
+        let status = fleet.statuses.get_mut(name).unwrap();
+        (status.isolated, status.health) = (true, v1::Health::NotServing.into());
+        assert_eq!(fleet.actions(), expected);
+    }
+}
+
+#[test]
 fn a_node_that_a_shard_cannot_do_without_waits_and_another_one_goes_first() {
     let mut fleet = Fleet::settled();
     fleet.outdate("main-0");
