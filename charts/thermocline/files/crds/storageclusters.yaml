@@ -50,6 +50,16 @@ spec:
                     description: Refuses anonymous clients. Without `tls`, clients may send their passwords in plaintext, but nodes still use mutual TLS.
                     type: boolean
                 type: object
+              batchGetLimit:
+                description: |-
+                  Size limit of a `BatchGet` response, for calls without the metadata `thermocline-max-response-bytes`. A larger response fails with
+                  `OUT_OF_RANGE`. Set `4Mi` for clients that split a batch on that error. A change causes a rolling restart. Default and upper bound: 64 MiB of
+                  keys and values.
+                pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be greater than 0
+                  rule: type(self) != int || self > 0
               defaults:
                 description: |-
                   Default settings for all pools of the cluster. A pool's own settings take precedence. A change causes a rolling
@@ -234,11 +244,26 @@ spec:
                 - Lease
                 - Quorum
                 type: string
+              redisCluster:
+                description: Replies to the Redis command `CLUSTER`. A change causes a rolling restart.
+                properties:
+                  announcedHost:
+                    description: |-
+                      DNS name or IP address that `CLUSTER` announces, without a port. With TLS, the certificate needs it too. Default: the node's IP address, or
+                      with TLS a name that its certificate has.
+                    pattern: ^([0-9A-Za-z][0-9A-Za-z.-]{0,252}|([0-9A-Fa-f]{0,4}:){2,7}[0-9A-Fa-f]{0,4})$
+                    type: string
+                  enabled:
+                    description: |-
+                      Whether `CLUSTER` describes one primary with all slots. With `false` it fails, as on a standalone Redis server, so applications that
+                      probe it stay in standalone mode. Default: `true`.
+                    type: boolean
+                type: object
               restoreFrom:
-                description: Backup to restore, once. The cluster must be empty, and is not Ready until the restore is done.
+                description: Backup to restore, once. The cluster must be empty. It refuses clients and is not Ready until the restore is done.
                 properties:
                   backup:
-                    description: 'Name of the backup. Default: the newest complete one.'
+                    description: 'Name of the backup. Default: the newest complete one, without later changes.'
                     type: string
                   bytesPerSecond:
                     description: 'Limit of the traffic from the repository, at least `1Ki`. Default: no limit.'
@@ -263,6 +288,11 @@ spec:
                     description: 'URL of an S3-compatible server, such as `https://minio.storage.svc:9000`. Default: AWS.'
                     pattern: ^https?://[^@?# ]+$
                     type: string
+                  latest:
+                    description: |-
+                      Restore the newest state, including the changes that a continuous BackupSchedule has shipped since its last backup. In place of
+                      `backup` and `time`.
+                    type: boolean
                   region:
                     description: 'Region of the bucket. Default: `us-east-1`.'
                     type: string
