@@ -132,9 +132,14 @@ impl Context<'_> {
             let refusal = Evaluation::replying(Outcome::Reply(Output::refused(EFFECT_TOO_LARGE)));
             return self.effect_of(of, refusal, None, follows);
         }
-        if bytes > MAX_EFFECT_BYTES && matches!(of.kind, Some(Kind::Program(_))) {
+        if bytes > MAX_EFFECT_BYTES
+            && let Some(Kind::Program(program)) = &of.kind
+        {
+            // Apply cannot check watch tokens. Older builds refuse a guarded program, and an attempt id proves that none is left.
+            let guard = (!program.watches.is_empty() && of.attempt.is_some()).then_some(guard);
+            let effect = wire::Effect { guard, ..unevaluated(of.clone()) };
             // Its size still ends the group, and reserves the memory that apply needs.
-            return Evaluated { effect: unevaluated(of.clone()), reply: None, bytes, undeclared };
+            return Evaluated { effect, reply: None, bytes, undeclared };
         }
         if let Some(receipt) = reply.as_ref().filter(|_| has_changes && of.attempt.is_some()).and_then(receipt::of) {
             let receipt = if bytes + receipt.encoded_len() > MAX_EFFECT_BYTES { EXPIRED } else { receipt };

@@ -139,7 +139,8 @@ impl<S: ShardStore> Machine<S> {
         if has_session && let Some(earlier) = scope.earlier_outcome() {
             return Ok(earlier);
         }
-        let outcome = if effect.guard.is_none() && evaluation::reads(&kind) {
+        let is_unevaluated = effect.guard.is_none() || matches!(kind, Kind::Program(_));
+        let outcome = if is_unevaluated && evaluation::reads(&kind) {
             scope.evaluate_and_run(kind)?
         } else {
             scope.run(kind, &effect.kept_versions)?

@@ -94,3 +94,21 @@ fn a_staged_receipt_shares_the_fate_of_its_transaction() {
         assert_eq!(shard.run(with_receipt(number)), blocked(Obstacle::SessionExpired));
     }
 }
+
+#[test]
+fn a_watching_program_that_is_logged_unevaluated_runs_only_in_the_term_of_its_check() {
+    let mut shard = Shard::begun(MemoryStore::default());
+    let Kind::Program(mut program) = redis(&["SETRANGE a 8000000 x", "SETRANGE b 8000000 x"]) else {
+        panic!("not a program")
+    };
+    program.watches.push(wire::WatchToken { key: "a".into(), token: 1 });
+    let operation = attempt(Kind::Program(program), 1);
+    // A member may run an older build.
+    assert_eq!(shard.effect_of(Operation { attempt: None, ..operation.clone() }).guard, None);
+
+    let effect = shard.effect_of(operation);
+    assert!(matches!(kind_of(&effect), Some(Kind::Program(_))));
+    let guard = effect.guard.map(|guard| wire::Guard { term: 0, ..guard });
+    assert_eq!(shard.apply_effect(wire::Effect { guard, ..effect.clone() }), blocked(Obstacle::Locked));
+    assert_eq!(shard.apply_effect(effect), Outcome::Reply(":8000001\r\n:8000001\r\n".into()));
+}
