@@ -46,9 +46,10 @@ impl Open {
     /// Has the replies of the forwarded programs commit with their changes, in case this node fails before it responds.
     pub(super) fn stage_receipts(&mut self, programs: &[Program], outcomes: &[Outcome], update: &Update) {
         let writers: BTreeSet<_> = update.changes.iter().map(|change| change.step as usize).collect();
+        let update_bytes = prost::Message::encoded_len(update);
         let receipts = writers.into_iter().filter_map(|step| {
             let attempt = (*self.attempts.get(step)?)?;
-            Some(staged_receipt(receipt_key(programs.get(step)?)?.clone(), attempt, outcomes.get(step)?))
+            Some(staged_receipt(receipt_key(programs.get(step)?)?.clone(), attempt, outcomes.get(step)?, update_bytes))
         });
         self.transaction.set_receipts(receipts.collect());
     }

@@ -13,6 +13,10 @@ pub(crate) const FENCED: Receipt = Receipt::Obstacle(Obstacle::Aborted as i32);
 pub(crate) const EXPIRED: Receipt = Receipt::Obstacle(Obstacle::SessionExpired as i32);
 /// Leaves room for a pop of the largest element.
 const MAX_REPLY_BYTES: usize = MAX_VALUE_BYTES + (64 << 10);
+/// The smallest node admits a prepare of two of the largest values. A reply must not take its transaction beyond that.
+const MAX_STAGED_BYTES: usize = 2 * MAX_VALUE_BYTES - (1 << 20);
+/// A reply up to this size is staged with changes of any size.
+const SHORT_REPLY_BYTES: usize = 64 << 10;
 const OK: &[u8] = b"+OK\r\n";
 
 /// `None` if an operation with this outcome had no effect.
@@ -41,9 +45,16 @@ pub(crate) fn outcome_of(receipt: Receipt) -> Outcome {
     }
 }
 
-/// The receipt that a transaction leaves in the shard of `key` if it commits.
+/// The receipt that a transaction with `update_bytes` leaves in the shard of `key` if it commits.
 #[doc(hidden)]
 #[must_use]
-pub fn staged_receipt(key: Bytes, attempt: wire::AttemptId, outcome: &Outcome) -> wire::StagedReceipt {
-    wire::StagedReceipt { key, attempt: Some(attempt), receipt: Some(wire::Receipt { kind: of(outcome) }) }
+pub fn staged_receipt(
+    key: Bytes,
+    attempt: wire::AttemptId,
+    outcome: &Outcome,
+    update_bytes: usize,
+) -> wire::StagedReceipt {
+    let room = MAX_STAGED_BYTES.saturating_sub(update_bytes).max(SHORT_REPLY_BYTES);
+    let kind = of(outcome).map(|receipt| if receipt.encoded_len() > room { EXPIRED } else { receipt });
+    wire::StagedReceipt { key, attempt: Some(attempt), receipt: Some(wire::Receipt { kind }) }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::evaluation::Context;
-use crate::session::receipt::Receipt;
+use crate::session::receipt::{EXPIRED, Receipt};
 use crate::session::staged_receipt;
 
 const FENCED: Outcome = blocked(Obstacle::Aborted);
@@ -84,7 +84,7 @@ fn a_staged_receipt_shares_the_fate_of_its_transaction() {
     let (mut shard, reply) = (Shard::begun(MemoryStore::default()), Outcome::Reply(":5\r\n".into()));
     let with_receipt = |number| {
         let Kind::Prepare(prepare) = prepare(None, &["b"]) else { panic!("not a prepare") };
-        Kind::Prepare(wire::Prepare { receipts: vec![staged_receipt("a".into(), id(number), &reply)], ..prepare })
+        Kind::Prepare(wire::Prepare { receipts: vec![staged_receipt("a".into(), id(number), &reply, 0)], ..prepare })
     };
     for (number, decision, outcome) in [(1, 1 << 30, reply.clone()), (2, 0, FENCED)] {
         let transaction = wire::TransactionId { anchor: "a".into(), version: shard.version_of(with_receipt(number)) };
@@ -111,4 +111,14 @@ fn a_watching_program_that_is_logged_unevaluated_runs_only_in_the_term_of_its_ch
     let guard = effect.guard.map(|guard| wire::Guard { term: 0, ..guard });
     assert_eq!(shard.apply_effect(wire::Effect { guard, ..effect.clone() }), blocked(Obstacle::Locked));
     assert_eq!(shard.apply_effect(effect), Outcome::Reply(":8000001\r\n:8000001\r\n".into()));
+}
+
+#[test]
+fn a_long_reply_is_not_staged_with_large_changes() {
+    for (reply_bytes, update_bytes, is_kept) in [(8 << 20, 100, true), (8 << 20, 8 << 20, false), (100, 60 << 20, true)]
+    {
+        let reply = Outcome::Reply(vec![b'x'; reply_bytes].into());
+        let staged = staged_receipt("a".into(), id(1), &reply, update_bytes).receipt.unwrap().kind.unwrap();
+        assert_eq!(staged != EXPIRED, is_kept, "{reply_bytes} bytes of reply, {update_bytes} of changes");
+    }
 }
