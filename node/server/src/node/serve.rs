@@ -75,8 +75,9 @@ const KEEPALIVE_ANSWER: Duration = Duration::from_secs(10);
 /// Windows of a stream and a connection: a batch of the largest size passes without waiting for every 64 KiB of it.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// A client's largest write grows by the framing of its log entry, and followers must still accept it.
-const MAX_PEER_MESSAGE_BYTES: usize = MAX_MESSAGE_BYTES + (8 << 20);
+/// A client's largest write grows by the framing of its log entry, and followers must still accept it. A snapshot can carry
+/// the locks of such a write, and 16 MiB of stored replies.
+const MAX_PEER_MESSAGE_BYTES: usize = MAX_MESSAGE_BYTES + (24 << 20);
 
 impl Node {
     pub(super) fn serve(
