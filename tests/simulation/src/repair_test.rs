@@ -15,6 +15,11 @@ const NEW: ReplicaId = ReplicaId(9000);
 /// Clients write this much within seconds.
 const KEPT_BYTES: u64 = 8 << 10;
 const SLOW_SYNC_MS: u64 = 12_000;
+/// Entries that fill the kept log several times.
+const WRITES: u64 = 500;
+/// Twice the time that clients need for a write beside a faulty data replica. They make two reads for three writes, and about one read
+/// in five waits 1.5 s for that replica: 200 ms a write. Pauses and round trips add 50 ms, and four clients share the work.
+const MS_PER_WRITE: u64 = 2 * (200 + 50) / 4;
 
 type Member = (ReplicaId, NodeId);
 
@@ -65,9 +70,10 @@ fn replace(world: &mut World, (leaving, leaving_node): Member, node: NodeId, rol
         (group.votes(NEW) && !group.votes(leaving) && resident.view().jobs.running().is_none()).then_some(())
     };
     world.until("the job ends", 20_000, has_ended).unwrap();
-    let goal = led(world).group.applied + 500;
-    // Clients also call the faulty node, and wait for it.
-    world.until("writes go on", 120_000, |world| (led(world).group.applied > goal).then_some(())).unwrap();
+    let goal = led(world).group.applied + WRITES;
+    world
+        .until("writes go on", WRITES * MS_PER_WRITE, |world| (led(world).group.applied > goal).then_some(()))
+        .unwrap();
 }
 
 /// Ends the fault, and checks the histories, the copies, and that no removed replica is left.
