@@ -1,9 +1,10 @@
 //! Faults that never end: the leader finds the member, keeps the log of the second copy, and completes the replacement.
 #![allow(clippy::unwrap_used)]
 
+use thermocline_shard::command::{Command, Split};
 use thermocline_shard::host::{FaultKind, LogBounds};
 use thermocline_shard::job::JobKind;
-use thermocline_shard::{NodeId, ReplicaId, Role};
+use thermocline_shard::{NodeId, ReplicaId, Role, ShardId};
 
 use super::{FIRST_SHARD, World, leaders};
 use crate::network::Weather;
@@ -25,8 +26,13 @@ type Member = (ReplicaId, NodeId);
 
 /// One shard under load, and a spare node.
 fn world(kept_bytes: u64) -> World {
+    world_of(4, kept_bytes)
+}
+
+/// One shard under load, on the first three of these nodes.
+fn world_of(nodes: u64, kept_bytes: u64) -> World {
     let weather = Weather { delay: (1, 2), slow: 0.0, slow_millis: 0, lost: 0.0, doubled: 0.0 };
-    let plan = Plan { nodes: 4, clients: 4, pause: 40, leases: false, weather, ..Plan::drawn(1, 0) };
+    let plan = Plan { nodes, clients: 4, pause: 40, leases: false, weather, ..Plan::drawn(1, 0) };
     let mut world = World::new(plan, None).unwrap();
     let bounds =
         LogBounds { step_bytes: kept_bytes / 8, lag_bytes: kept_bytes / 2, kept_bytes, ..LogBounds::default() };
@@ -87,10 +93,82 @@ fn heal_and_check(mut world: World, (_, node): Member) {
             .then_some(())
     };
     world.until("the node wipes its removed replica", 120_000, is_wiped).unwrap();
+    check(world);
+}
+
+/// Checks that every member catches up, that no acknowledged write is lost, and that the copies are equal.
+fn check(mut world: World) {
     world.come_to_rest().unwrap();
     world.read_all().unwrap();
     world.judge_histories().unwrap();
     world.judge_copies().unwrap();
+}
+
+/// Waits until a shard's leader reports the member on `node` as unreachable, and no other fault.
+fn until_unreachable(world: &mut World, shard: ShardId, node: NodeId) {
+    let is_reported = |world: &mut World| {
+        let Led { group, resident, .. } = leaders(&world.nodes).remove(&shard)?;
+        let faults = resident.faults().into_iter().map(|(replica, fault)| (group.members[&replica].node, fault.kind));
+        faults.eq([(node, FaultKind::Unreachable)]).then_some(())
+    };
+    world.until("the fault is reported", 20_000, is_reported).unwrap();
+}
+
+/// Moves data replicas, given by shard and node, to one node at the same time. Each shard must then take writes.
+fn move_all(world: &mut World, replicas: &[(ShardId, NodeId)], node: NodeId) {
+    let new = |shard: ShardId| ReplicaId(NEW.0 + 10 * shard.0 + node.0);
+    for &(shard, leaving_node) in replicas {
+        let leader = leaders(&world.nodes).remove(&shard).unwrap();
+        let leaving = *leader.group.members.iter().find(|(_, member)| member.node == leaving_node).unwrap().0;
+        let job = JobKind::Move { replica: new(shard), node, role: Role::Data, leaving, leaving_node };
+        world.operator.begin(&leader, &world.nodes, job, world.now);
+    }
+    for &(shard, _) in replicas {
+        let mut ended_at = None;
+        let has_recovered = |world: &mut World| {
+            let Led { group, resident, .. } = leaders(&world.nodes).remove(&shard)?;
+            let has_ended =
+                group.votes(new(shard)) && group.members.len() == 3 && resident.view().jobs.running().is_none();
+            (has_ended && group.applied > *ended_at.get_or_insert(group.applied) + 20).then_some(())
+        };
+        world.until("the job ends and writes go on", 30_000, has_recovered).unwrap();
+    }
+}
+
+#[test]
+fn the_replicas_of_two_lost_nodes_are_replaced_together() {
+    let (mut world, right) = (world_of(5, LogBounds::default().kept_bytes), ShardId(2));
+    let Led { node, resident, group } = led(&world);
+    let replicas = group.members.keys().map(|replica| (*replica, ReplicaId(replica.0 + 1000))).collect();
+    let split =
+        Command::Split(Split { at: "05/".into(), epoch: resident.descriptor().unwrap().epoch, right, replicas });
+    world.nodes[&node].spawn(async move { drop(resident.replica().propose(&split).await) });
+    world.until("the shard splits", 10_000, |world| leaders(&world.nodes).contains_key(&right).then_some(())).unwrap();
+    world.rest(50).unwrap();
+    // No shard has a replica on both lost nodes, so each keeps its quorum.
+    move_all(&mut world, &[(right, node)], SPARE);
+    let lost = [(FIRST_SHARD, node), (right, SPARE)];
+    for (_, node) in lost {
+        world.nodes.get_mut(&node).unwrap().kill(false, false);
+    }
+    for (shard, node) in lost {
+        until_unreachable(&mut world, shard, node);
+    }
+    move_all(&mut world, &lost, NodeId(5));
+    check(world);
+}
+
+#[test]
+fn a_replica_behind_a_broken_link_is_replaced() {
+    let mut world = world(LogBounds::default().kept_bytes);
+    let (leader, (_, cut_off)) = (led(&world).node, follower(&world, Role::Data));
+    world.network.cut(leader, cut_off);
+    world.network.cut(cut_off, leader);
+    until_unreachable(&mut world, FIRST_SHARD, cut_off);
+    move_all(&mut world, &[(FIRST_SHARD, cut_off)], SPARE);
+    // The final reads go to every node.
+    world.network.join_all();
+    check(world);
 }
 
 #[test]
