@@ -70,7 +70,7 @@ fn a_snapshot_neither_makes_a_member_slow_nor_ends_its_fault() {
 fn a_fault_lasts_across_its_causes_and_ends_with_the_last_one() {
     let mut member = Member::default();
     member.sample.silent = Duration::MAX;
-    assert_eq!(member.run(9, 10, 0), None, "a new leader has heard nobody yet");
+    assert_eq!(member.run(9, 10, 0), None, "silence counts from the start of the term");
     assert_eq!(member.run(11, 10, 0), Some(FaultKind::Unreachable));
     (member.sample.silent, member.sample.unfit) = (Duration::ZERO, Some(Cause::DiskFailed));
     assert_eq!((member.run(5, 10, 0), member.lasted()), (Some(FaultKind::DiskFailed), 25));
