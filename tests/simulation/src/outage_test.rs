@@ -157,3 +157,16 @@ fn nearly_full_logs_take_the_entries_of_reads_across_leader_changes_and_no_large
     }
     assert!(serves(&mut world, term, &large, 3000));
 }
+
+#[test]
+fn nearly_full_followers_take_the_entries_of_reads_from_a_leader_with_room() {
+    let (mut world, [_, follower, witness]) = world(1, 0);
+    for node in [follower, witness] {
+        world.nodes[&node].disk.set_under_reserve(true);
+        world.nodes[&node].fitness.report(Cause::DiskFull, "the log device is under its reserve");
+    }
+    let changes = vec![plain("key".into(), Some(vec![0; 1 << 20].into()))];
+    assert!(serves(&mut world, 0, &tick(), 3000));
+    assert!(!serves(&mut world, 0, &Kind::Update(Update { conditions: Vec::new(), changes }), 1000));
+    assert!(serves(&mut world, 0, &tick(), 3000));
+}

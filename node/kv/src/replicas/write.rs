@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::{Engine, KeyRange};
-use thermocline_proto::LONGEST_WRITE;
+use thermocline_proto::{LONGEST_WRITE, UNDER_RESERVE};
 use thermocline_shard::ShardId;
 use thermocline_shard::host::{Resident, WriteError};
 use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
@@ -55,7 +55,7 @@ impl Replicas {
             self.localize_watches(kind);
             self.protect_expiries(resident, kind).await?;
         }
-        let _held = put_bytes.map(|_| self.admit(&operation)).transpose()?;
+        let _held = put_bytes.map(|_| self.admit(resident, &operation)).transpose()?;
         // The cluster's own records are few, and a full cluster needs them to recover.
         if resident.shard() != ShardId::META
             && let Some(delay) = throttle::charge(self.reader.engine(), put_bytes.unwrap_or(0) as u64)?
@@ -90,11 +90,16 @@ impl Replicas {
         deadlines::rules(self.node.time(), shard_clock_ms).map_or(Ok(()), |rules| deadlines::enforce(&rules, kind))
     }
 
-    /// Refuses a write that this node could not store, and reserves its memory.
-    fn admit(&self, operation: &Operation) -> Result<HeldBytes> {
+    /// Refuses a write that this node or a quorum could not store, and reserves its memory.
+    fn admit(&self, resident: &Resident<Engine>, operation: &Operation) -> Result<HeldBytes> {
         throttle::has_room(self.reader.engine())?;
         if let Some(reason) = self.node.full_device() {
             return Err(ErrorKind::UnderReserve.error(reason));
+        }
+        if resident.shard() != ShardId::META && resident.replica().needs_full_follower() {
+            return Err(ErrorKind::UnderReserve.error(format!(
+                "the shard needs a follower whose device {UNDER_RESERVE}; writes are refused until space is freed"
+            )));
         }
         self.hold(operation)
     }

@@ -104,7 +104,10 @@ impl Sweeper {
             self.schedule.expedite(shard);
         }
         let mut rest = shard.clone();
-        while resident.replica().leads() && !self.cluster.is_log_under_reserve() {
+        while resident.replica().leads()
+            && !self.cluster.is_log_under_reserve()
+            && !resident.replica().needs_full_follower()
+        {
             let now_ms = self.now_ms(resident);
             let Some(range) = self.schedule.claim(&rest, now_ms) else { return };
             let (segment, unread) = match self.sweep(resident, shard, &range, now_ms).await {

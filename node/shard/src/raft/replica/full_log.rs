@@ -7,6 +7,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 
 use super::RaftReplica;
+use crate::ReplicaId;
 use crate::fitness::Cause;
 use crate::machine::ShardStore;
 use crate::raft::types::{TypeConfig, payload_bytes};
@@ -19,11 +20,33 @@ impl<S: ShardStore> RaftReplica<S> {
         self.succession.fitness.has(Cause::DiskFull) && !self.log.has_room()
     }
 
-    pub(super) fn has_room_to_propose(&self, bytes: usize) -> bool {
-        !self.is_under_reserve() || (bytes <= SMALL_ENTRY_BYTES && self.log.fits(bytes))
+    /// Whether this leader has room, but every quorum includes a follower without. It must then leave their reserves to reads.
+    #[doc(hidden)]
+    pub fn needs_full_follower(&self) -> bool {
+        !self.succession.fitness.has(Cause::DiskFull) && !self.has_quorum_with_room()
     }
 
-    /// A leader with room would use the reserve up. One that is full too has only small entries, and those that precede them.
+    fn has_quorum_with_room(&self) -> bool {
+        let (fitness, metrics) = (&self.succession.fitness, self.metrics.borrow_watched());
+        let membership = metrics.membership_config.membership();
+        let has_room = |voter: ReplicaId| {
+            let cause = if voter == self.replica {
+                fitness.of_local(voter)
+            } else {
+                membership.get_node(&voter).and_then(|member| fitness.of_peer(member.node, voter))
+            };
+            cause != Some(Cause::DiskFull)
+        };
+        let sets = membership.get_joint_config();
+        sets.iter().all(|voters| voters.iter().filter(|voter| has_room(**voter)).count() * 2 > voters.len())
+    }
+
+    pub(super) fn has_room_to_propose(&self, bytes: usize) -> bool {
+        let is_small = bytes <= SMALL_ENTRY_BYTES;
+        if self.is_under_reserve() { is_small && self.log.fits(bytes) } else { is_small || !self.needs_full_follower() }
+    }
+
+    /// A leader that accepts writes would use the reserve up. One that refuses them has only small entries, and those that precede them.
     pub(super) fn has_room_to_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let bytes = payload_bytes(&request.entries);
         if bytes == 0 || !self.is_under_reserve() {
@@ -32,6 +55,6 @@ impl<S: ShardStore> RaftReplica<S> {
         let leader = request.vote.leader_id.node_id;
         let member = self.metrics.borrow_watched().membership_config.membership().get_node(&leader).copied();
         let cause = member.and_then(|member| self.succession.fitness.of_peer(member.node, leader));
-        cause >= Some(Cause::DiskFull) && self.log.fits(bytes)
+        (cause >= Some(Cause::DiskFull) || !self.has_quorum_with_room()) && self.log.fits(bytes)
     }
 }

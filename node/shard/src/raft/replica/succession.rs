@@ -185,7 +185,7 @@ impl<S: ShardStore> RaftReplica<S> {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: self.group().leader });
         }
         if !self.has_room_to_propose(command.0.len()) && self.leads() {
-            return Err(ProposeError::stopped(self.replica, io::Error::other("the device of its Raft log is full")));
+            return Err(ProposeError::stopped(self.replica, io::Error::other("the device of a Raft log is full")));
         }
         if self.damage.is_halted() {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: None });

@@ -1,4 +1,4 @@
-//! Every log device is under its reserve. Each node has its root directory on a tmpfs, in a mount namespace of its own.
+//! Log devices are under their reserves. Each node has its root directory on a tmpfs, in a mount namespace of its own.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
-use layers::{Cluster, NODES, until};
+use layers::{Cluster, NODES, eventually, until};
 use thermocline_client::ScanOptions;
 
-use super::{KEYS, change_leaders, redis, relaunch, spec, start, until_condition, until_read, until_written};
+use super::{KEYS, change_leaders, leaders, redis, relaunch, spec, start, until_condition, until_read, until_written};
 
 /// The working directory keeps the covered files in reach.
 const ON_TMPFS: &str = r#"export ROOT="${2%/*}/root"
@@ -64,6 +64,34 @@ async fn reads_and_backups_go_on_across_an_expiry_and_a_leader_change() -> Resul
     cluster.run(&["backup", &url, "--name", "full", "--verify"])?;
     let refusal = redis::<()>(&cluster, NODES[0], &["SET", "a", "refused"]).unwrap_err();
     assert!(format!("{refusal:#}").contains("reserve"), "{refusal:#}");
+
+    fillers.iter().try_for_each(fs::remove_file)?;
+    until_written(&cluster, &NODES)?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs mount namespaces: make test-faults"]
+async fn expired_keys_are_read_while_only_the_leader_has_room() -> Result<()> {
+    let cluster = start(spec()).await?;
+    relaunch(&cluster, ON_TMPFS)?;
+    until_written(&cluster, &NODES)?;
+    let (leader, _) = eventually("a shard has a leader", async || {
+        leaders(&cluster).await?.into_iter().max_by_key(|(_, status)| status.shard).context("no replica leads")
+    })
+    .await?;
+    for key in KEYS {
+        redis::<()>(&cluster, leader, &["EXPIRE", key, &TTL.as_secs().to_string()])?;
+    }
+    let followers = NODES.into_iter().filter(|node| *node != leader);
+    let fillers = followers.map(|node| fill(&cluster, node)).collect::<Result<Vec<_>>>()?;
+    tokio::time::sleep(TTL + Duration::from_secs(1)).await;
+    for key in KEYS {
+        let value: Option<String> = until("an expired key is read", || redis(&cluster, leader, &["GET", key]))?;
+        assert_eq!(value, None);
+        let refusal = redis::<()>(&cluster, leader, &["SET", key, "refused"]).unwrap_err();
+        assert!(format!("{refusal:#}").contains("reserve"), "{refusal:#}");
+    }
 
     fillers.iter().try_for_each(fs::remove_file)?;
     until_written(&cluster, &NODES)?;
