@@ -136,7 +136,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
         ("dbsize", 1, Action::Listing(Listing::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
         ("flushall", -1, Action::Standalone(Standalone::FlushAll), "As `FLUSHDB`."),
         ("flushdb", -1, Action::Standalone(Standalone::FlushDb), "In database 0, it also deletes the keys of gRPC clients. Not atomic: it deletes range by range."),
-        ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag. Hits and misses count only `GET` outside transactions. Command statistics leave out the calls of scripts."),
+        ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag and are estimates for large databases. Hits and misses count only `GET` outside transactions. Command statistics leave out the calls of scripts."),
         ("role", 1, Action::Local(Local::Role), "Every node is a master without replicas."),
         ("swapdb", 3, Action::Local(Local::SwapDb), "Fails for two different databases."),
         ("time", 1, Action::Local(Local::Time), "Has millisecond resolution."),

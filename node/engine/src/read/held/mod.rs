@@ -1,5 +1,5 @@
-//! Snapshots that are held for minutes, by whoever copies or hashes a shard: they keep the store open by themselves, and say
-//! which range they read.
+//! Snapshots that are held for minutes, by shard moves, their verification, backups and exports. Each keeps the store open
+//! and declares the range that it reads.
 //!
 //! An ordinary snapshot may read anything, so a wipe beside it drops no file unread and has to rewrite the whole range. A node
 //! that is emptied nearly always has one copy under way while it wipes the one before.
