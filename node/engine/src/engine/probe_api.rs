@@ -1,5 +1,7 @@
 //! The reads of the request core, which are internal to Thermocline. See [`crate::read::probe`] for `reach`.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
 use super::Engine;
@@ -59,6 +61,11 @@ impl Engine {
     /// When a tier cannot be read.
     pub fn outer_key(&self, range: &KeyRange, last: bool) -> Result<Option<Bytes>> {
         self.components.reader.outer_key(range, last)
+    }
+
+    /// Gives tier placement the number of live records in the store. 0 if it is unknown.
+    pub fn set_live_records(&self, records: u64) {
+        self.components.placer.live_records.store(records, Ordering::Relaxed);
     }
 
     /// A logical time to compare [`last_written`](Self::last_written) with.

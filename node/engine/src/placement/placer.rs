@@ -1,6 +1,7 @@
 //! Connects placement to an open store: feeds it samples of the tiers and the policy.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use rocksdb::ReadOptions;
@@ -32,6 +33,14 @@ pub(crate) struct Placer {
     pub(crate) policy: Arc<ArcSwap<ValidPolicy>>,
     pub(crate) heat: Heat,
     pub(crate) forecaster: Forecaster,
+    /// The live records of the store, as its owner has counted them. 0 if unknown.
+    pub(crate) live_records: AtomicU64,
+}
+
+/// The distinct records of some tiers. RocksDB's estimates count every version in every tier, so the live count caps their sum.
+fn distinct_records(estimates: &[u64], live: u64) -> u64 {
+    let stored: u64 = estimates.iter().sum();
+    if live == 0 { stored } else { stored.min(live) }
 }
 
 impl Placer {
@@ -49,6 +58,7 @@ impl Placer {
             row_cache: Arc::clone(row_cache),
             policy,
             heat,
+            live_records: AtomicU64::new(0),
         }
     }
 
@@ -59,6 +69,7 @@ impl Placer {
         let tiers: Vec<Occupancy> = (0..names.len()).map(|tier| self.capacity.occupancy(tier)).collect();
         let records: Vec<u64> =
             (0..names.len()).map(|tier| self.storage.database.property(tier, "rocksdb.estimate-num-keys")).collect();
+        let live = self.live_records.load(Ordering::Relaxed);
         let reads = self.row_cache.hits() + self.storage.tiers.iter().map(|tier| tier.stats.reads.sum()).sum::<u64>();
         let now = self.storage.environment.clock.monotonic();
         for (tier, occupancy) in tiers.iter().enumerate().take(names.len() - 1) {
@@ -68,8 +79,8 @@ impl Placer {
                 evicted_share: occupancy.evicted_share(),
                 is_full: !occupancy.takes_promotions(),
                 everything_fits: tiers[tier..].iter().map(|tier| tier.used).sum::<u64>() <= occupancy.low_mark(),
-                records_below: records[tier + 1..].iter().sum(),
-                records: records.iter().sum(),
+                records_below: distinct_records(&records[tier + 1..], live),
+                records: distinct_records(&records, live),
                 reads,
             };
             self.heat.placement.tune(tier, &around, now);
@@ -106,5 +117,15 @@ impl Placer {
         }
         self.heat.placement.set_residents(tier, sample);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::distinct_records;
+
+    #[test]
+    fn tiers_hold_no_more_distinct_records_than_are_live() {
+        assert_eq!([250, 900, 0].map(|live| distinct_records(&[286, 300], live)), [250, 586, 586]);
     }
 }

@@ -1,4 +1,4 @@
-//! The live records of each data replica: the one count behind a shard's status, the planner and `INFO`.
+//! The live records of each data replica: the one count behind a shard's status, the planner, tier placement and `INFO`.
 //!
 //! A background task counts the replicas that [`schedule`] selects. [`records`] reads a small one whole, and a large one by
 //! [`sampling`]. Reading a count causes no work. Counts are only in memory.
@@ -108,6 +108,8 @@ impl Counter {
         }
         let counts = self.replicas.iter().map(|(id, replica)| (*id, replica.message())).collect();
         *cluster.counts.0.lock() = counts;
+        let sections = self.replicas.values().flat_map(|replica| &replica.sections);
+        cluster.host.store().set_live_records(sections.map(|section| section.records).sum::<f64>().round() as u64);
     }
 
     /// Until its turn comes, a new range has the estimate of its metadata.
