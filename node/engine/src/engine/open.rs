@@ -179,6 +179,10 @@ fn open_components(
     for (identity, _) in &tiers {
         empty_incoming(&TierLayout(identity.path.clone()))?;
     }
+    for (identity, _) in tiers.iter().rev().skip(1) {
+        // It exists only if this tier was the slowest. A failure is retried at the next open.
+        let _ = fs::remove_dir_all(TierLayout(identity.path.clone()).arriving());
+    }
     let now_known = StoreIdentity { tiers: tiers.iter().map(|(i, _)| i.clone()).collect(), ..with_leaving };
     identity::write(&root.identity(), &now_known)?;
     copy_identity(&database, &now_known)?;

@@ -1,5 +1,6 @@
 //! The reads of the request core, which are internal to Thermocline. See [`crate::read::probe`] for `reach`.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -66,6 +67,20 @@ impl Engine {
     /// Gives tier placement the number of live records in the store. 0 if it is unknown.
     pub fn set_live_records(&self, records: u64) {
         self.components.placer.live_records.store(records, Ordering::Relaxed);
+    }
+
+    /// A directory on the slowest tier's device for snapshots that are being received. The caller creates and empties it.
+    #[must_use]
+    pub fn arriving_directory(&self) -> PathBuf {
+        let tiers = &self.components.storage.tiers;
+        tiers[tiers.len() - 1].layout.arriving()
+    }
+
+    /// Whether the slowest tier's device has free space above its reserve.
+    #[must_use]
+    pub fn slowest_device_has_room(&self) -> bool {
+        let storage = &self.components.storage;
+        storage.space.admit_move(storage.tiers.len() - 1).is_ok()
     }
 
     /// A logical time to compare [`last_written`](Self::last_written) with.

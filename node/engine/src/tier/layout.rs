@@ -13,6 +13,7 @@
 //!   tier.lock                locked while the store is open
 //!   data/                    its SST files: the one cf_path of its column family
 //!   incoming/                files being made for ingestion; emptied when the store opens
+//!   arriving/                in the slowest tier of a replicated node: snapshots being received
 //! ```
 
 use std::path::PathBuf;
@@ -58,5 +59,8 @@ impl TierLayout {
     }
     pub(crate) fn incoming(&self) -> PathBuf {
         self.0.join("incoming")
+    }
+    pub(crate) fn arriving(&self) -> PathBuf {
+        self.0.join("arriving")
     }
 }

@@ -81,6 +81,43 @@ impl Installed {
     }
 }
 
+/// The directories in which snapshots gather. A shard can be far larger than the fastest tier, so they use the slowest device.
+#[derive(Clone)]
+pub struct Directories {
+    /// On the slowest tier's device.
+    pub slowest: PathBuf,
+    /// In the node's root, so that a full slowest device does not keep the meta shard or a hot shard from catching up.
+    pub fallback: PathBuf,
+}
+
+impl Directories {
+    /// The directory of a snapshot that has been offered.
+    pub fn of(&self, to: u64, id: &str) -> &Path {
+        if holds(&self.fallback, to, id) { &self.fallback } else { &self.slowest }
+    }
+
+    /// As [`offered`], in the directory where the snapshot began. `None` if that is on the slowest device, which is now full.
+    pub fn offered(
+        &self,
+        offer: &wire::SnapshotOffer,
+        slowest_has_room: bool,
+    ) -> Result<Option<Vec<u64>>, ArrivalError> {
+        let (chosen, other) = if slowest_has_room && !holds(&self.fallback, offer.to, &offer.id) {
+            (&self.slowest, &self.fallback)
+        } else if holds(&self.slowest, offer.to, &offer.id) {
+            return Ok(None);
+        } else {
+            (&self.fallback, &self.slowest)
+        };
+        forget(other, offer.to);
+        offered(chosen, offer).map(Some)
+    }
+}
+
+fn holds(arriving: &Path, to: u64, id: &str) -> bool {
+    folder(arriving, to, id).is_ok_and(|path| path.exists())
+}
+
 fn io(attempt: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> ArrivalError {
     let path = path.to_owned();
     move |source| ArrivalError::Io { attempt, path, source }
@@ -209,6 +246,25 @@ mod tests {
             part(folder.path(), &send(written as u64, &CONTENT[written..])).unwrap();
             let whole = checked(folder.path(), &offer).unwrap().join("heat.bin");
             assert_eq!(std::fs::read(whole).unwrap(), CONTENT, "killed after {written} bytes");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_gathers_on_the_slowest_device_unless_that_is_full_when_it_begins() {
+        let node = tempfile::tempdir().unwrap();
+        let directories = Directories { slowest: node.path().join("cold"), fallback: node.path().join("root") };
+        let first = offer(b"abcdef");
+        assert_eq!(directories.offered(&first, true).unwrap(), Some(vec![0]));
+        part(&directories.slowest, &send(0, b"abc")).unwrap();
+        assert_eq!(directories.offered(&first, false).unwrap(), None);
+        assert_eq!(directories.offered(&first, true).unwrap(), Some(vec![3]));
+        assert_eq!(directories.of(7, "s1"), directories.slowest.as_path());
+
+        let second = wire::SnapshotOffer { id: "s2".to_owned(), ..first };
+        for has_room in [false, true] {
+            assert_eq!(directories.offered(&second, has_room).unwrap(), Some(vec![0]));
+            assert_eq!(directories.of(7, "s2"), directories.fallback.as_path());
+            assert!(!directories.slowest.join("7").exists());
         }
     }
 

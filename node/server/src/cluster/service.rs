@@ -1,6 +1,6 @@
 //! `thermocline.replica.v1.Replicas`: what other nodes say to the replicas here.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub struct ReplicasService {
     engine: Engine,
     book: Arc<Book>,
     clock: Option<Arc<TrustedClock>>,
-    arriving: PathBuf,
+    arriving: arriving::Directories,
     installed: arriving::Installed,
     /// Held while placement hints are followed: they read from slow tiers, so one page at a time.
     following: Arc<tokio::sync::Mutex<()>>,
@@ -45,7 +45,7 @@ type Answer<T> = Result<Response<T>, Status>;
 impl ReplicasService {
     /// The service over a node's replicas.
     pub fn new(host: Arc<NodeHost>, engine: Engine, book: Arc<Book>) -> Self {
-        let arriving = host.arriving();
+        let arriving = arriving::Directories { slowest: engine.arriving_directory(), fallback: host.arriving() };
         Self {
             host,
             engine,
@@ -219,10 +219,10 @@ impl Replicas for ReplicasService {
             offer.files.iter().map(|file| file.bytes).collect()
         } else {
             // First: what is left of an earlier snapshot may be what takes the room.
-            let arriving = self.arriving.clone();
-            let have = Self::file_work(move || arriving::offered(&arriving, &offer)).await;
+            let (arriving, slowest_has_room) = (self.arriving.clone(), self.engine.slowest_device_has_room());
+            let have = Self::file_work(move || arriving.offered(&offer, slowest_has_room)).await;
             self.has_room()?;
-            have?
+            have?.ok_or_else(|| Status::resource_exhausted(format!("the slowest tier {UNDER_RESERVE}")))?
         };
         Ok(Response::new(wire::OfferSnapshotResponse { have }))
     }
@@ -234,7 +234,7 @@ impl Replicas for ReplicasService {
         let mut parts = request.into_inner();
         while let Some(part) = parts.message().await? {
             let arriving = self.arriving.clone();
-            Self::file_work(move || arriving::part(&arriving, &part)).await?;
+            Self::file_work(move || arriving::part(arriving.of(part.to, &part.id), &part)).await?;
         }
         Ok(Response::new(wire::SendSnapshotResponse {}))
     }
@@ -263,6 +263,8 @@ impl Replicas for ReplicasService {
         let installed = tokio::spawn(async move {
             let (to, id) = (offer.to, offer.id.clone());
             let (vote, meta, mut snapshot) = message::known_install_request(request).map_err(unreadable)?;
+            // A witness's snapshot has no files, and must not wait for the slowest device.
+            let arriving = if has_data { arriving.of(to, &id).to_owned() } else { arriving.fallback };
             if has_data {
                 let (arriving, effort) = (arriving.clone(), snapshot.jobs.effort());
                 let stage = move || {

@@ -401,7 +401,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         installed.await.map_err(stopped)?
     }
 
-    /// Where snapshots on their way to this node wait.
+    /// Where snapshots on their way to this node wait if the store has no room for them.
     pub fn arriving(&self) -> PathBuf {
         self.place.staging.join("arriving")
     }

@@ -116,7 +116,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
     }
 
     fn delete_files(&self, replica: ReplicaId) {
-        for folder in [self.place.staging.clone(), self.arriving()] {
+        for folder in [self.place.staging.clone(), self.arriving()].into_iter().chain(self.place.store.arriving()) {
             let folder = folder.join(replica.0.to_string());
             if let Err(error) = std::fs::remove_dir_all(&folder)
                 && error.kind() != std::io::ErrorKind::NotFound

@@ -68,6 +68,11 @@ pub trait ShardStore: Send + Sync + 'static {
     /// Whether calls may wait for a device; they are made on threads that may then.
     const WAITS: bool;
 
+    /// The store's directory for snapshots that are being received, with a subdirectory for each replica.
+    fn arriving(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// Applies entries, in order and each wholly or not at all, and the replica's own records, all in one batch that
     /// survives the process. `records` is called once, when it is known what came of the entries.
     ///
@@ -215,6 +220,10 @@ fn unsupported(what: &str) -> EngineError {
 
 impl ShardStore for Engine {
     const WAITS: bool = true;
+
+    fn arriving(&self) -> Option<PathBuf> {
+        Some(self.arriving_directory())
+    }
 
     fn apply(
         &self,

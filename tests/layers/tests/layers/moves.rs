@@ -54,9 +54,10 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Like `du`, it counts hard links once.
-fn directory_bytes(directory: &Path) -> u64 {
-    let found = files(directory).into_iter().filter_map(|file| file.metadata().ok());
+/// The hot tier, and the snapshots in the root, which shares its volume. Like `du`, it counts hard links once.
+fn hot_bytes(node: &Path) -> u64 {
+    let paths = ["tiers/hot", "root/snapshots"].into_iter().flat_map(|directory| files(&node.join(directory)));
+    let found = paths.filter_map(|file| file.metadata().ok());
     found.map(|file| (file.ino(), file.len())).collect::<BTreeMap<_, _>>().values().sum()
 }
 
@@ -78,7 +79,7 @@ impl Load {
     async fn sample(self: Arc<Self>, directories: [PathBuf; NODES.len()]) {
         while !self.is_stopped.load(Ordering::Relaxed) {
             for (peak, directory) in self.peaks.iter().zip(&directories) {
-                peak.fetch_max(directory_bytes(directory), Ordering::Relaxed);
+                peak.fetch_max(hot_bytes(directory), Ordering::Relaxed);
             }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
@@ -126,7 +127,7 @@ async fn move_under_load(scale: Scale) -> Result<()> {
     let moved = [("first", cluster.shard_of(SHARDS[0])?), ("second", cluster.shard_of(SHARDS[1])?)];
 
     let (load, mut tasks) = (Arc::new(Load::default()), JoinSet::new());
-    tasks.spawn(Arc::clone(&load).sample(NODES.map(|node| cluster.node_directory(node).join("tiers/hot"))));
+    tasks.spawn(Arc::clone(&load).sample(NODES.map(|node| cluster.node_directory(node))));
     for node in NODES.repeat(WRITERS_PER_NODE) {
         tasks.spawn(Arc::clone(&load).write(cluster.client_of(cluster.kv(node)?).await?, scale.records));
     }
@@ -153,8 +154,11 @@ async fn move_under_load(scale: Scale) -> Result<()> {
     for (key, value) in (0..scale.records).step_by(499).map(record) {
         ensure!(client.get(key.clone()).await?.is_some_and(|found| found.value == value), "{key} is wrong");
     }
-    let is_clean = |node: &&str| files(&cluster.node_directory(node).join("tiers/cold/incoming")).is_empty();
-    load.until(&scale, "the spill files are deleted", || Ok(NODES.iter().all(is_clean))).await?;
+    let is_clean = |node: &&str| {
+        let cold = cluster.node_directory(node).join("tiers/cold");
+        files(&cold.join("incoming")).is_empty() && files(&cold.join("arriving")).is_empty()
+    };
+    load.until(&scale, "the spilled and received files are deleted", || Ok(NODES.iter().all(is_clean))).await?;
     cluster.finish()
 }
 

@@ -223,7 +223,8 @@ impl TestCluster {
             let found = std::fs::read_dir(folder).into_iter().flatten().flatten();
             found.map(|entry| entry.path()).collect()
         };
-        let of_replicas = all(&self.nodes[node].folder.path().join("root/snapshots/arriving"));
+        let base = self.nodes[node].folder.path();
+        let of_replicas = ["cold/arriving", "root/snapshots/arriving"].map(|path| all(&base.join(path))).concat();
         let copies: Vec<PathBuf> = of_replicas.iter().flat_map(|of_replica| all(of_replica)).collect();
         let files = copies.iter().flat_map(|copy| all(copy));
         let bytes = files.filter_map(|file| Some(std::fs::metadata(file).ok()?.len())).sum();
