@@ -16,7 +16,7 @@ const LEADER_POLL: Duration = Duration::from_millis(100);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Router {
-    /// Reports a delay of the current request. One that nobody observes may be a step of a transaction.
+    /// Reports a delay of the current request. Outside a [`delay::scope`], the request may be a step of a transaction.
     pub(crate) async fn report_delay(&self) {
         if delay::is_observed() { delay::report().await } else { self.delays.notify_waiters() }
     }
