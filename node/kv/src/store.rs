@@ -288,6 +288,11 @@ impl Store {
         Ok(())
     }
 
+    /// Whether a leader may be of 0.2.0, which changes every watch token that it evicts.
+    pub fn limits_watch_tokens(&self) -> bool {
+        !self.dispatcher.has_feature(Feature::NodeSessions)
+    }
+
     /// The attempts of cross-shard programs that a concurrent write has invalidated.
     pub fn conflicts(&self) -> u64 {
         self.coordinator.conflicts()

@@ -142,6 +142,12 @@ pub trait Storage: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
+    /// Whether taking many tokens may change earlier ones, although nothing is written.
+    #[doc(hidden)]
+    fn limits_watch_tokens(&self) -> bool {
+        false
+    }
+
     /// As [`run`](Self::run), for a program that writes. It aborts unless the keys have these tokens when it commits.
     #[doc(hidden)]
     fn run_watching(&self, keys: Vec<Bytes>, code: Bytes, _tokens: &[(Bytes, u64)]) -> Pending<'_, Option<Bytes>> {

@@ -10,9 +10,13 @@ use tokio::time::Instant;
 use super::Session;
 use super::programs::{Unit, is_mapped};
 use crate::error::{Error, Result};
-use crate::memory::{ALLOWANCE, Pool, Reservation, footprint};
+use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Pool, Reservation, footprint};
 use crate::parser::MAX_COMMAND_BYTES;
 use crate::table::{Action, Call};
+
+/// A leader of 0.2.0 changes every token that it evicts, so a block with too many could never commit. While such a leader may exist, further
+/// keys must only be missing.
+const MAX_TOKEN_BYTES: usize = 128 << 10;
 
 /// The state of the watched keys at their `WATCH`, by stored key.
 #[derive(Default)]
@@ -121,8 +125,16 @@ impl Session {
         keys.retain(|key| !self.transaction.watched.versions.contains_key(key));
         self.transaction.reserve(&keys).await?;
         let versions = storage.versions(keys).await?;
-        let missing: Vec<_> =
+        let mut missing: Vec<_> =
             versions.iter().filter(|(_, version)| version.is_none()).map(|(key, _)| key.clone()).collect();
+        if storage.limits_watch_tokens() {
+            let mut bytes: usize =
+                self.transaction.watched.tokens.iter().map(|(key, _)| key.len() + ITEM_OVERHEAD).sum();
+            missing.retain(|key| {
+                bytes += key.len() + ITEM_OVERHEAD;
+                bytes <= MAX_TOKEN_BYTES
+            });
+        }
         if !missing.is_empty() && storage.runs_v2_programs() {
             let tokens = storage.watch_tokens(missing.clone()).await?;
             for (key, token) in missing.into_iter().zip(tokens) {

@@ -57,6 +57,21 @@ async fn watch_sees_a_key_that_was_created_and_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn many_missing_keys_can_be_watched_at_a_leader_that_keeps_few_tokens() {
+    let names: Vec<_> = (0..3000).map(|index| format!("k{index}")).collect();
+    for (capacity, written, reply) in [(Some(2500), "other", "*0"), (Some(2500), "k0", "*-1"), (None, "k2999", "*-1")] {
+        let (frontend, fake) = start_v2();
+        fake.0.lock().token_capacity = capacity;
+        let mut client = Client::of(&frontend);
+        for names in names.chunks(1500) {
+            assert_eq!(client.call(&format!("WATCH {}", names.join(" "))).await, "+OK");
+        }
+        client.call(&format!("SET {written} 1")).await;
+        assert_eq!(client.call(&format!("DEL {written}; MULTI; EXEC")).await, format!(":1; +OK; {reply}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_limit_discards_the_whole_transaction() {
     let mut client = Client::of(&start_v2().0);
     client.call("SET live 1; MULTI; DEL live; SETRANGE large 9000000 x").await;

@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) is_upgraded: bool,
     /// The number of programs that have written each key.
     tokens: BTreeMap<Bytes, u64>,
+    /// A call for more watch tokens than this evicts them, which changes them.
+    pub(super) token_capacity: Option<usize>,
     pub(super) writes: usize,
     /// The result of the next call.
     pub(super) failure: Option<Failure>,
@@ -131,8 +133,16 @@ impl Storage for Fake {
         self.call(move |state| state.records.entries.retain(|key, _| !(&start..&end).contains(&key)))
     }
 
+    fn limits_watch_tokens(&self) -> bool {
+        self.0.lock().token_capacity.is_some()
+    }
+
     fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<u64>>> {
-        self.call(move |state| keys.iter().map(|key| Some(state.tokens.get(key).copied().unwrap_or(0))).collect())
+        self.call(move |state| {
+            let evicts = state.token_capacity.is_some_and(|capacity| keys.len() > capacity);
+            let unwritten = if evicts { state.calls } else { 0 };
+            keys.iter().map(|key| Some(state.tokens.get(key).copied().unwrap_or(unwritten))).collect()
+        })
     }
 }
 

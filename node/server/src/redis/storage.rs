@@ -150,6 +150,10 @@ impl Storage for ClusterStorage {
         Box::pin(async move { self.store.delete_range(&start, &end).await.map(drop).map_err(failed_write) })
     }
 
+    fn limits_watch_tokens(&self) -> bool {
+        self.store.limits_watch_tokens()
+    }
+
     fn watch_tokens(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<u64>>> {
         Box::pin(async move { retry_overload(|| self.store.watch_tokens(&keys)).await.map_err(failed_read) })
     }
