@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, TieredRecord};
+use thermocline_kv::environment::Topology;
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind, FeedPage, FeedPoll, FeedStep, feed_server};
 use thermocline_shard::feed::{Cursor, Head, Page, Reached, Span, Tail};
 use thermocline_shard::host::{Consistency, Reading, Resident};
@@ -55,6 +56,15 @@ impl Source {
 
 impl Feed {
     pub(super) async fn serve(&self, poll: &Poll) -> Result<FeedPage, Status> {
+        let page = self.page(poll).await?;
+        // Checked last, because a pause usually begins while the poll waits.
+        if self.cluster.may_be_fenced() {
+            return Err(Status::unavailable("the node was paused, and has not confirmed that it is still a member"));
+        }
+        Ok(page)
+    }
+
+    async fn page(&self, poll: &Poll) -> Result<FeedPage, Status> {
         if poll.step == FeedStep::History {
             return self.history(poll).await;
         }
