@@ -71,6 +71,11 @@ impl RestoreFence {
         }
     }
 
+    /// Whether `Kv.Scan` would refuse this range.
+    pub fn blocks_scan(&self, range: &KeyRange) -> bool {
+        self.current().blocks_scan(Api::Kv, range)
+    }
+
     /// A request holds the result until it ends.
     pub(crate) fn current(&self) -> Arc<FencedKeys> {
         Arc::clone(&self.current.read())

@@ -44,6 +44,18 @@ impl Feed {
         Ok(polled)
     }
 
+    /// Waits until no restore fences the span, for as long as a poll waits for its shard.
+    pub(super) async fn await_restores(&self, span: &Span) -> Result<(), Status> {
+        let (range, give_up) = (span.range(), Instant::now() + RETRY_TIME);
+        while self.cluster.book.restore_fence.blocks_scan(&range) {
+            if Instant::now() >= give_up {
+                return Err(Status::unavailable("the restore of these keys is unfinished; resume the watch later"));
+            }
+            sleep(MAX_BACKOFF).await;
+        }
+        Ok(())
+    }
+
     async fn at_shard(&self, mut poll: Poll, server: Option<NodeId>) -> Result<Polled, Status> {
         let (Span { start, .. }, router) = (poll.cursor.span(), &self.cluster.router);
         let (give_up, mut backoff) = (Instant::now() + poll.wait + RETRY_TIME, BACKOFF.build());

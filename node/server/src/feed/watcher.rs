@@ -76,6 +76,9 @@ impl Watcher {
                 sleep(pause).await;
             }
             let (step, keys_only) = (poll.step, poll.keys_only);
+            if step == FeedStep::Snapshot {
+                feed.await_restores(&poll.cursor.span()).await?;
+            }
             let mut polled = feed.read(poll, server, HISTORY_GRACE).await?;
             if step == FeedStep::Snapshot && !keys_only {
                 response::fill_snapshot(&store, &mut polled).await?;

@@ -10,6 +10,7 @@ use layers::{Cluster, NODES, Spec, until};
 use redis::Connection;
 use serde_json::{Value, json};
 use thermocline_proto::v1::{self, kv_client::KvClient};
+use thermocline_proto::watch::WatchClient;
 
 use super::point_in_time::restorable_from;
 use super::restores::{asking, get, largest_object, refused, repository};
@@ -175,6 +176,26 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
         ensure!(status["phase"] == "Completed" && status["records"].as_u64() >= Some(3000), "{status}");
         Ok(())
     })?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let url = repository(&cluster);
+    fill(&mut connect(&cluster, NODES[0])?, "MSET", "users/# value#", 3000)?;
+    cluster.run(&["backup", &url])?;
+    let restore = ["restore", &url, "--prefix", "users/"];
+    interrupt(&cluster, &restore)?;
+
+    let mut client = WatchClient::new(cluster.channel(cluster.kv(NODES[0])?)?);
+    let mut watch = client.watch(v1::WatchRequest { snapshot: true, ..Default::default() }).await?.into_inner();
+    let early = tokio::time::timeout(Duration::from_secs(1), watch.message()).await;
+    ensure!(early.is_err(), "the watch did not wait: {early:?}");
+    cluster.run(&restore)?;
+    let page = watch.message().await?.context("the watch has ended")?;
+    ensure!(page.snapshot.is_some() && !page.events.is_empty(), "{page:?}");
+    drop(watch);
     cluster.finish()
 }
 
