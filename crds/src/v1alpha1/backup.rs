@@ -78,6 +78,10 @@ pub struct CredentialsSecretRef {
 /// The backup that a new cluster starts with.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "!has(self.latest) || !self.latest || !(has(self.backup) || has(self.time))",
+    "message": "latest cannot be combined with backup or time",
+}]))]
 #[non_exhaustive]
 pub struct RestoreFrom {
     /// Its repository.

@@ -309,6 +309,9 @@ spec:
                 required:
                 - url
                 type: object
+                x-kubernetes-validations:
+                - message: latest cannot be combined with backup or time
+                  rule: '!has(self.latest) || !self.latest || !(has(self.backup) || has(self.time))'
               tls:
                 description: 'TLS on the client port, and mutual TLS on the admin and peer ports. Default: plaintext.'
                 properties:
