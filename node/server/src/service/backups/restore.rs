@@ -37,7 +37,7 @@ fn starting_state(
         )),
         _ if !has_records => Ok(RestoreState { pages: 0, done: false, ..wanted }),
         Some(running) => Ok(RestoreState { keys: wanted.keys, ..running }),
-        None => Err("the cluster is not empty; restore into a new cluster, or run `thermoctl restore` with --replace or --prefix".to_owned()),
+        None => Err("the cluster is not empty; restore into a new cluster, or run `thermoctl restore` with --replace, --prefix or --start".to_owned()),
     }
 }
 
