@@ -6,7 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use thermocline_engine::{EngineOptions, Environment, Medium, TierSpec};
 use thermocline_proto::replica::v1 as proto;
 use thermocline_proto::replica::v1::replicas_server::ReplicasServer;
+use thermocline_proto::v1;
 use thermocline_shard::NodeId;
+use thermocline_shard::raft::{Transport, message};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -159,4 +161,24 @@ async fn a_source_address_at_which_another_node_answers_is_not_used() {
     assert!(!greeting::try_source(&leader.cluster, FOLLOWER, ip).await);
     assert_eq!(leader.cluster.lines.kv_address(FOLLOWER).unwrap(), name);
     assert!(leader.cluster.trips.all().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_candidate_learns_the_fence_of_a_restore_from_its_voters() {
+    let (listener, address) = listen(1, 0).await;
+    let (candidate, voter) = (Node::leader().await, Node::start(FOLLOWER, listener, address.to_string()).await);
+    let keys = KeyRange::new("", FIRST_OWN_KEY).unwrap();
+    let shard = ShardDescriptor { shard: FIRST_SHARD, range: keys.clone(), epoch: Epoch(1), version_base: 0 };
+    voter.cluster.host.begin(FIRST_REPLICA, shard).await.unwrap();
+    let restore = v1::RestoreState { keys: Some(v1::RestoredKeys::default()), ..v1::RestoreState::default() };
+    voter.cluster.book.learn_restores(Some(&v1::UnfinishedRestores { revision: 1, restores: vec![restore] }));
+    candidate.learn(&voter);
+    let is_fenced = || candidate.cluster.book.restore_fence.blocks_scan(&keys);
+    assert!(!is_fenced());
+
+    let request = proto::VoteRequest { vote: Some(proto::Vote::default()), ..proto::VoteRequest::default() };
+    let (request, pre) = message::known_vote_request(&request).unwrap();
+    let member = voter.cluster.host.resident(FIRST_REPLICA).unwrap().replica().group().members[&FIRST_REPLICA];
+    candidate.cluster.wire.vote(FIRST_REPLICA, member, request, pre, TIMEOUT).await.unwrap();
+    assert!(is_fenced());
 }

@@ -1,17 +1,19 @@
 //! The meta shard's records of restores, and how the unfinished ones reach every node.
 //!
-//! A change of the fenced keys is announced to all nodes at once. Greetings carry it to those that missed it, and each node stores it in
-//! its book. The fence thus needs no meta shard after a restart, and outlasts the loss of that shard.
+//! A change of the fenced keys is announced to all nodes at once. Greetings and votes carry it to those that missed it, and each node
+//! stores it in its book. The fence thus needs no meta shard after a restart, and outlasts the loss of that shard.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join_all, try_join3};
+use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{RestoreState, UnfinishedRestores};
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
+use thermocline_shard::raft::GroupView;
 
 use super::{Cluster, DirectoryError, Feature};
 
@@ -106,17 +108,36 @@ impl Cluster {
         }
     }
 
+    /// Returns whether a quorum of a shard knows the fence. Each later leader then learns it with its votes.
+    pub(crate) async fn announce_restores_to_quorum(&self, group: &GroupView) -> bool {
+        if self.book.restores().is_none() {
+            return true;
+        }
+        let (mut calls, mut informed) = (FuturesUnordered::new(), Vec::new());
+        for (&replica, member) in &group.members {
+            calls.push(async move { self.announce_restores_to(member.node).await.then_some(replica) });
+        }
+        while !group.is_quorum(|voter| informed.contains(&voter)) {
+            let Some(replica) = calls.next().await else { return false };
+            informed.extend(replica);
+        }
+        true
+    }
+
     async fn announce_restores(&self) {
-        let announce = |node: NodeId| async move {
-            let header = Some(v1::BackupHeader { cluster_id: self.id.clone(), forwarded: true });
-            let request = v1::AnnounceRestoresRequest { header, unfinished: self.book.restores() };
-            let mut client = self.lines.restores(node).ok()?;
-            tokio::time::timeout(ANNOUNCE_TIMEOUT, client.announce_restores(request)).await.ok()
-        };
-        let nodes = self.book.nodes().into_iter().map(|entry| NodeId(entry.node));
-        let calls: Vec<_> =
-            nodes.filter(|node| *node != self.book.me() && !self.book.is_fenced(*node)).map(announce).collect();
-        join_all(calls).await;
+        let nodes = self.book.nodes().into_iter();
+        join_all(nodes.map(|entry| self.announce_restores_to(NodeId(entry.node)))).await;
+    }
+
+    /// Returns whether the node knows the fence.
+    async fn announce_restores_to(&self, node: NodeId) -> bool {
+        if node == self.book.me() {
+            return true;
+        }
+        let Ok(mut client) = self.lines.restores(node) else { return false };
+        let header = Some(v1::BackupHeader { cluster_id: self.id.clone(), forwarded: true });
+        let request = v1::AnnounceRestoresRequest { header, unfinished: self.book.restores() };
+        matches!(tokio::time::timeout(ANNOUNCE_TIMEOUT, client.announce_restores(request)).await, Ok(Ok(_)))
     }
 }
 

@@ -189,7 +189,7 @@ impl Replicas for ReplicasService {
         let resident = self.resident(request.to)?;
         let (request, pre) = message::known_vote_request(&request).map_err(unreadable)?;
         let answer = resident.replica().on_vote(request, pre).await.map_err(stopped)?;
-        Ok(Response::new(message::vote_response(&answer)))
+        Ok(Response::new(wire::VoteResponse { restores: self.book.restores(), ..message::vote_response(&answer) }))
     }
 
     async fn transfer_leader(

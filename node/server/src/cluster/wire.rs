@@ -154,7 +154,11 @@ impl Transport for Wire {
     ) -> Result<VoteResponse<TypeConfig>, TransportError> {
         let request = message::vote_request(to, &request, pre);
         let ask = |mut client: PeerClient| async move { client.vote(request).await };
-        self.call((to, member.node, within), ask, |answer| message::known_vote_response(&answer)).await
+        let decode = |answer: wire::VoteResponse| {
+            self.lines.book().learn_restores(answer.restores.as_ref());
+            message::known_vote_response(&answer)
+        };
+        self.call((to, member.node, within), ask, decode).await
     }
 
     async fn read_index(&self, to: ReplicaId, member: Member, within: Duration) -> Result<u64, TransportError> {

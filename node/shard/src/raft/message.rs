@@ -139,6 +139,7 @@ pub fn vote_response(response: &VoteResponse<TypeConfig>) -> wire::VoteResponse 
         vote: Some(vote_message(&response.vote)),
         granted: response.vote_granted,
         last: response.last_log_id.as_ref().map(log_id),
+        restores: None,
     }
 }
 

@@ -60,6 +60,12 @@ impl BackupsService {
         self.cluster.book.require(Feature::Restore).map_err(unavailable)?;
         drop(self.loads.write().await);
         self.cluster.restore_records().await.map_err(unavailable)?;
+        if !self.cluster.announce_restores_to_quorum(&resident.replica().group()).await {
+            return Err(Status::unavailable(format!(
+                "no quorum of {} has confirmed the restore's fence",
+                resident.shard()
+            )));
+        }
         let drained = tokio::time::timeout(DRAIN_TIMEOUT, self.cluster.book.restore_fence.drain()).await;
         drained.map_err(|_| Status::unavailable("requests from before the restore are still running"))?;
         // A cancelled load or write may still be in the log. This entry follows it, and has no effect because of its epoch.
