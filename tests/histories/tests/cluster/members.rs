@@ -111,6 +111,7 @@ impl Members {
     /// Starts nodes again that a full device has ended, as whoever watches over them would. Nothing else may end one.
     fn watch_over(&mut self) {
         for (number, node) in self.nodes.iter_mut().enumerate() {
+            node.wait_for_quorum();
             let Some(reason) = node.is_out() else { continue };
             assert!(self.excused[number], "node {number}: {reason}\n{}", node.log());
             println!("node {number} is started again: {reason}");

@@ -150,6 +150,15 @@ impl Node {
         said.contains("not_serving").then_some(said)
     }
 
+    /// A node is unready after a long partition, and must become ready by itself once that has ended.
+    pub fn wait_for_quorum(&self) {
+        let begun = Instant::now();
+        while let Some(reason) = readiness(&self.host).filter(|reason| reason.contains("has no quorum")) {
+            assert!(begun.elapsed() < PATIENCE, "{reason}\n{}", self.log());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
     fn wait_until_ready(&mut self) {
         let ready = self.folder.path().join("ready.json");
         let begun = Instant::now();
