@@ -34,13 +34,20 @@ fn led(world: &World) -> Led {
 fn pass(world: &mut World, millis: u64) {
     for _ in 0..millis {
         if world.now.is_multiple_of(1000) {
-            let unfit = world.nodes.values().filter(|node| node.runs() && node.fitness.has(Cause::DiskFull));
-            for (from, to) in unfit.flat_map(|from| world.nodes.values().map(move |to| (from, to))) {
-                let (fitness, node, report) = (to.fitness.clone(), from.id, from.fitness.own_report());
-                to.spawn(async move { fitness.hear(node, report) });
+            for node in world.nodes.values().filter(|node| node.fitness.has(Cause::DiskFull)) {
+                announce_fitness(world, node.id);
             }
         }
         world.step().unwrap();
+    }
+}
+
+/// A server does this while it is unfit, and once when it has recovered.
+fn announce_fitness(world: &World, node: NodeId) {
+    let from = &world.nodes[&node];
+    for to in world.nodes.values().filter(|_| from.runs()) {
+        let (fitness, report) = (to.fitness.clone(), from.fitness.own_report());
+        to.spawn(async move { fitness.hear(node, report) });
     }
 }
 
@@ -154,6 +161,7 @@ fn nearly_full_logs_take_the_entries_of_reads_across_leader_changes_and_no_large
     for node in world.nodes.values() {
         node.disk.set_under_reserve(false);
         node.fitness.clear(Cause::DiskFull);
+        announce_fitness(&world, node.id);
     }
     assert!(serves(&mut world, term, &large, 3000));
 }
