@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Components, Engine};
 use crate::error::Result;
-use crate::mover::{HintCursor, Moved, Reclaimer, Step};
+use crate::mover::{HintCursor, HintDeltas, Moved, Reclaimer, Step};
 use crate::range::KeyRange;
 
 impl Engine {
@@ -59,7 +59,39 @@ impl Engine {
     /// # Errors
     /// When the message is damaged, a tier cannot be read, or storage fails.
     pub fn follow_placement(&self, hints: &[u8]) -> Result<()> {
-        self.components.mover.follow_placement(hints)
+        self.follow_placement_within(hints, Duration::MAX).map(drop)
+    }
+
+    /// As [`follow_placement`](Self::follow_placement), but starts no promotion after `budget`. Returns the hints that it skipped.
+    #[doc(hidden)]
+    pub fn follow_placement_within(&self, hints: &[u8], budget: Duration) -> Result<Vec<u8>> {
+        self.components.mover.follow_placement(hints, budget)
+    }
+
+    /// As [`placement_hints`](Self::placement_hints), but never wraps around: after the last page the cursor equals a new one.
+    #[doc(hidden)]
+    pub fn hint_page(&self, range: &KeyRange, cursor: &mut HintCursor) -> Result<Vec<u8>> {
+        self.components.mover.hint_page(range, cursor)
+    }
+
+    /// The hints for keys that became hot or hotter since the last call. Drops those outside the ranges. Does no I/O.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_hint_deltas(&self, ranges: &[KeyRange]) -> HintDeltas {
+        self.components.mover.take_hint_deltas(ranges)
+    }
+
+    /// Adds the hints that a follower skipped to the next deltas. Does no I/O.
+    #[doc(hidden)]
+    pub fn requeue_hints(&self, hints: &[u8]) -> Result<()> {
+        self.components.mover.requeue_hints(hints)
+    }
+
+    /// How often the read counts of each faster tier have halved since the store opened.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn count_halvings(&self) -> Vec<u64> {
+        self.components.placer.heat.placement.halvings()
     }
 
     /// Does now what the background threads do continually: promotes the records that reads have queued, evicts from tiers over

@@ -49,7 +49,7 @@ pub(crate) use chunk::Candidate;
 pub(crate) use copy::CopyAs;
 pub(crate) use demote::{Demotion, Lookups};
 pub(crate) use evict::{Step, run_evictor};
-pub use follow::HintCursor;
+pub use follow::{HintCursor, HintDeltas};
 pub use progress::MoveStep;
 pub(crate) use progress::{Course, Part};
 pub(crate) use promote::Promotion;

@@ -147,6 +147,7 @@ impl Mover {
             if !Guard::PromoteCopies.on() {
                 batch.delete_cf(self.storage.database.tier(rise.found.tier), &rise.data_key);
             }
+            self.placer.heat.placement.promoted(to, rise.key());
             by_source[rise.found.tier] += Moved { records: 1, bytes: rise.bytes() };
         }
         if !batch.is_empty() {

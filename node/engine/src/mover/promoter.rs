@@ -58,14 +58,17 @@ impl Mover {
         let mut moved = Moved::default();
         while let Some(to) = records.last().map(|record| record.to) {
             let batch = records.split_off(records.partition_point(|record| record.to < to));
-            if !self.placer.policy.load().paused
-                && self.storage.accepts_moves(to)
-                && self.capacity.occupancy(to).takes_promotions()
-            {
+            if self.takes_promotions(to) {
                 moved += self.promote_batch(to, batch)?;
             }
         }
         Ok(moved)
+    }
+
+    pub(super) fn takes_promotions(&self, tier: usize) -> bool {
+        !self.placer.policy.load().paused
+            && self.storage.accepts_moves(tier)
+            && self.capacity.occupancy(tier).takes_promotions()
     }
 
     fn promote_batch(&self, to: usize, batch: Vec<Admitted>) -> Result<Moved> {

@@ -84,6 +84,8 @@ pub(super) struct Filter {
     /// Since the last tuning.
     misses: [AtomicU64; MAX_COUNT as usize + 1],
     missed_bytes: AtomicU64,
+    /// How often the counts have halved.
+    pub(super) halvings: AtomicU64,
     window: Mutex<Window>,
     residents: Mutex<Vec<Resident>>,
 }
@@ -101,6 +103,7 @@ impl Filter {
             retained_from: AtomicU8::new(NEVER),
             misses: Default::default(),
             missed_bytes: AtomicU64::new(0),
+            halvings: AtomicU64::new(0),
             window: Mutex::new(Window { halved_at: now, ..Window::default() }),
             residents: Mutex::default(),
         }
@@ -110,15 +113,20 @@ impl Filter {
         (self.sketch.words() + self.bonuses.words()) * 8
     }
 
-    /// Counts a read that this tier served.
-    pub(super) fn hit(&self, hash: u64) {
-        self.sketch.increment(hash);
+    /// Counts a read that this tier served. Returns the count before it.
+    pub(super) fn hit(&self, hash: u64) -> u8 {
+        let before = self.sketch.increment(hash);
         self.reuse.read(hash);
         self.protect(hash);
+        before
     }
 
     pub(super) fn is_bursty(&self) -> bool {
         self.is_bursty.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn admits(&self, count: u8) -> bool {
+        count >= self.threshold.load(Ordering::Relaxed)
     }
 
     fn protect(&self, hash: u64) {
@@ -138,7 +146,7 @@ impl Filter {
         self.age_by(bytes);
         let count = (before + 1).min(MAX_COUNT);
         self.reuse.miss(hash, count);
-        let is_admitted = count >= self.threshold.load(Ordering::Relaxed);
+        let is_admitted = self.admits(count);
         if is_admitted {
             self.admitted_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.protect(hash);
@@ -150,7 +158,7 @@ impl Filter {
     /// its count saturates, because it may have been evicted since it was cached.
     pub(super) fn cached(&self, hash: u64, is_below: bool) -> bool {
         let count = self.sketch.increment(hash) + 1;
-        let is_due = count == MAX_COUNT || (is_below && count >= self.threshold.load(Ordering::Relaxed));
+        let is_due = count == MAX_COUNT || (is_below && self.admits(count));
         if is_due {
             self.protect(hash);
         }
@@ -253,6 +261,7 @@ impl Filter {
         }
         (0..halvings).for_each(|_| self.sketch.halve());
         (0..by_time.min(halvings)).for_each(|_| self.bonuses.halve());
+        self.halvings.fetch_add(u64::from(halvings), Ordering::Relaxed);
         let divisor = 1 << halvings;
         *window = Window {
             misses: window.misses / f64::from(divisor),

@@ -9,12 +9,14 @@
 //! - [`reuse`]: how soon keys are read again, which lowers the promotion threshold under bursts.
 //! - [`rule`]: the bounds that the policy sets. [`occupancy`]: when a tier evicts, and when writers wait for it.
 //! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
+//! - [`hot_keys`]: the keys that became hot since the last hints.
 
 mod admission;
 mod eviction;
 mod filter;
 mod hints;
 mod histogram;
+mod hot_keys;
 mod inflow;
 mod occupancy;
 mod placer;
@@ -34,6 +36,7 @@ use filter::Filter;
 pub(crate) use filter::{Resident, Surroundings};
 pub(crate) use hints::Hints;
 pub(crate) use histogram::Histogram;
+pub(crate) use hot_keys::{HOT_FROM, HotKey, HotKeys};
 pub(crate) use inflow::Inflow;
 pub(crate) use occupancy::{Occupancy, WritePace};
 pub(crate) use placer::Placer;
@@ -45,7 +48,7 @@ pub(crate) use sketch::MAX_COUNT;
 const MEMORY_SHARE: u64 = 12;
 /// ... and each at most this part of its tier's size, which is one word for 256 bytes of records.
 const TIER_SHARE: u64 = 32;
-/// The promotion queue takes this part of the memory.
+/// The promotion queue and the buffer of hot keys each take at most this part of the memory.
 const QUEUE_SHARE: u64 = 64;
 const QUEUE_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=32 << 20;
 /// A follower sees promotions but no misses. A leader misses about this often for each record that it promotes.
@@ -58,6 +61,7 @@ pub(crate) struct Placement {
     /// One for each tier but the slowest.
     filters: Vec<Filter>,
     pub(crate) queue: PromotionQueue,
+    pub(crate) hot_keys: HotKeys,
 }
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
@@ -79,19 +83,46 @@ impl Placement {
         Self {
             filters: faster.iter().enumerate().map(filter).collect(),
             queue: PromotionQueue::new(queue_bytes as usize),
+            hot_keys: HotKeys::new(queue_bytes as usize),
         }
     }
 
     /// The row cache served a read, of a record that `is_below` the fastest tier as far as it knows. Returns whether to promote it.
     pub(crate) fn read_cached(&self, key: &[u8], is_below: bool) -> bool {
-        self.filters.first().is_some_and(|filter| filter.cached(hash(key), is_below))
+        let Some(fastest) = self.filters.first() else { return false };
+        let hash = hash(key);
+        let before = fastest.sketch.count(hash);
+        // A record at the threshold may have been promoted since it was cached.
+        if !is_below || fastest.admits(before + 1) {
+            self.incremented(0, key, before);
+        }
+        fastest.cached(hash, is_below)
+    }
+
+    /// The count of a record in `tier` grew from `before`.
+    fn incremented(&self, tier: usize, key: &[u8], before: u8) {
+        if hot_keys::is_reported(before) {
+            self.hot_keys.record(tier, key);
+        }
+    }
+
+    /// A record was copied up to `tier`.
+    pub(crate) fn promoted(&self, tier: usize, key: &[u8]) {
+        if self.count(tier, key) >= HOT_FROM {
+            self.hot_keys.record(tier, key);
+        }
+    }
+
+    /// How often each tier's counts have halved.
+    pub(crate) fn halvings(&self) -> Vec<u64> {
+        self.filters.iter().map(|filter| filter.halvings.load(Ordering::Relaxed)).collect()
     }
 
     /// Counts a read of a record in the tier `source`. Returns the fastest tier that admits it.
     pub(crate) fn count_read(&self, key: &[u8], value_bytes: usize, source: usize) -> Option<usize> {
         let hash = hash(key);
         if let Some(own) = self.filters.get(source) {
-            own.hit(hash);
+            self.incremented(source, key, own.hit(hash));
         }
         let bytes = (key.len() + value_bytes) as u64;
         let mut to = None;
@@ -115,7 +146,7 @@ impl Placement {
     /// A scan passed a record. That keeps the record in its tier but promotes nothing: a scan reads every tier anyway.
     pub(crate) fn scanned(&self, key: &[u8], tier: usize) {
         if let Some(own) = self.filters.get(tier) {
-            own.sketch.increment(hash(key));
+            self.incremented(tier, key, own.sketch.increment(hash(key)));
         }
     }
 
@@ -124,7 +155,7 @@ impl Placement {
     pub(crate) fn written(&self, key: &[u8]) {
         let hash = hash(key);
         if let Some(fastest) = self.filters.first().filter(|fastest| fastest.sketch.count(hash) > 0) {
-            fastest.sketch.increment(hash);
+            self.incremented(0, key, fastest.sketch.increment(hash));
         }
     }
 

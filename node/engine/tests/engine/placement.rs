@@ -139,6 +139,30 @@ fn a_follower_that_serves_no_reads_has_the_hot_set_of_its_leader() {
 }
 
 #[test]
+fn deltas_alone_warm_a_follower_that_skips_each_of_them_once() {
+    let sizes = [FAST_MIB, 1024];
+    let (mut leader, mut follower) = (Store::new("leader", &sizes, hashed), Store::new("follower", &sizes, hashed));
+    let deltas = |store: &Store| store.engine.take_hint_deltas(&[KeyRange::all()]).messages.concat();
+    for (hot, reads_each) in [(0..HOT, 12), (HOT..2 * HOT, 32)] {
+        assert!(deltas(&leader).is_empty());
+        for _ in 0..HOT * reads_each / 2000 {
+            leader.read(hot.clone(), 2000);
+            for hints in deltas(&leader) {
+                let skipped = follower.engine.follow_placement_within(&hints, std::time::Duration::ZERO).unwrap();
+                assert_eq!(hints, skipped);
+                leader.engine.requeue_hints(&skipped).unwrap();
+            }
+            for hints in deltas(&leader) {
+                follower.engine.follow_placement(&hints).unwrap();
+            }
+            follower.engine.place().unwrap();
+        }
+        let shares = follower.read(hot, 1000);
+        assert!(shares[0] > 0.85, "{shares:?}");
+    }
+}
+
+#[test]
 fn a_rate_that_the_policy_sets_is_a_lower_bound_and_a_paused_policy_promotes_nothing() {
     let mut store = Store::new("bounds", &[FAST_MIB, 1024], hashed);
     let mut demanding = Policy::for_tiers(&["hot", "cold"]);
