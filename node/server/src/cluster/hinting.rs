@@ -1,5 +1,7 @@
-//! Leaders send their followers placement hints: the hot keys of their faster tiers, one page after the other. Followers serve no
-//! reads, so without hints a new leader would start with its hot records in a slow tier.
+//! Leaders send their followers placement hints: the hot keys of their faster tiers. Followers serve no reads, so without hints a
+//! new leader would start with its hot records in a slow tier.
+//!
+//! Deltas name the keys that became hot, and cost the leader no I/O. A shard is walked, once, when a follower may lack earlier hints.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,118 +9,204 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thermocline_engine::{Engine, HintCursor};
+use thermocline_engine::{Engine, HintCursor, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::host::Resident;
 use thermocline_shard::{NodeId, ReplicaId, Role};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Cluster, Feature};
 use crate::telemetry::chain;
 
-/// Between two pages of a node, whatever their shards.
+/// Between two rounds. A round sends all deltas, and at most one page of one walk.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The longest that a shard without new hot keys is passed over.
-const LONGEST_BACKOFF: Duration = Duration::from_secs(16);
-/// A follower that does not answer so soon gets the keys with the next walk.
+/// While a shard is read, an empty message asks for its followers' state once in so many rounds.
+const PROBE_ROUNDS: u64 = 8;
+/// Hints that are not answered so soon are lost.
 const TIMEOUT: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A follower returns the keys that it has not promoted so soon after their arrival.
+pub(super) const PROMOTION_BUDGET: Duration = Duration::from_secs(2);
+/// A walk waits while followers return more bytes of hints than this in a round.
+const BACKLOG_BYTES: usize = 16 << 10;
 /// A shard with fewer reads a second has no hot keys to speak of.
 const LEAST_READ_RATE: f64 = 1.0 / 30.0;
+/// Deltas refresh counts after each halving on the leader. A follower that halves this often in between loses them.
+const HALVINGS_AHEAD: u64 = 2;
 
-/// A hot set whose size has changed by less than this part is steady.
-const STEADY_SHARE: usize = 32;
-
-/// The walk over one shard.
-#[derive(Debug)]
-struct Walk {
-    cursor: HintCursor,
-    /// When its next page is due. The shard that has been due for longest goes first.
-    due: Instant,
-    backoff: Duration,
-    /// The size of its last page's hints.
-    hinted_bytes: usize,
+/// A shard that this node leads, as of one round.
+struct Led {
+    replica: ReplicaId,
+    range: KeyRange,
+    followers: BTreeMap<ReplicaId, NodeId>,
+    is_read: bool,
 }
 
-/// Whether a shard's next page is likely to tell followers something new. The one page of a small shard mostly repeats itself.
-const fn has_news(bytes: usize, bytes_before: usize, is_whole_walk: bool) -> bool {
-    bytes > 0 && (!is_whole_walk || bytes.abs_diff(bytes_before) > bytes / STEADY_SHARE)
+impl Led {
+    fn of(cluster: &Cluster, resident: &Resident<Engine>) -> Option<Self> {
+        let descriptor = resident.descriptor().filter(|_| resident.replica().leads())?;
+        let group = resident.replica().group();
+        let followers =
+            group.members.iter().filter(|(replica, member)| **replica != group.replica && member.role == Role::Data);
+        let followers: BTreeMap<_, _> = followers.map(|(replica, member)| (*replica, member.node)).collect();
+        let is_read = cluster.figures.rates(resident.shard()).0 >= LEAST_READ_RATE;
+        (!followers.is_empty()).then_some(Self { replica: group.replica, range: descriptor.range, followers, is_read })
+    }
 }
 
-/// How long a shard waits after a page.
-fn backoff(before: Duration, was_useful: bool) -> Duration {
-    if was_useful { Duration::ZERO } else { (before * 2).clamp(PAUSE, LONGEST_BACKOFF) }
+/// A follower that answered its last message.
+struct Follower {
+    incarnation: u64,
+    /// For each tier, the leader's and the follower's halvings when the counts were last refreshed.
+    halvings: Vec<(u64, u64)>,
 }
 
-/// Sends pages until the token is cancelled.
+impl Follower {
+    /// Whether it still has the counts that it was sent.
+    fn keeps_counts(&mut self, now: &Self) -> bool {
+        for (then, now) in self.halvings.iter_mut().zip(&now.halvings).filter(|(then, now)| then.0 != now.0) {
+            *then = *now;
+        }
+        self.incarnation == now.incarnation
+            && self.halvings.iter().zip(&now.halvings).all(|(then, now)| now.1.saturating_sub(then.1) < HALVINGS_AHEAD)
+    }
+}
+
+/// What the followers of one shard have been sent.
+#[derive(Default)]
+struct Progress {
+    range: Option<KeyRange>,
+    followers: BTreeMap<ReplicaId, Follower>,
+    /// A walk under way ends first, so that repeated losses do not starve the end of the range.
+    needs_walk: bool,
+    walk: Option<HintCursor>,
+    /// The round of the last page. The shard that has waited longest goes first.
+    paged_in: u64,
+    skipped_bytes: usize,
+}
+
+impl Progress {
+    fn wants_page(&self) -> bool {
+        (self.needs_walk || self.walk.is_some()) && !self.followers.is_empty() && self.skipped_bytes <= BACKLOG_BYTES
+    }
+
+    fn answered(&mut self, replica: ReplicaId, now: Follower) {
+        if !self.followers.get_mut(&replica).is_some_and(|known| known.keeps_counts(&now)) {
+            self.followers.insert(replica, now);
+            self.needs_walk = true;
+        }
+    }
+}
+
+/// Sends hints until the token is cancelled.
 pub async fn send_hints(cluster: Arc<Cluster>, stop: CancellationToken) {
-    let mut walks = BTreeMap::new();
     let forever = async {
-        loop {
+        let mut shards = BTreeMap::new();
+        for round in 0..u64::MAX {
             tokio::time::sleep(PAUSE).await;
             if cluster.book.require(Feature::PlacementHints).is_ok() {
-                send_next_page(&cluster, &mut walks).await;
+                shards = send_round(&cluster, shards, round).await;
             }
         }
     };
     stop.run_until_cancelled(forever).await;
 }
 
-async fn send_next_page(cluster: &Cluster, walks: &mut BTreeMap<ReplicaId, Walk>) {
-    let is_read = |resident: &Resident<Engine>| cluster.figures.rates(resident.shard()).0 >= LEAST_READ_RATE;
-    let led = cluster.host.all().into_iter().filter(|resident| resident.replica().leads() && is_read(resident));
-    let led: BTreeMap<_, _> = led.map(|resident| (resident.replica().id(), resident)).collect();
-    let now = Instant::now();
-    walks.retain(|replica, _| led.contains_key(replica));
-    for replica in led.keys() {
-        walks.entry(*replica).or_insert_with(|| Walk {
-            cursor: HintCursor::default(),
-            due: now,
-            backoff: Duration::ZERO,
-            hinted_bytes: 0,
-        });
+async fn send_round(
+    cluster: &Cluster,
+    mut before: BTreeMap<ReplicaId, Progress>,
+    round: u64,
+) -> BTreeMap<ReplicaId, Progress> {
+    let led: Vec<Led> = cluster.host.all().into_iter().filter_map(|resident| Led::of(cluster, &resident)).collect();
+    if led.is_empty() {
+        return BTreeMap::new();
     }
-    let next = walks.iter_mut().filter(|(_, walk)| walk.due <= now).min_by_key(|(_, walk)| walk.due);
-    let Some((resident, walk)) = next.and_then(|(replica, walk)| Some((led.get(replica)?, walk))) else { return };
-    let start = walk.cursor.clone();
-    let bytes = send_page(cluster, resident, &mut walk.cursor).await;
-    let was_useful = has_news(bytes, std::mem::replace(&mut walk.hinted_bytes, bytes), walk.cursor == start);
-    walk.backoff = backoff(walk.backoff, was_useful);
-    walk.due = Instant::now() + walk.backoff;
-}
-
-/// Returns the size of the page's hints, or 0 if no follower took them.
-async fn send_page(cluster: &Cluster, resident: &Resident<Engine>, cursor: &mut HintCursor) -> usize {
-    let group = resident.replica().group();
-    let followers =
-        group.members.iter().filter(|(replica, member)| **replica != group.replica && member.role == Role::Data);
-    let followers: Vec<_> = followers.map(|(replica, member)| (*replica, member.node)).collect();
-    let Some(descriptor) = resident.descriptor().filter(|_| !followers.is_empty()) else { return 0 };
-    let (host, mut walking) = (Arc::clone(&cluster.host), std::mem::take(cursor));
-    let walk = move || (host.store().placement_hints(&descriptor.range, &mut walking), walking);
-    let Ok((hints, walked)) = tokio::task::spawn_blocking(walk).await else { return 0 };
-    *cursor = walked;
-    let hints = match hints {
-        Ok(hints) if hints.is_empty() => return 0,
-        Ok(hints) => Bytes::from(hints),
-        Err(error) => {
-            tracing::debug!(shard = resident.shard().0, error = %chain(&error), "placement hints were not collected");
-            return 0;
-        }
+    let ranges: Vec<KeyRange> = led.iter().map(|shard| shard.range.clone()).collect();
+    let host = Arc::clone(&cluster.host);
+    let Ok(deltas) = tokio::task::spawn_blocking(move || host.store().take_hint_deltas(&ranges)).await else {
+        return BTreeMap::new();
     };
-    let sent = followers.into_iter().map(|(replica, node)| send(cluster, replica, node, hints.clone()));
-    if join_all(sent).await.contains(&true) { hints.len() } else { 0 }
+    let mut shards = Vec::new();
+    for (shard, messages) in led.into_iter().zip(deltas.messages) {
+        let mut progress = before.remove(&shard.replica).unwrap_or_default();
+        progress.followers.retain(|replica, _| shard.followers.contains_key(replica));
+        progress.needs_walk |= !deltas.is_complete || progress.range.as_ref() != Some(&shard.range);
+        progress.range = Some(shard.range.clone());
+        shards.push((shard, progress, messages));
+    }
+    let walked = shards
+        .iter_mut()
+        .filter(|(shard, progress, _)| shard.is_read && progress.wants_page())
+        .min_by_key(|(_, progress, _)| progress.paged_in);
+    if let Some((shard, progress, messages)) = walked {
+        progress.paged_in = round;
+        messages.extend(next_page(cluster, shard, progress).await);
+    }
+    let mut sent = Vec::new();
+    for (shard, progress, messages) in shards {
+        sent.push(send_shard(cluster, shard, progress, messages, round));
+    }
+    join_all(sent).await.into_iter().collect()
 }
 
-async fn send(cluster: &Cluster, to: ReplicaId, node: NodeId, hints: Bytes) -> bool {
-    let Ok(mut peer) = cluster.lines.peer(node) else { return false };
+/// Starts or continues a walk. Returns the page's hints, if it has any.
+async fn next_page(cluster: &Cluster, shard: &Led, progress: &mut Progress) -> Option<Bytes> {
+    if progress.walk.is_none() {
+        progress.needs_walk = false;
+    }
+    let mut cursor = progress.walk.take().unwrap_or_default();
+    let (host, range) = (Arc::clone(&cluster.host), shard.range.clone());
+    let walk = move || (host.store().hint_page(&range, &mut cursor), cursor);
+    let (hints, cursor) = tokio::task::spawn_blocking(walk).await.ok()?;
+    progress.walk = (cursor != HintCursor::default()).then_some(cursor);
+    if let Err(error) = &hints {
+        tracing::debug!(replica = shard.replica.0, error = %chain(error), "placement hints were not collected");
+    }
+    hints.ok().filter(|hints| !hints.is_empty()).map(Bytes::from)
+}
+
+async fn send_shard(
+    cluster: &Cluster,
+    shard: Led,
+    mut progress: Progress,
+    messages: Vec<Bytes>,
+    round: u64,
+) -> (ReplicaId, Progress) {
+    let engine = cluster.host.store();
+    progress.skipped_bytes = 0;
+    for (replica, node) in &shard.followers {
+        // An unknown follower is only probed: its answer starts a walk.
+        let mut due = if progress.followers.contains_key(replica) { messages.clone() } else { Vec::new() };
+        if due.is_empty() && shard.is_read && round.is_multiple_of(PROBE_ROUNDS) {
+            due.push(Bytes::new());
+        }
+        for hints in due {
+            let Some(answer) = send(cluster, *replica, *node, hints).await else {
+                progress.followers.remove(replica);
+                break;
+            };
+            let halvings = engine.count_halvings().into_iter().zip(answer.halvings).collect();
+            progress.answered(*replica, Follower { incarnation: answer.incarnation, halvings });
+            if !answer.skipped.is_empty() {
+                progress.skipped_bytes += answer.skipped.len();
+                // Retries end with the reads. A walk makes up for them when the reads resume.
+                progress.needs_walk |= !shard.is_read || engine.requeue_hints(&answer.skipped).is_err();
+            }
+        }
+    }
+    (shard.replica, progress)
+}
+
+async fn send(cluster: &Cluster, to: ReplicaId, node: NodeId, hints: Bytes) -> Option<wire::FollowPlacementResponse> {
+    let mut peer = cluster.lines.peer(node).ok()?;
+    let timeout = if hints.is_empty() { PROBE_TIMEOUT } else { TIMEOUT };
     let request = wire::FollowPlacementRequest { to: to.0, hints };
-    match tokio::time::timeout(TIMEOUT, peer.follow_placement(request)).await {
-        Ok(Ok(_)) => return true,
+    match tokio::time::timeout(timeout, peer.follow_placement(request)).await {
+        Ok(Ok(answer)) => return Some(answer.into_inner()),
         Ok(Err(status)) => tracing::debug!(replica = to.0, %status, "a follower did not take placement hints"),
         Err(_) => tracing::debug!(replica = to.0, "a follower did not answer placement hints in time"),
     }
-    false
+    None
 }
 
 #[cfg(test)]
@@ -126,16 +214,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_walk_of_a_steady_hot_set_is_no_news() {
-        assert!(has_news(1000, 0, true) && has_news(1000, 900, true) && has_news(1000, 1000, false));
-        assert!(!has_news(1000, 990, true) && !has_news(0, 1000, false));
-    }
-
-    #[test]
-    fn a_shard_without_hints_waits_longer_each_time_until_it_has_some() {
-        let waits = std::iter::successors(Some(Duration::ZERO), |before| Some(backoff(*before, false)));
-        let millis: Vec<u128> = waits.take(8).map(|wait| wait.as_millis()).collect();
-        assert_eq!(millis, [0, 500, 1000, 2000, 4000, 8000, 16_000, 16_000]);
-        assert_eq!(backoff(LONGEST_BACKOFF, true), Duration::ZERO);
+    fn a_new_restarted_or_faster_decaying_follower_gets_one_walk() {
+        let mut progress = Progress::default();
+        let mut walks = |incarnation: u64, leader: u64, follower: u64| {
+            progress.answered(ReplicaId(1), Follower { incarnation, halvings: vec![(leader, follower)] });
+            std::mem::take(&mut progress.needs_walk)
+        };
+        assert!(walks(1, 0, 0));
+        assert!((0..9).all(|halvings| !walks(1, halvings, halvings) && !walks(1, halvings, halvings + 1)));
+        assert_eq!([walks(1, 8, 10), walks(1, 8, 10)], [true, false]);
+        assert_eq!([walks(2, 8, 0), walks(2, 8, 0)], [true, false]);
     }
 }

@@ -1,5 +1,6 @@
 //! `thermocline.replica.v1.Replicas`: what other nodes say to the replicas here.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use super::arriving;
 use super::book::{Book, entry};
 use super::features::Feature;
 use super::fence::SENDER_METADATA;
+use super::hinting::PROMOTION_BUDGET;
 use crate::clock::TrustedClock;
 use crate::telemetry::chain;
 
@@ -38,6 +40,8 @@ pub struct ReplicasService {
     installed: arriving::Installed,
     /// Held while placement hints are followed: they read from slow tiers, so one page at a time.
     following: Arc<tokio::sync::Mutex<()>>,
+    /// Tells leaders that the node has restarted and lost their hints.
+    incarnation: u64,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -47,6 +51,7 @@ impl ReplicasService {
     pub fn new(host: Arc<NodeHost>, engine: Engine, book: Arc<Book>) -> Self {
         let arriving = arriving::Directories { slowest: engine.arriving_directory(), fallback: host.arriving() };
         Self {
+            incarnation: RandomState::new().hash_one(host.node().0),
             host,
             engine,
             book,
@@ -366,15 +371,24 @@ impl Replicas for ReplicasService {
         let wire::FollowPlacementRequest { to, hints } = request.into_inner();
         self.book.require(Feature::PlacementHints)?;
         self.resident(to)?;
+        let answer = wire::FollowPlacementResponse {
+            incarnation: self.incarnation,
+            halvings: self.engine.count_halvings(),
+            ..Default::default()
+        };
+        if hints.is_empty() {
+            return Ok(Response::new(answer));
+        }
+        let arrived = tokio::time::Instant::now();
         let (engine, turn) = (self.engine.clone(), Arc::clone(&self.following).lock_owned().await);
         // The turn lasts as long as the work, also where the leader stops waiting.
         let follow = move || {
             let _turn = turn;
-            engine.follow_placement(&hints)
+            engine.follow_placement_within(&hints, PROMOTION_BUDGET.saturating_sub(arrived.elapsed()))
         };
         let followed = tokio::task::spawn_blocking(follow).await.map_err(stopped)?;
-        followed.map_err(|error| Status::from(thermocline_kv::KvError::of_engine(&error)))?;
-        Ok(Response::new(wire::FollowPlacementResponse {}))
+        let skipped = followed.map_err(|error| Status::from(thermocline_kv::KvError::of_engine(&error)))?;
+        Ok(Response::new(wire::FollowPlacementResponse { skipped: skipped.into(), ..answer }))
     }
 
     async fn greet(&self, request: Request<wire::GreetRequest>) -> Answer<wire::GreetResponse> {

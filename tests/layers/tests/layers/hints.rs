@@ -1,0 +1,60 @@
+//! The cost of placement hints.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use layers::{Cluster, NODES, Spec, until};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+/// Several memtables, and several pages of a walk.
+const RECORDS: usize = 1500;
+const VALUE_BYTES: usize = 16 << 10;
+/// Longer than the time between two probes of a follower.
+const WINDOW: Duration = Duration::from_secs(5);
+
+/// The bytes that the nodes have read from files, cached or not.
+fn bytes_read(cluster: &Cluster) -> Result<u64> {
+    let mut bytes = 0;
+    for node in NODES {
+        let io = std::fs::read_to_string(format!("/proc/{}/io", cluster.pid(node)?))?;
+        bytes += io.lines().find_map(|line| line.strip_prefix("rchar: ")).context("no rchar")?.parse::<u64>()?;
+    }
+    Ok(bytes)
+}
+
+#[test]
+fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let mut clients = Vec::new();
+    for node in NODES {
+        clients.push(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?);
+    }
+    let keys: Vec<String> = (0..RECORDS).map(|number| format!("key:{number:04}")).collect();
+    let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(1), vec![0_u8; VALUE_BYTES]);
+    for batch in keys.chunks(30) {
+        let mut command = redis::cmd("MSET");
+        for key in batch {
+            random.fill(&mut value[..]);
+            command.arg(key).arg(&value[..]);
+        }
+        until("a batch succeeds", || Ok(command.exec(&mut clients[0])?))?;
+    }
+    let hot: Vec<&String> = keys.iter().step_by(150).collect();
+    for (goal, readers) in [("steady reads cause no walk", clients.len()), ("an idle cluster does not walk", 0)] {
+        // Compactions and the walk for the new follower end first.
+        until(goal, || {
+            let (before, started) = (bytes_read(&cluster)?, Instant::now());
+            while started.elapsed() < WINDOW {
+                for client in &mut clients[..readers] {
+                    hot.iter().try_for_each(|key| redis::cmd("GET").arg(key.as_str()).exec(&mut *client))?;
+                }
+                std::thread::sleep(Duration::from_millis(100));
+                let read = bytes_read(&cluster)? - before;
+                ensure!(read < 4 << 20, "the nodes read {read} bytes from files");
+            }
+            Ok(())
+        })?;
+    }
+    cluster.finish()
+}
