@@ -21,27 +21,13 @@ pub struct Trace {
 
 impl Trace {
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        Self::decode(path).with_context(|| format!("read the trace {}", path.display()))
+        decode(path, |input| Self::parse(input))
+            .and_then(Self::checked)
+            .with_context(|| format!("read the trace {}", path.display()))
     }
 
     pub fn halves(&self) -> (&[u32], &[u32]) {
         self.reads.split_at(self.reads.len() / 2)
-    }
-
-    fn decode(path: &Path) -> anyhow::Result<Self> {
-        // Each job reads the file again, which a pipe does not allow.
-        ensure!(path.metadata()?.is_file(), "it is not a regular file");
-        let (file, extension) = (File::open(path)?, path.extension().unwrap_or_default());
-        let Some((_, program)) = DECOMPRESSORS.into_iter().find(|(known, _)| extension == *known) else {
-            return Self::parse(file)?.checked();
-        };
-        let mut command = Command::new(program);
-        command.arg("-dc").env_remove("LD_PRELOAD").stdin(file).stdout(Stdio::piped());
-        let mut child = command.spawn().with_context(|| format!("start `{program}` to decompress it"))?;
-        let parsed = child.stdout.take().context("open the decompressor's output").and_then(Self::parse);
-        let (status, trace) = (child.wait()?, parsed?);
-        ensure!(status.success(), "`{program}` cannot decompress it ({status})");
-        trace.checked()
     }
 
     fn checked(self) -> anyhow::Result<Self> {
@@ -65,6 +51,28 @@ impl Trace {
         }
         Ok(Self { reads, records: records.len() as u64 })
     }
+}
+
+/// Parses a file, and decompresses it if its extension says so. The parser may stop before the end.
+pub fn decode<T>(path: &Path, parse: impl FnOnce(&mut dyn Read) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    // Each job reads the file again, which a pipe does not allow.
+    ensure!(path.metadata()?.is_file(), "it is not a regular file");
+    let (mut file, extension) = (File::open(path)?, path.extension().unwrap_or_default());
+    let Some((_, program)) = DECOMPRESSORS.into_iter().find(|(known, _)| extension == *known) else {
+        return parse(&mut file);
+    };
+    let mut command = Command::new(program);
+    command.arg("-dc").env_remove("LD_PRELOAD").stdin(file).stdout(Stdio::piped());
+    let mut child = command.spawn().with_context(|| format!("start `{program}` to decompress it"))?;
+    let parsed = child.stdout.take().context("open the decompressor's output").and_then(|mut output| {
+        let parsed = parse(&mut output)?;
+        // A closed pipe would make the decompressor fail.
+        std::io::copy(&mut output, &mut std::io::sink())?;
+        Ok(parsed)
+    });
+    let (status, parsed) = (child.wait()?, parsed?);
+    ensure!(status.success(), "`{program}` cannot decompress it ({status})");
+    Ok(parsed)
 }
 
 /// `None` for a blank line or a comment.
