@@ -13,15 +13,12 @@ const fn cached(command: Command) -> Load {
     Load::new(command, Keys::Cached)
 }
 
-const SET: Load = Load::new(Command::Set, Keys::New);
-const ROWS: [(Part, Row); 8] = [
+const ROWS: [(Part, Row); 6] = [
     (Part::Reads, ("cached GET", cached(Command::Get), (">= 0.7 x; aim 1.2 x", 0.7))),
     (Part::Reads, ("cached HGET", cached(Command::HGet), (">= 0.7 x; aim 1.2 x", 0.7))),
     (Part::Reads, ("pipelines of 16 GETs", cached(Command::Get).depth(16), (">= 0.7 x; aim 1.5 x", 0.7))),
     (Part::Reads, ("MGET of 16", cached(Command::MGet).depth(16), (">= 0.5 x; aim 1.5 x", 0.5))),
     (Part::Grpc, ("cached gRPC Get, separate clients", cached(Command::GrpcGet), ("aim 0.7 x", 0.7))),
-    (Part::Writes, ("SET of new keys", SET, (">= 0.6 x; aim 2 x", 0.6))),
-    (Part::Writes, ("pipelines of 16 SETs", SET.depth(16), (">= 0.8 x; aim 3 x", 0.8))),
     (Part::Scripts, ("rate limiter script", cached(Command::RateLimit), ("aim 1 x", 1.0))),
 ];
 
@@ -37,7 +34,7 @@ pub async fn run(harness: &mut Harness<'_>, ours: &System, kvrocks: &System, par
             if load.command == Command::HGet {
                 harness.fill_hashes(system).await?;
             }
-            if !matches!(load.command, Command::Set | Command::RateLimit) {
+            if load.command != Command::RateLimit {
                 harness.warm_up(system, load).await?;
             }
         }

@@ -17,19 +17,23 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
+use super::chain::Block;
+use super::pacer::Pacer;
 use super::resp::{Exchange, Failures};
 use super::system::System;
-use super::workload::{Command, Draws, Load, STRING, Values, key};
+use super::workload::{Command, Draws, Keys, Load, STRING, Values, key};
 
 /// So large that the values of one block do not overlap, which would make them compressible.
 const VALUE_POOL_BYTES: usize = 64 << 20;
 const INPUT_BYTES: usize = 128 << 10;
 /// The time for the last replies of a load.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The result of a load. An operation is one command of a pipeline, one key of a batch, or one transaction.
+/// The result of a load. An operation is one command of a pipeline, one key of a batch, one transaction, or one block.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
+    pub operations: f64,
     /// Operations per second, in the round trips without a failure.
     pub rate: f64,
     /// Of a round trip.
@@ -68,10 +72,33 @@ impl Generator {
 
     /// Sends requests for `length`, or until the keys run out, and waits for their replies.
     pub async fn run(&self, system: &System, load: Load, length: Duration) -> anyhow::Result<Sample> {
-        self.measure(system, load, length).await.with_context(|| format!("run {load:?} on {}", system.name))
+        let spawn = |clients: Vec<Worker>, start: Instant| -> JoinSet<anyhow::Result<Tally>> {
+            let pacer = load.interval.map(|interval| Pacer::start(start, interval));
+            clients.into_iter().map(|client| client.run(load, start + length, pacer.clone())).collect()
+        };
+        let sample = self.measure(system, load, length + DRAIN_TIMEOUT, spawn).await;
+        sample.with_context(|| format!("run {load:?} on {}", system.name))
     }
 
-    async fn measure(&self, system: &System, load: Load, length: Duration) -> anyhow::Result<Sample> {
+    /// Sends each block as one `MGET` and one `MSET`, from one client.
+    pub async fn replay(&self, system: &System, blocks: &[Block]) -> anyhow::Result<Sample> {
+        let spawn = |clients: Vec<Worker>, _: Instant| -> JoinSet<anyhow::Result<Tally>> {
+            clients.into_iter().map(|client| client.replay(blocks.to_vec())).collect()
+        };
+        // The blocks have the keys, so the client draws none.
+        let load = Load::new(Command::MGet, Keys::Each(0)).clients(1);
+        let sample = self.measure(system, load, DRAIN_TIMEOUT + BLOCK_TIMEOUT * blocks.len() as u32, spawn).await;
+        sample.with_context(|| format!("replay {} blocks on {}", blocks.len(), system.name))
+    }
+
+    /// Connects the clients of a load, and measures the tasks that `spawn` makes of them.
+    async fn measure(
+        &self,
+        system: &System,
+        load: Load,
+        timeout: Duration,
+        spawn: impl FnOnce(Vec<Worker>, Instant) -> JoinSet<anyhow::Result<Tally>>,
+    ) -> anyhow::Result<Sample> {
         let (first, cursor) = (self.next_client.replace(self.next_client.get() + load.clients), Arc::default());
         let mut clients = Vec::new();
         for client in first..first + load.clients {
@@ -91,9 +118,8 @@ impl Generator {
             });
         }
         let (cpu, slow_reads, start) = (system.cpu_time()?, system.slow_reads()?, Instant::now());
-        let tasks: JoinSet<_> = clients.into_iter().map(|client| client.run(load, start + length)).collect();
         let tallies =
-            tokio::time::timeout(length + DRAIN_TIMEOUT, tasks.join_all()).await.context("wait for replies")?;
+            tokio::time::timeout(timeout, spawn(clients, start).join_all()).await.context("wait for replies")?;
         let (elapsed, mut total) = (start.elapsed(), Tally::new()?);
         for tally in tallies {
             let tally = tally?;
@@ -107,6 +133,7 @@ impl Generator {
         self.failures.borrow_mut().merge(total.failures);
         let operations = total.operations as f64;
         Ok(Sample {
+            operations,
             rate: operations / elapsed.as_secs_f64(),
             p99_ms: total.microseconds.value_at_quantile(0.99) as f64 / 1e3,
             cpu_micros: (system.cpu_time()? - cpu).as_micros() as f64 / operations,
@@ -169,9 +196,12 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(mut self, load: Load, end: Instant) -> anyhow::Result<Tally> {
+    async fn run(mut self, load: Load, end: Instant, pacer: Option<Arc<Pacer>>) -> anyhow::Result<Tally> {
         let (mut records, mut sent) = (Vec::new(), Instant::now());
         while sent < end {
+            if let Some(pacer) = &pacer {
+                sent = pacer.next_due().await?;
+            }
             records.clear();
             records.extend(self.draws.by_ref().take(load.depth));
             if records.is_empty() {
@@ -185,6 +215,17 @@ impl Worker {
             let answered = Instant::now();
             self.tally.microseconds += (answered - sent).as_micros() as u64;
             sent = answered;
+        }
+        Ok(self.tally)
+    }
+
+    async fn replay(mut self, blocks: Vec<Block>) -> anyhow::Result<Tally> {
+        for block in blocks {
+            let (failures, sent) = (self.tally.failures.count, Instant::now());
+            self.round_trip(Command::MGet, &block.reads).await?;
+            self.round_trip(Command::MSet, &block.writes).await?;
+            self.tally.operations += usize::from(self.tally.failures.count == failures);
+            self.tally.microseconds += sent.elapsed().as_micros() as u64;
         }
         Ok(self.tally)
     }

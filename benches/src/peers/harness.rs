@@ -18,7 +18,7 @@ const MIN_SHARDS: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
 pub const FILL_TIMEOUT: Duration = Duration::from_hours(2);
 const SPLIT_TIMEOUT: Duration = Duration::from_mins(2);
-const SETTLE_TIMEOUT: Duration = Duration::from_mins(6);
+pub const SETTLE_TIMEOUT: Duration = Duration::from_mins(6);
 
 /// A goal as it is printed, and the least ratio that meets it.
 pub type Goal = (&'static str, f64);

@@ -16,7 +16,7 @@ use super::workload::{Command, Keys, Load, STRING, key};
 const MERGE_DELAY: Duration = Duration::from_secs(5);
 
 pub async fn run(harness: &mut Harness<'_>) -> anyhow::Result<()> {
-    let kvrocks = harness.start_kvrocks(harness.settings.records).await?;
+    let kvrocks = harness.start_kvrocks(harness.settings.records()).await?;
     let theirs = harness.write_records(&kvrocks).await?;
     drop(kvrocks);
 
@@ -43,7 +43,7 @@ pub async fn run(harness: &mut Harness<'_>) -> anyhow::Result<()> {
 /// Writes the records as JSON Lines.
 fn write_input(harness: &Harness<'_>) -> std::io::Result<NamedTempFile> {
     let mut output = BufWriter::new(NamedTempFile::new_in(&harness.bench.folder)?);
-    for record in 0..harness.settings.records {
+    for record in 0..harness.settings.records() {
         let value = BASE64_STANDARD.encode(harness.generator.values.of(record));
         writeln!(output, r#"{{"key":"{}","valueBase64":"{value}"}}"#, key(STRING, record).escape_ascii())?;
     }

@@ -21,7 +21,8 @@ pub async fn start(
     address: SocketAddr,
     environment: Vec<(&str, OsString)>,
 ) -> anyhow::Result<Child> {
-    let Settings { programs, kvrocks_cache, kvrocks_block, .. } = settings;
+    let Settings { programs, kvrocks_block, .. } = settings;
+    let kvrocks_cache = settings.kvrocks_cache();
     // The load must not reach a server that already listens there.
     drop(std::net::TcpListener::bind(address).with_context(|| format!("reserve {address} for Kvrocks"))?);
     std::fs::create_dir_all(data).context("create the data directory of Kvrocks")?;

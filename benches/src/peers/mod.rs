@@ -1,8 +1,9 @@
 //! A cluster as applications use it: several shards, ordinary connections to all nodes, and more data than cache.
 //!
-//! The parts are in [`headline`], [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`].
+//! The parts are in [`steps`], [`headline`], [`comparison`], [`cold`], [`import`], [`splits`] and [`transport`].
 //! `docs/reference/benchmark-method.md` describes the method.
 
+mod chain;
 mod chart;
 mod cold;
 mod comparison;
@@ -11,9 +12,12 @@ mod harness;
 mod headline;
 mod import;
 mod kvrocks;
+mod meter;
+mod pacer;
 mod resp;
 mod settings;
 mod splits;
+mod steps;
 mod system;
 mod transport;
 mod workload;
@@ -29,7 +33,7 @@ use headline::{Headline, Replay};
 pub use settings::Settings;
 use settings::{ADDRESSES, Part};
 
-const AGAINST_KVROCKS: [Part; 5] = [Part::Reads, Part::Grpc, Part::Headline, Part::Writes, Part::Scripts];
+const AGAINST_KVROCKS: [Part; 4] = [Part::Reads, Part::Grpc, Part::Headline, Part::Scripts];
 
 /// Measures the selected parts, and adds each result to the report. Fails at the end if a reply was an error or wrong.
 pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
@@ -37,6 +41,12 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
         settings.wants(&[Part::Headline]) || (settings.trace.is_none() && settings.svg.is_none()),
         "--trace and --svg need `headline` among the parts of --only"
     );
+    ensure!(
+        settings.wants(&[Part::Tiers]) || settings.chain.is_none(),
+        "--chain needs `tiers` among the parts of --only"
+    );
+    let step_settings = settings.for_steps();
+    let blocks = steps::read_blocks(&step_settings, bench.rounds)?;
     let replay = Replay::read(settings, bench.rounds)?;
     if settings.wants(&[Part::Bulk, Part::Tls]) {
         let runtime = Runtime::new().context("start the runtime of the clients")?;
@@ -44,7 +54,9 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
     }
     // One thread takes the least CPU time from the servers.
     let runtime = Builder::new_current_thread().enable_all().build().context("start the runtime of the load")?;
-    let mut harness = Harness { bench, settings, report, generator: Generator::new(bench.seed) };
+    let mut harness = Harness { bench, settings: &step_settings, report, generator: Generator::new(bench.seed) };
+    runtime.block_on(until_interrupted(Box::pin(steps::run(&mut harness, blocks.as_deref()))))?;
+    harness.settings = settings;
     runtime.block_on(until_interrupted(Box::pin(run_parts(&mut harness, replay))))?;
     let failures = harness.generator.failures();
     if let Some(first) = failures.first {
@@ -90,7 +102,7 @@ fn write_chart(harness: &Harness<'_>, headline: &Headline) -> anyhow::Result<()>
         "{:.1} GB on emulated devices. Thermocline: 3 nodes of {} MiB, 2 copies. Kvrocks: {} MiB of cache, 1 copy.",
         settings.data_bytes() as f64 / 1e9,
         system::MEMORY_MIB,
-        settings.kvrocks_cache
+        settings.kvrocks_cache()
     );
     let path = settings.svg.clone().unwrap_or_else(|| harness.bench.folder.join("peers.svg"));
     std::fs::write(&path, chart::svg(headline, &conditions)?).with_context(|| format!("write {}", path.display()))?;
@@ -103,7 +115,7 @@ async fn run_on_all_records(harness: &mut Harness<'_>, headline: &mut Headline) 
     let settings = harness.settings;
     let ours = harness.start_cluster(ADDRESSES[0], settings.sizes()).await?;
     let kvrocks =
-        if settings.wants(&AGAINST_KVROCKS) { Some(harness.start_kvrocks(settings.records).await?) } else { None };
+        if settings.wants(&AGAINST_KVROCKS) { Some(harness.start_kvrocks(settings.records()).await?) } else { None };
     futures::future::try_join_all(kvrocks.iter().chain([&ours]).map(|system| harness.fill(system))).await?;
     harness.await_splits(&ours).await?;
     harness.report_cluster("after the fill", &ours).await?;
@@ -123,7 +135,7 @@ async fn run_on_all_records(harness: &mut Harness<'_>, headline: &mut Headline) 
         if settings.wants(&[Part::Headline]) {
             Box::pin(headline.writes(harness, [&ours, kvrocks])).await?;
         }
-        comparison::run(harness, &ours, kvrocks, &[Part::Writes, Part::Scripts]).await?;
+        comparison::run(harness, &ours, kvrocks, &[Part::Scripts]).await?;
         harness.report.single("peak RSS of Kvrocks", "MiB", &[kvrocks.peak_rss_mib()? as f64], "", |_| true);
     }
     harness.report_cluster("after the loads", &ours).await

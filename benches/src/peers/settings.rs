@@ -6,10 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::system::{MEMORY_PER_COPY_MIB, Sizes};
+use super::system::{MEMORY_MIB, MEMORY_PER_COPY_MIB, Sizes};
 use super::workload::{KEY_BYTES, VALUE_BYTES};
 use crate::fleet::FIRST_ADDRESS;
-use crate::tiers::dataset::MIB;
+
+/// Fewer records would make a shard smaller than 1 MiB.
+pub const MIN_RECORDS: u64 = 20_000;
+/// The default of `--records` for the named steps.
+pub const STEP_RECORDS: u64 = 4_000_000;
 
 /// What is measured, and with which programs.
 #[derive(Debug, Clone, Args)]
@@ -20,31 +24,44 @@ pub struct Settings {
     /// The thermoctl binary, with the node binary beside it. Defaults to the one beside this program.
     #[arg(long)]
     pub thermoctl: Option<PathBuf>,
-    /// The number of records. The sizes of tiers and shards follow it.
-    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(20_000..))]
-    pub records: u64,
-    /// Seconds of each measurement. Loads of SETs run up to 5 times as long, and a warm-up at most 20 times per million records.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
-    seconds: u64,
+    /// The number of records, which sizes tiers, shards and warm-ups [default: 4000000 for tiers, fast and wide; else 1000000].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(MIN_RECORDS..))]
+    records: Option<u64>,
+    /// Seconds of a measurement. Some loads run up to 5 times as long [default: 10 for tiers, fast and wide; else 3].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: Option<u64>,
+    /// Requests per second of the step hotspot-paced.
+    #[arg(long, value_name = "RATE", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
+    pub paced_rate: u32,
+    /// Adds a replay of these blocks to tiers: CSV with the columns block,op,key, plain or as .xz, .gz or .zst.
+    #[arg(long, value_name = "FILE")]
+    pub chain: Option<PathBuf>,
     /// Adds a replay of this trace to the headline: one key per line, plain or as .xz, .gz or .zst.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
     /// Draws the headline's chart into this file [default: peers.svg in the folder of the stores].
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
-    /// The block cache of Kvrocks. The default is the cluster's whole memory for each copy of the data.
-    #[arg(long, value_name = "MIB", default_value_t = MEMORY_PER_COPY_MIB, value_parser = clap::value_parser!(u64).range(1..))]
-    pub kvrocks_cache: u64,
+    /// The block cache of Kvrocks [default: a node's 256 for tiers, fast and wide; else the cluster's 384 per copy].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..))]
+    kvrocks_cache: Option<u64>,
     /// The block size of Kvrocks. Its own default of 16384 wastes most of its cache on scattered hot records.
     #[arg(long, value_name = "BYTES", default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1024..))]
     pub kvrocks_block: u64,
-    /// Runs only these parts [default: all except bulk and tls].
+    /// Runs only these parts [default: all except headline, bulk and tls].
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Part {
+    /// Hotspot, idle, paced, mixed, cached, uniform, SETs and blocks, with a tenth of the data on NVMe, against Kvrocks.
+    #[value(alias = "writes")]
+    Tiers,
+    /// Uniform GET and MGET of half as many records, all on the fast tier, against Kvrocks.
+    Fast,
+    /// A hot set that exceeds memory, against Kvrocks.
+    Wide,
     /// Cached GET, HGET, pipelines and MGET, against Kvrocks.
     Reads,
     /// Cached gRPC Get from separate clients, against GET on Kvrocks.
@@ -55,8 +72,6 @@ pub enum Part {
     ColdBatches,
     /// Hot requests beside cold requests on a hard disk, against each alone.
     Isolation,
-    /// SET of new keys, against Kvrocks.
-    Writes,
     /// A rate limiter's Lua script, against Kvrocks.
     Scripts,
     /// `thermoctl import` into an empty cluster, against the fill of Kvrocks.
@@ -77,12 +92,30 @@ pub const ADDRESSES: [Ipv4Addr; 2] = [FIRST_ADDRESS, Ipv4Addr::from_bits(FIRST_A
 impl Settings {
     /// Whether any of these parts is selected.
     pub fn wants(&self, parts: &[Part]) -> bool {
-        let by_default = |part: &Part| self.only.is_empty() && !matches!(part, Part::Bulk | Part::Tls);
+        let by_default = |part: &Part| self.only.is_empty() && !matches!(part, Part::Headline | Part::Bulk | Part::Tls);
         parts.iter().any(|part| by_default(part) || self.only.contains(part))
     }
 
-    pub const fn length(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+    /// These settings with the defaults of the named steps.
+    pub fn for_steps(&self) -> Self {
+        Self {
+            records: self.records.or(Some(STEP_RECORDS)),
+            seconds: self.seconds.or(Some(10)),
+            kvrocks_cache: self.kvrocks_cache.or(Some(MEMORY_MIB)),
+            ..self.clone()
+        }
+    }
+
+    pub fn records(&self) -> u64 {
+        self.records.unwrap_or(1_000_000)
+    }
+
+    pub fn kvrocks_cache(&self) -> u64 {
+        self.kvrocks_cache.unwrap_or(MEMORY_PER_COPY_MIB)
+    }
+
+    pub fn length(&self) -> Duration {
+        Duration::from_secs(self.seconds.unwrap_or(3))
     }
 
     /// A shorter burst of writes fits into write buffers and free space, or else one compaction decides its rate.
@@ -90,19 +123,12 @@ impl Settings {
         self.length() * 10 / 3
     }
 
-    pub const fn data_bytes(&self) -> u64 {
-        self.records * (KEY_BYTES + VALUE_BYTES) as u64
+    pub fn data_bytes(&self) -> u64 {
+        self.records() * (KEY_BYTES + VALUE_BYTES) as u64
     }
 
-    /// A shard splits at twice its size, which gives at least eight. The lower bounds leave a small run room for its writes.
+    /// All records, with a fast tier for a tenth of them.
     pub fn sizes(&self) -> Sizes {
-        let data_mib = self.data_bytes() / MIB;
-        Sizes {
-            records: self.records,
-            fast_mib: (data_mib / 10).max(16),
-            slow_mib: (data_mib * 4).max(2048),
-            shard_mib: data_mib / 16,
-            is_pinned: false,
-        }
+        Sizes::new(self.records(), 10)
     }
 }

@@ -13,10 +13,11 @@ use tokio::process::Child;
 
 use super::kvrocks;
 use super::settings::Settings;
+use super::workload::{KEY_BYTES, VALUE_BYTES};
 use crate::cluster::{Cluster, FIRST_SHARD};
 use crate::fleet::Fleet;
 use crate::tiers::dataset::MIB;
-use crate::tiers::devices::{Device, Devices, Speed};
+use crate::tiers::devices::{Device, Devices, PerDevice, Speed, Traffic};
 use crate::tiers::usage::usage;
 
 /// The memory limit of a node.
@@ -41,6 +42,20 @@ pub struct Sizes {
     pub shard_mib: u64,
     /// The benchmark places the shards and their leaders, and the planner leaves them there.
     pub is_pinned: bool,
+}
+
+impl Sizes {
+    /// A shard splits at twice its size, which gives at least eight. The lower bounds leave a small run room for its writes.
+    pub fn new(records: u64, fast_percent: u64) -> Self {
+        let data_mib = records * (KEY_BYTES + VALUE_BYTES) as u64 / MIB;
+        Self {
+            records,
+            fast_mib: (data_mib * fast_percent / 100).max(16),
+            slow_mib: (data_mib * 4).max(2048),
+            shard_mib: data_mib / 16,
+            is_pinned: false,
+        }
+    }
 }
 
 /// The bytes in files for each copy of the data.
@@ -136,8 +151,16 @@ impl System {
 
     /// Turns the delays on, with this speed for the slow device.
     pub fn set_slow_device(&self, speed: Speed) -> anyhow::Result<()> {
-        self.devices.set_speed(Device::Fast, Speed::NVME)?;
-        self.devices.set_speed(Device::Slow, speed)
+        self.set_devices(Speed::NVME, speed)
+    }
+
+    pub fn set_devices(&self, fast: Speed, slow: Speed) -> anyhow::Result<()> {
+        self.devices.set_speed(Device::Fast, fast)?;
+        self.devices.set_speed(Device::Slow, slow)
+    }
+
+    pub fn traffic(&self) -> anyhow::Result<PerDevice<Traffic>> {
+        self.devices.traffic()
     }
 
     pub fn stored(&self) -> anyhow::Result<Stored> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
@@ -73,6 +74,10 @@ pub enum Keys {
     Hot,
     /// The other 95 %.
     Cold,
+    /// The first 25 % of the records.
+    WideHot,
+    /// Like [`Keys::Hotspot`], with the hot set of [`Keys::WideHot`].
+    WideHotspot,
     /// The first [`CACHED_RECORDS`].
     Cached,
     /// Records that do not exist yet.
@@ -104,7 +109,7 @@ pub enum Command {
     GrpcBatchGet,
 }
 
-/// A closed loop in which each client has its own connection.
+/// The requests of clients that each have their own connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Load {
     pub command: Command,
@@ -112,12 +117,14 @@ pub struct Load {
     pub clients: usize,
     /// The commands of a pipeline, or the keys of a multi-key command.
     pub depth: usize,
+    /// The time between the round trips of all clients together. Without it, the loop is closed.
+    pub interval: Option<Duration>,
 }
 
 impl Load {
     /// 64 clients without pipelining.
     pub const fn new(command: Command, keys: Keys) -> Self {
-        Self { command, keys, clients: 64, depth: 1 }
+        Self { command, keys, clients: 64, depth: 1, interval: None }
     }
 
     pub const fn clients(self, clients: usize) -> Self {
@@ -126,6 +133,10 @@ impl Load {
 
     pub const fn depth(self, depth: usize) -> Self {
         Self { depth, ..self }
+    }
+
+    pub fn paced(self, per_second: u32) -> Self {
+        Self { interval: Some(Duration::from_secs(1) / per_second), ..self }
     }
 }
 
@@ -145,8 +156,9 @@ impl Iterator for Draws {
     fn next(&mut self) -> Option<u64> {
         let hot = self.records / 20;
         let range = match self.keys {
-            Keys::Hotspot if self.random.random_ratio(1, 20) => 0..self.records,
+            Keys::Hotspot | Keys::WideHotspot if self.random.random_ratio(1, 20) => 0..self.records,
             Keys::Hotspot | Keys::Hot => 0..hot,
+            Keys::WideHotspot | Keys::WideHot => 0..self.records / 4,
             Keys::Uniform => 0..self.records,
             Keys::Trace { start, end } => {
                 return self.trace[start..end].get(self.cursor.fetch_add(1, Ordering::Relaxed) as usize).copied();
