@@ -38,6 +38,8 @@ pub(super) const LEAST_SIZE: &str = "8Mi";
     printcolumn(name = "Throttle", type_ = "string", json_path = ".spec.throttle", priority = "1"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "All reads %", type_ = "number", json_path = ".status.pools[0].clientReadSharePercent"),
+    printcolumn(name = "From memory %", type_ = "number", json_path = ".status.pools[0].memoryReadSharePercent"),
     validation = name_rule(TierName::MAX)
 )]
 #[x_kube(validation = less_than("reserve", "size"))]
@@ -188,6 +190,12 @@ pub struct TierInPool {
     /// Percentage of the pool's tier reads that this tier served in the last minute with reads. Row cache hits are not counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_share_percent: Option<f64>,
+    /// Percentage of the pool's client reads, including those from memory, that this tier served in the last minute with reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_read_share_percent: Option<f64>,
+    /// Percentage of the pool's client reads that the row cache served in the last minute with reads. Equal in all tiers of the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_read_share_percent: Option<f64>,
     /// Highest p99 read latency of the tier among the pool's nodes, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]

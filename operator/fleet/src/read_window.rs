@@ -1,4 +1,4 @@
-//! The reads of each tier within one recent window, from counters that run since each node started. Pure.
+//! The reads of each tier and of the row cache within one recent window, from counters that run since each node started. Pure.
 //!
 //! The window is the last minute in which there were reads, and is the same for all nodes and tiers of a cluster.
 
@@ -13,8 +13,14 @@ const STEP: Duration = Duration::from_secs(10);
 /// ... and spans this many.
 const STEPS: usize = 6;
 
-/// Reads since a node's start, by tier rank.
-type Counters = Vec<(u32, u64)>;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    RowCache,
+    Tier { rank: u32 },
+}
+
+/// Reads since a node's start.
+type Counters = Vec<(Source, u64)>;
 
 /// The read counters of a cluster's nodes at the start of each step.
 #[derive(Debug, Default)]
@@ -32,7 +38,7 @@ struct NodeReads {
 }
 
 impl ReadWindow {
-    /// Replaces the read counter of each tier by its reads within the window. Nodes that do not `exist` are forgotten.
+    /// Replaces each tier's reads and the row cache's hits by those within the window. Nodes that do not `exist` are forgotten.
     pub(crate) fn narrow(
         &mut self,
         statuses: &mut BTreeMap<String, v1::NodeStatus>,
@@ -41,7 +47,9 @@ impl ReadWindow {
     ) {
         self.nodes.retain(|name, _| exists(name));
         let has_reads = statuses.iter().any(|(name, status)| {
-            self.nodes.get(name).is_some_and(|node| status.tiers.iter().any(|tier| since(&node.latest, tier) > 0))
+            self.nodes
+                .get(name)
+                .is_some_and(|node| counters_of(status).any(|(source, reads)| reads > counter(&node.latest, source)))
         });
         // An idle cluster keeps its last window.
         if has_reads && self.stepped.is_none_or(|at| now.saturating_duration_since(at) >= STEP) {
@@ -64,24 +72,30 @@ impl NodeReads {
 
     fn narrow(&mut self, status: &mut v1::NodeStatus) {
         let has_restarted = status.uptime_ms < self.uptime_ms
-            || status.tiers.iter().any(|tier| tier.reads < counter(&self.latest, tier.rank));
+            || counters_of(status).any(|(source, reads)| reads < counter(&self.latest, source));
         if has_restarted {
             self.steps.iter_mut().for_each(Vec::clear);
         }
         self.uptime_ms = status.uptime_ms;
-        self.latest = status.tiers.iter().map(|tier| (tier.rank, tier.reads)).collect();
+        self.latest = counters_of(status).collect();
         if let Some(start) = self.steps.front().filter(|_| self.steps.len() == STEPS) {
-            status.tiers.iter_mut().for_each(|tier| tier.reads = since(start, tier));
+            for tier in &mut status.tiers {
+                tier.reads = tier.reads.saturating_sub(counter(start, Source::Tier { rank: tier.rank }));
+            }
+            if let Some(cache) = &mut status.row_cache {
+                cache.hits = cache.hits.saturating_sub(counter(start, Source::RowCache));
+            }
         }
     }
 }
 
-fn counter(counters: &Counters, rank: u32) -> u64 {
-    counters.iter().find(|(of, _)| *of == rank).map_or(0, |(_, reads)| *reads)
+fn counter(counters: &Counters, source: Source) -> u64 {
+    counters.iter().find(|(of, _)| *of == source).map_or(0, |(_, reads)| *reads)
 }
 
-fn since(earlier: &Counters, tier: &v1::TierStatus) -> u64 {
-    tier.reads.saturating_sub(counter(earlier, tier.rank))
+fn counters_of(status: &v1::NodeStatus) -> impl Iterator<Item = (Source, u64)> {
+    let tiers = status.tiers.iter().map(|tier| (Source::Tier { rank: tier.rank }, tier.reads));
+    tiers.chain(status.row_cache.map(|cache| (Source::RowCache, cache.hits)))
 }
 
 #[cfg(test)]
@@ -95,6 +109,20 @@ mod tests {
         let mut statuses = BTreeMap::from([("main-0".to_owned(), status)]);
         window.narrow(&mut statuses, |_| true, start + STEP * step);
         statuses["main-0"].tiers.iter().map(|tier| tier.reads).collect()
+    }
+
+    #[test]
+    fn reads_from_memory_advance_the_window() {
+        let (mut window, start) = (ReadWindow::default(), Instant::now());
+        let mut statuses = BTreeMap::new();
+        for step in 0..=8_u32 {
+            let tiers = vec![v1::TierStatus { reads: 9000, ..v1::TierStatus::default() }];
+            let row_cache = Some(v1::CacheStatus { hits: u64::from(step) * 10, ..v1::CacheStatus::default() });
+            statuses.insert("main-0".to_owned(), v1::NodeStatus { tiers, row_cache, ..v1::NodeStatus::default() });
+            window.narrow(&mut statuses, |_| true, start + STEP * step);
+        }
+        let last = &statuses["main-0"];
+        assert_eq!((last.row_cache.unwrap_or_default().hits, last.tiers[0].reads), (60, 0));
     }
 
     #[test]

@@ -44,6 +44,12 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.pools[0].clientReadSharePercent
+      name: All reads %
+      type: number
+    - jsonPath: .status.pools[0].memoryReadSharePercent
+      name: From memory %
+      type: number
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -369,6 +375,10 @@ spec:
                       format: int64
                       minimum: 0.0
                       type: integer
+                    clientReadSharePercent:
+                      description: Percentage of the pool's client reads, including those from memory, that this tier served in the last minute with reads.
+                      format: double
+                      type: number
                     costPerMonth:
                       description: Monthly cost of the used space, at `costPerGiBMonth`.
                       format: double
@@ -378,6 +388,10 @@ spec:
                       format: int64
                       minimum: 0.0
                       type: integer
+                    memoryReadSharePercent:
+                      description: Percentage of the pool's client reads that the row cache served in the last minute with reads. Equal in all tiers of the pool.
+                      format: double
+                      type: number
                     pool:
                       description: Name of the StoragePool.
                       type: string

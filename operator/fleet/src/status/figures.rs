@@ -60,6 +60,8 @@ fn figures(object: &Object) -> Vec<f64> {
                     count(pool.used_bytes),
                     count(pool.keys),
                     pool.read_share_percent.unwrap_or(0.0),
+                    pool.client_read_share_percent.unwrap_or(0.0),
+                    pool.memory_read_share_percent.unwrap_or(0.0),
                     pool.read_p99_microseconds.map_or(0.0, count),
                 ]
             })
@@ -104,6 +106,8 @@ fn without_figures(object: &Object) -> Object {
                     used_bytes: 0,
                     keys: 0,
                     read_share_percent: None,
+                    client_read_share_percent: None,
+                    memory_read_share_percent: None,
                     read_p99_microseconds: None,
                     cost_per_month: None,
                 };

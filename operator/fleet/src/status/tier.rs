@@ -13,6 +13,13 @@ use crate::forecast;
 
 const GIB: f64 = (1_u64 << 30) as f64;
 
+/// The reads of a pool within the window, by source.
+#[derive(Clone, Copy, Default)]
+struct PoolReads {
+    memory: u64,
+    tiers: u64,
+}
+
 impl View<'_> {
     pub(super) fn tier(&self, tier: &mut StorageTier) {
         let generation = tier.metadata.generation;
@@ -24,13 +31,15 @@ impl View<'_> {
             return self.set(&mut status.conditions, ConditionType::Ready, why, generation);
         };
         let mut pools: BTreeMap<&str, Vec<&v1::TierStatus>> = BTreeMap::new();
-        let mut reads: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut reads: BTreeMap<&str, PoolReads> = BTreeMap::new();
         let mut under_reserve = Vec::new();
         for (name, node) in &self.desired.nodes {
             let Some(told) = self.statuses.get(name) else {
                 continue;
             };
-            *reads.entry(&node.pool).or_default() += told.tiers.iter().map(|tier| tier.reads).sum::<u64>();
+            let of_pool = reads.entry(&node.pool).or_default();
+            of_pool.memory += told.row_cache.unwrap_or_default().hits;
+            of_pool.tiers += told.tiers.iter().map(|tier| tier.reads).sum::<u64>();
             if let Some(own) = told.tiers.iter().find(|one| one.name == valid.name.as_str()) {
                 pools.entry(&node.pool).or_default().push(own);
                 if own.under_reserve {
@@ -41,8 +50,11 @@ impl View<'_> {
         let status = tier.status.get_or_insert_default();
         status.observed_generation = generation;
         if !pools.is_empty() {
-            let told =
-                pools.iter().map(|(pool, tiers)| in_pool(pool, tiers, reads.get(pool).copied().unwrap_or(0), &valid));
+            let previous = std::mem::take(&mut status.pools);
+            let told = pools.iter().map(|(pool, tiers)| {
+                let last_share = previous.iter().find(|old| old.pool == *pool).and_then(|old| old.read_share_percent);
+                in_pool(pool, tiers, reads.get(pool).copied().unwrap_or_default(), last_share, &valid)
+            });
             status.pools = told.collect();
             let nodes: Vec<&v1::TierStatus> = pools.values().flatten().copied().collect();
             status.forecast = forecast::combine(&nodes, valid.cost_per_gib_month);
@@ -81,7 +93,17 @@ impl View<'_> {
     }
 }
 
-fn in_pool(pool: &str, tiers: &[&v1::TierStatus], reads: u64, valid: &ValidatedTier) -> TierInPool {
+fn percent(part: u64, whole: u64) -> Option<f64> {
+    (whole > 0).then(|| ((part as f64 / whole as f64) * 1000.0).round() / 10.0)
+}
+
+fn in_pool(
+    pool: &str,
+    tiers: &[&v1::TierStatus],
+    reads: PoolReads,
+    last_share: Option<f64>,
+    valid: &ValidatedTier,
+) -> TierInPool {
     let sum = |of: fn(&v1::TierStatus) -> u64| tiers.iter().map(|tier| of(tier)).sum::<u64>();
     let used = sum(|tier| tier.used_bytes);
     let own = sum(|tier| tier.reads);
@@ -91,7 +113,10 @@ fn in_pool(pool: &str, tiers: &[&v1::TierStatus], reads: u64, valid: &ValidatedT
         capacity_bytes: count(sum(|tier| tier.capacity_bytes)),
         used_bytes: count(used),
         keys: count(sum(|tier| tier.keys)),
-        read_share_percent: (reads > 0).then(|| ((own as f64 / reads as f64) * 1000.0).round() / 10.0),
+        // While memory serves every read, the tiers keep their last shares of the tier reads.
+        read_share_percent: percent(own, reads.tiers).or_else(|| last_share.filter(|_| reads.memory > 0)),
+        client_read_share_percent: percent(own, reads.memory + reads.tiers),
+        memory_read_share_percent: percent(reads.memory, reads.memory + reads.tiers),
         read_p99_microseconds: (p99 > 0).then(|| count(p99 / 1000)),
         cost_per_month: Some(((used as f64 / GIB) * valid.cost_per_gib_month * 10_000.0).round() / 10_000.0),
     }
