@@ -1,4 +1,4 @@
-//! `tiers`: what each tier holds and serves, per node and in total.
+//! `tiers`: what each tier holds and serves, and the reads from memory, per node and in total.
 
 use serde::Serialize;
 use thermocline_client::NodeEndpoint;
@@ -10,6 +10,9 @@ use crate::{
     context::Context,
     output::{bytes, count, estimate, nanos, percent},
 };
+
+const HEADER: [&str; 13] =
+    ["NODE", "TIER", "MEDIUM", "USED", "CAPACITY", "FILL", "KEYS", "READS", "SHARE", "OF ALL", "P50", "P99", "NOTE"];
 
 /// A tier of one node, or of all.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -25,7 +28,10 @@ struct TierView {
     logical_bytes: u64,
     keys: u64,
     reads: u64,
+    /// Of the reads that reached a tier.
     read_share: f64,
+    /// Of the reads that memory or a tier served.
+    client_read_share: f64,
     /// Of the total: of the slowest node.
     read_p50_nanos: u64,
     read_p99_nanos: u64,
@@ -39,10 +45,22 @@ const fn is_zero(figure: &u64) -> bool {
     *figure == 0
 }
 
+/// The row cache of one node, or of all.
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct MemoryView {
+    node: String,
+    reads: u64,
+    client_read_share: f64,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct TiersView {
     tiers: Vec<TierView>,
     total: Vec<TierView>,
+    memory: Vec<MemoryView>,
+    total_memory: MemoryView,
     #[serde(flatten)]
     coverage: Coverage,
 }
@@ -50,26 +68,37 @@ struct TiersView {
 pub(super) async fn run(context: &Context) -> Ended {
     let Answers { told, coverage } = context.nodes().await?.statuses().await?;
     let view = view(&told, coverage);
-    context.printer.print(&view, |view| {
-        let totals = view.total.iter().map(|tier| row(view.coverage.total_label(), tier));
-        let rows = view.tiers.iter().map(|tier| row(&tier.node, tier)).chain(totals);
-        context.printer.table(
-            &["NODE", "TIER", "MEDIUM", "USED", "CAPACITY", "FILL", "KEYS", "READS", "SHARE", "P50", "P99", "NOTE"],
-            rows.collect(),
-        )
-    })?;
+    context.printer.print(&view, |view| context.printer.table(&HEADER, rows(view)))?;
     Ok(view.coverage.conclude(&context.printer))
 }
 
 fn view(told: &[(NodeEndpoint, NodeStatus)], coverage: Coverage) -> TiersView {
-    let tiers: Vec<TierView> =
-        told.iter().flat_map(|(node, status)| status.tiers.iter().map(|tier| TierView::of(&node.name, tier))).collect();
-    let total = total(&tiers);
-    TiersView { tiers, total, coverage }
+    let (mut tiers, mut memory) = (Vec::new(), Vec::new());
+    let (mut total_hits, mut total_reads) = (0, 0);
+    for (node, status) in told.iter().filter(|(_, status)| !status.tiers.is_empty()) {
+        let hits = status.row_cache.unwrap_or_default().hits;
+        let client_reads = hits + status.tiers.iter().map(|tier| tier.reads).sum::<u64>();
+        tiers.extend(status.tiers.iter().map(|tier| TierView::of(&node.name, tier, client_reads)));
+        memory.push(MemoryView::of(&node.name, hits, client_reads));
+        total_hits += hits;
+        total_reads += client_reads;
+    }
+    let total = total(&tiers, total_reads);
+    TiersView { tiers, total, memory, total_memory: MemoryView::of("total", total_hits, total_reads), coverage }
+}
+
+fn share(part: u64, whole: u64) -> f64 {
+    if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
+}
+
+impl MemoryView {
+    fn of(node: &str, reads: u64, client_reads: u64) -> Self {
+        Self { node: node.to_owned(), reads, client_read_share: share(reads, client_reads) }
+    }
 }
 
 impl TierView {
-    fn of(node: &str, tier: &TierStatus) -> Self {
+    fn of(node: &str, tier: &TierStatus, client_reads: u64) -> Self {
         Self {
             node: node.to_owned(),
             tier: tier.name.clone(),
@@ -81,6 +110,7 @@ impl TierView {
             keys: tier.keys,
             reads: tier.reads,
             read_share: tier.read_share,
+            client_read_share: share(tier.reads, client_reads),
             read_p50_nanos: tier.read_p50_nanos,
             read_p99_nanos: tier.read_p99_nanos,
             under_reserve: tier.under_reserve,
@@ -89,12 +119,12 @@ impl TierView {
     }
 
     fn fill(&self) -> f64 {
-        if self.capacity_bytes == 0 { 0.0 } else { self.used_bytes as f64 / self.capacity_bytes as f64 }
+        share(self.used_bytes, self.capacity_bytes)
     }
 }
 
 /// One line per tier name; shares are of all reads of all nodes.
-fn total(tiers: &[TierView]) -> Vec<TierView> {
+fn total(tiers: &[TierView], client_reads: u64) -> Vec<TierView> {
     let mut totals: Vec<TierView> = Vec::new();
     for tier in tiers {
         if let Some(sum) = totals.iter_mut().find(|sum| sum.tier == tier.tier) {
@@ -113,7 +143,8 @@ fn total(tiers: &[TierView]) -> Vec<TierView> {
     }
     let reads: u64 = totals.iter().map(|sum| sum.reads).sum();
     for sum in &mut totals {
-        sum.read_share = if reads == 0 { 0.0 } else { sum.reads as f64 / reads as f64 };
+        sum.read_share = share(sum.reads, reads);
+        sum.client_read_share = share(sum.reads, client_reads);
     }
     totals.sort_by_key(|sum| sum.rank);
     totals
@@ -122,6 +153,25 @@ fn total(tiers: &[TierView]) -> Vec<TierView> {
 /// No read was timed where it is zero.
 fn latency(value: u64) -> String {
     if value == 0 { "-".to_owned() } else { nanos(value) }
+}
+
+fn rows(view: &TiersView) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for memory in &view.memory {
+        rows.push(memory_row(&memory.node, memory));
+        rows.extend(view.tiers.iter().filter(|tier| tier.node == memory.node).map(|tier| row(&tier.node, tier)));
+    }
+    rows.push(memory_row(view.coverage.total_label(), &view.total_memory));
+    rows.extend(view.total.iter().map(|tier| row(view.coverage.total_label(), tier)));
+    rows
+}
+
+fn memory_row(label: &str, memory: &MemoryView) -> Vec<String> {
+    let (reads, of_all) = (count(memory.reads), percent(memory.client_read_share));
+    // The parentheses distinguish it from a tier of that name.
+    let cells =
+        [label, "(memory)", "-", "-", "-", "-", "-", reads.as_str(), "-", of_all.as_str(), "-", "-", "row cache"];
+    cells.into_iter().map(str::to_owned).collect()
 }
 
 fn row(label: &str, tier: &TierView) -> Vec<String> {
@@ -142,6 +192,7 @@ fn row(label: &str, tier: &TierView) -> Vec<String> {
         estimate(tier.keys),
         count(tier.reads),
         percent(tier.read_share),
+        percent(tier.client_read_share),
         latency(tier.read_p50_nanos),
         latency(tier.read_p99_nanos),
         notes.join("; "),
@@ -150,6 +201,8 @@ fn row(label: &str, tier: &TierView) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use thermocline_proto::v1::CacheStatus;
+
     use super::*;
 
     fn node(name: &str) -> NodeEndpoint {
@@ -173,6 +226,18 @@ mod tests {
                 .collect(),
             ..NodeStatus::default()
         }
+    }
+
+    #[test]
+    fn shares_of_client_reads_include_memory() {
+        let row_cache = Some(CacheStatus { hits: 80, ..CacheStatus::default() });
+        let cached = NodeStatus { row_cache, ..status(&[("hot", 0, 10, 20)]) };
+        let view = view(&[(node("a"), cached), (node("b"), status(&[("hot", 0, 10, 100)]))], Coverage::default());
+        let table = rows(&view);
+        assert!(table.iter().all(|cells| cells.len() == HEADER.len()));
+        let of_all: Vec<&str> = table.iter().map(|cells| cells[9].as_str()).collect();
+        assert_eq!(of_all, ["80.0 %", "20.0 %", "0.0 %", "100.0 %", "40.0 %", "60.0 %"]);
+        assert_eq!(table[5][8], "100.0 %", "SHARE excludes memory");
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, styled: bool) {
     frame.render_widget(header(model, palette), head);
     draw_load(frame, load, model, palette);
     draw_nodes(frame, nodes, model, palette);
-    draw_tiers(frame, tier_area, &tiers, palette);
+    draw_tiers(frame, tier_area, model, &tiers, palette);
     draw_heat(frame, heat, model, palette);
     draw_moves(frame, moves, model);
 }
@@ -165,8 +165,22 @@ fn tier_totals(model: &Model) -> Vec<TierTotal> {
     totals
 }
 
-fn draw_tiers(frame: &mut Frame<'_>, area: Rect, tiers: &[TierTotal], palette: Palette) {
-    let block = Block::bordered().title(" tiers ");
+/// The title of the tiers, with the shares of memory and each tier in all client reads.
+fn tiers_title(model: &Model, tiers: &[TierTotal]) -> String {
+    let memory: u64 =
+        model.nodes.iter().filter_map(|node| node.status.as_ref()?.row_cache).map(|cache| cache.hits).sum();
+    let all = memory + tiers.iter().map(|tier| tier.reads).sum::<u64>();
+    if all == 0 {
+        return " tiers ".to_owned();
+    }
+    let sources = std::iter::once(("memory", memory)).chain(tiers.iter().map(|tier| (tier.name.as_str(), tier.reads)));
+    let shares: Vec<String> =
+        sources.map(|(name, reads)| format!("{name} {}", percent(reads as f64 / all as f64))).collect();
+    format!(" tiers (all reads: {}) ", shares.join(", "))
+}
+
+fn draw_tiers(frame: &mut Frame<'_>, area: Rect, model: &Model, tiers: &[TierTotal], palette: Palette) {
+    let block = Block::bordered().title(tiers_title(model, tiers));
     let inner = block.inner(area);
     frame.render_widget(block, area);
     let all_reads: u64 = tiers.iter().map(|tier| tier.reads).sum();
@@ -175,7 +189,7 @@ fn draw_tiers(frame: &mut Frame<'_>, area: Rect, tiers: &[TierTotal], palette: P
         let fill = if tier.capacity == 0 { 0.0 } else { tier.used as f64 / tier.capacity as f64 };
         let share = if all_reads == 0 { 0.0 } else { tier.reads as f64 / all_reads as f64 };
         let label = format!(
-            "{:<10} {:>10} of {:>10}  {:>7}  {:>7} of reads ",
+            "{:<10} {:>10} of {:>10}  {:>7}  {:>7} of tier reads ",
             tier.name,
             bytes(tier.used),
             bytes(tier.capacity),

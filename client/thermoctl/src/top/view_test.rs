@@ -92,8 +92,9 @@ fn the_view_shows_load_nodes_tiers_heat_and_moves() {
     holds(&["reads 5000/s", "writes 500/s"]);
     holds(&["main-0", "serving", "5000/s", "12.3 us", "1.5 ms", "75.0 %", "moving"]);
     holds(&["main-1", "unreachable"]);
-    holds(&["hot", "90.0 MiB", "100.0 MiB", "90.0 %", "90.0 % of reads", "█"]);
-    holds(&["cold", "25.0 %", "10.0 % of reads", "─"]);
+    holds(&["hot", "90.0 MiB", "100.0 MiB", "90.0 %", "90.0 % of tier reads", "█"]);
+    holds(&["cold", "25.0 %", "10.0 % of tier reads", "─"]);
+    holds(&["all reads: memory 7.0 %, hot 83.7 %, cold 9.3 %"]);
     holds(&["main-0 ·▒█"]);
     holds(&["main-0/7 running 40 %"]);
     holds(&["hot -> cold (demote): 3 moves, 5.0 MiB"]);

@@ -26,6 +26,7 @@ mod model;
 mod moves;
 mod outages;
 mod pools;
+mod read_shares;
 mod recovery;
 mod redis_applications;
 mod redis_port;
