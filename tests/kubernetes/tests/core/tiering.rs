@@ -6,6 +6,13 @@ use crate::place::{Place, QUICKSTART, soak};
 
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/load");
 
+/// A number in the output of `kubectl get storagetiers`, or 0 for an empty cell.
+fn cell(listing: &str, tier: &str, column: &str) -> f64 {
+    let start = listing.find(column).unwrap_or_else(|| panic!("no column {column}:\n{listing}"));
+    let row = listing.lines().find(|line| line.starts_with(tier)).expect("the tier is listed");
+    row[start..].split(' ').next().and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
 #[test]
 fn what_is_read_stays_on_the_fast_volumes_and_the_rest_goes_down_and_the_tiers_say_so() {
     let place = Place::new("tiering");
@@ -35,6 +42,18 @@ fn what_is_read_stays_on_the_fast_volumes_and_the_rest_goes_down_and_the_tiers_s
     place.wait_for("most records to go down", || of("cold", "keys") > 20_000.0);
     place.wait_for("hot to have those that are read", || {
         let (hot, cold) = (of("hot", "keys"), of("cold", "keys"));
-        hot > 500.0 && hot < cold / 2.0 && of("hot", "readSharePercent") > of("cold", "readSharePercent")
+        hot > 500.0 && hot < cold / 2.0
+    });
+    // The figures of "Watch data move between tiers" in docs/get-started/kubernetes.md.
+    place.wait_for("the listing to show that memory serves most reads, and cold few", || {
+        let listing = place.kubectl(&["get", "storagetiers"]);
+        let [hot, warm, cold] = ["hot", "warm", "cold"].map(|tier| cell(&listing, tier, "ALL READS %"));
+        let memory = cell(&listing, "cold", "FROM MEMORY %");
+        let keys = |tier: &str| cell(&listing, tier, "KEYS");
+        keys("cold") > keys("hot") + keys("warm")
+            && memory > 85.0
+            && cold > 0.0
+            && cold < 10.0
+            && (memory + hot + warm + cold - 100.0).abs() < 0.5
     });
 }
