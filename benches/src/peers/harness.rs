@@ -7,14 +7,13 @@ use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
 use super::generator::{Generator, Sample};
-use super::settings::{ADDRESSES, Settings};
+use super::settings::{ADDRESSES, MIN_SHARDS, Settings};
 use super::system::{MEMORY_MIB, Sizes, System};
 use super::workload::{CACHED_RECORDS, Command, Keys, Load};
 use crate::load::Bench;
 use crate::report::Report;
 use crate::tiers::devices::Speed;
 
-const MIN_SHARDS: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
 pub const FILL_TIMEOUT: Duration = Duration::from_hours(2);
 const SPLIT_TIMEOUT: Duration = Duration::from_mins(2);
@@ -65,15 +64,16 @@ impl Harness<'_> {
     /// Waits for the splits that a fill has made due. Fails if they leave too few shards for a valid measurement.
     pub async fn await_splits(&self, system: &System) -> anyhow::Result<()> {
         let (start, timeout) = (Instant::now(), SPLIT_TIMEOUT.max(20 * self.settings.length()));
+        let min_shards = self.settings.min_shards;
         loop {
             let leaders = system.leaders().await?;
             let shards: usize = leaders.iter().sum();
-            if shards >= MIN_SHARDS {
+            if shards >= min_shards {
                 break;
             }
             ensure!(
                 start.elapsed() < timeout,
-                "the benchmark needs at least {MIN_SHARDS} shards, but the cluster has {shards} after waiting {timeout:?} \
+                "the benchmark needs at least {min_shards} shards, but the cluster has {shards} after waiting {timeout:?} \
                  for splits (leaders per node: {leaders:?})"
             );
             tokio::time::sleep(SECOND).await;

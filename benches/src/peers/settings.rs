@@ -10,6 +10,8 @@ use super::system::{MEMORY_MIB, MEMORY_PER_COPY_MIB, Sizes};
 use super::workload::{KEY_BYTES, VALUE_BYTES};
 use crate::fleet::FIRST_ADDRESS;
 
+/// The least number of shards for a valid measurement.
+pub const MIN_SHARDS: usize = 8;
 /// Fewer records would make a shard smaller than 1 MiB.
 pub const MIN_RECORDS: u64 = 20_000;
 /// The default of `--records` for the named steps.
@@ -30,6 +32,9 @@ pub struct Settings {
     /// Seconds of a measurement. Some loads run up to 5 times as long [default: 10 for tiers, fast and wide; else 3].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
+    /// Waits for so many shards after a fill. A smoke run saves that time with 1.
+    #[arg(long, default_value_t = MIN_SHARDS)]
+    pub min_shards: usize,
     /// Requests per second of the step hotspot-paced.
     #[arg(long, value_name = "RATE", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     pub paced_rate: u32,
