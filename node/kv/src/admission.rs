@@ -5,7 +5,8 @@
 //! `bytes` of request data, and everything beyond that is refused at once so that a client backs off instead of
 //! piling up. A call whose deadline passes while it waits never starts.
 //!
-//! Each tier has its own `running` and `waiting` calls, so that a slow device holds up only the calls that read it.
+//! Each tier has its own `running` and `waiting` calls, so that a slow device holds up only the calls that read it. The queues of the
+//! slower tiers also shed load while their callers time out.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::byte_bound::{ByteBound, HeldBytes};
 use crate::limits::MAX_MESSAGE_BYTES;
+use crate::permit_queue::PermitQueue;
 use crate::queue_depth::QueueDepth;
 use crate::value_sizes::ValueSizes;
 use crate::workers::Workers;
@@ -25,6 +27,8 @@ use crate::workers::Workers;
 /// How long a read waits for memory for its answer before it is refused, and how often it checks.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 const ANSWER_POLL: Duration = Duration::from_millis(1);
+
+const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 const NO_RESULT: &str = "its thread panicked, or the node is stopping";
 
@@ -68,6 +72,9 @@ pub enum AdmissionError {
         /// What the runtime says.
         reason: String,
     },
+    /// Callers time out in the queue of the tier that the call needs.
+    #[error("the node is overloaded: reads are timing out in the queue of a slow tier; retry later")]
+    Shed,
 }
 
 /// A bounded pool of blocking calls. Cheap to clone.
@@ -95,6 +102,8 @@ struct Inner {
 #[derive(Debug)]
 struct Queue {
     permits: Arc<Semaphore>,
+    /// Orders the waiters of a slower tier. Those of the first wait at the semaphore.
+    shedding: Option<Arc<PermitQueue>>,
     script_turns: Arc<Semaphore>,
     depth: Arc<QueueDepth>,
     waiting: AtomicUsize,
@@ -145,6 +154,7 @@ impl AdmissionPool {
                         QueueDepth::adaptive(limits.running)
                     }),
                     permits: Arc::new(Semaphore::new(limits.running)),
+                    shedding: (tier > 0).then(Arc::default),
                     script_turns: Arc::new(Semaphore::new(limits.running.div_ceil(2))),
                     waiting: AtomicUsize::new(0),
                     workers: Arc::default(),
@@ -228,14 +238,11 @@ impl AdmissionPool {
         F: FnOnce() -> T + Send + 'static,
     {
         let queue = &self.inner.queues[tier.min(MAX_TIERS - 1)];
-        let permit = match Arc::clone(&queue.permits).try_acquire_owned() {
-            Ok(permit) => permit,
-            Err(_) => {
-                let _waiting = WaitingSlot::take(queue, limit)
-                    .ok_or_else(|| self.refuse(AdmissionError::QueueFull { waiting: limit }))?;
-                let acquire = Arc::clone(&queue.permits).acquire_owned();
-                until(deadline, acquire).await.ok_or(AdmissionError::ExpiredWaiting)?.map_err(lost)?
-            }
+        let has_turn = queue.shedding.as_ref().is_none_or(|shedding| shedding.is_empty());
+        let permit = if has_turn && let Ok(permit) = Arc::clone(&queue.permits).try_acquire_owned() {
+            permit
+        } else {
+            until(deadline, self.wait_for_permit(queue, limit)).await.ok_or(AdmissionError::ExpiredWaiting)??
         };
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Err(AdmissionError::ExpiredWaiting);
@@ -247,6 +254,16 @@ impl AdmissionPool {
             depth.finish(permit, start.elapsed());
             outcome
         }))
+    }
+
+    async fn wait_for_permit(&self, queue: &Queue, limit: usize) -> Result<OwnedSemaphorePermit, AdmissionError> {
+        let _waiting =
+            WaitingSlot::take(queue, limit).ok_or_else(|| self.refuse(AdmissionError::QueueFull { waiting: limit }))?;
+        let Some(shedding) = &queue.shedding else {
+            return Arc::clone(&queue.permits).acquire_owned().await.map_err(lost);
+        };
+        let mut waiter = shedding.join(&queue.permits).ok_or_else(|| self.refuse(AdmissionError::Shed))?;
+        (&mut waiter.permit).await.map_err(lost)
     }
 
     /// What a request holds, nothing yet; [`grow`](Self::grow) counts what there is of it.
@@ -338,7 +355,13 @@ impl AdmissionPool {
         for queue in &self.inner.queues {
             queue.depth.disable();
         }
-        let idle = self.inner.queues.iter().map(|queue| queue.permits.acquire_many(all));
+        let idle = self.inner.queues.iter().map(|queue| async move {
+            // Of a shedding queue's waiters, only one at a time is ahead at the semaphore.
+            while queue.shedding.as_ref().is_some_and(|shedding| !shedding.is_empty()) {
+                tokio::time::sleep(DRAIN_POLL).await;
+            }
+            queue.permits.acquire_many(all).await
+        });
         tokio::time::timeout(within, futures::future::join_all(idle)).await.is_ok()
     }
 

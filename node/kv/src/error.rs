@@ -34,6 +34,8 @@ pub enum ErrorKind {
     Disconnected,
     /// A queue or a memory bound refused the request before it began.
     Overloaded,
+    /// A slow tier refused the request to shed load. Nothing was written, and only the client may retry.
+    Shed,
     /// No tier has room.
     TiersFull,
     /// A device is under its reserve of free space.
@@ -201,6 +203,7 @@ impl From<AdmissionError> for KvError {
     fn from(error: AdmissionError) -> Self {
         let kind = match error {
             AdmissionError::QueueFull { .. } | AdmissionError::BytesFull { .. } => ErrorKind::Overloaded,
+            AdmissionError::Shed => ErrorKind::Shed,
             AdmissionError::ExpiredWaiting | AdmissionError::ExpiredRunning => ErrorKind::DeadlineExceeded,
             AdmissionError::Lost { .. } => {
                 tracing::error!(%error, "a request failed with an internal error");

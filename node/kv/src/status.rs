@@ -43,7 +43,7 @@ impl ErrorKind {
             Self::Precondition | Self::SpansShards => Code::FailedPrecondition,
             Self::Unavailable | Self::ArchiveUnavailable | Self::Unreachable | Self::Disconnected => Code::Unavailable,
             Self::Restoring => Code::Unavailable,
-            Self::Overloaded | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
+            Self::Overloaded | Self::Shed | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
             Self::DeadlineExceeded => Code::DeadlineExceeded,
             Self::TooLarge => Code::OutOfRange,
             Self::Unreadable | Self::DataLoss => Code::DataLoss,
@@ -63,6 +63,7 @@ impl ErrorKind {
             Self::TiersFull => Shortage::TiersFull,
             Self::UnderReserve => Shortage::UnderReserve,
             Self::Restoring => Shortage::Restoring,
+            Self::Shed => Shortage::Shed,
             _ => Shortage::Unspecified,
         }
     }
@@ -75,6 +76,7 @@ impl ErrorKind {
             Code::Unavailable => Self::Unavailable,
             Code::ResourceExhausted => match shortage {
                 Shortage::Unspecified | Shortage::Restoring => Self::Overloaded,
+                Shortage::Shed => Self::Shed,
                 Shortage::TiersFull => Self::TiersFull,
                 Shortage::UnderReserve => Self::UnderReserve,
             },
@@ -157,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_peer_learns_which_resource_is_exhausted() {
-        for kind in [ErrorKind::Overloaded, ErrorKind::TiersFull, ErrorKind::UnderReserve] {
+        for kind in [ErrorKind::Overloaded, ErrorKind::Shed, ErrorKind::TiersFull, ErrorKind::UnderReserve] {
             assert_eq!(at_peer(&kind.error("refused")).kind(), kind);
         }
     }

@@ -200,7 +200,9 @@ fn failed_read(error: KvError) -> Failure {
         ErrorKind::ArchiveUnavailable => Failure::Archive(reason),
         _ if error.had_no_effect() => Failure::Unavailable(reason),
         ErrorKind::Unavailable | ErrorKind::Disconnected | ErrorKind::DeadlineExceeded => Failure::Unavailable(reason),
-        ErrorKind::Overloaded | ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Unavailable(reason),
+        ErrorKind::Overloaded | ErrorKind::Shed | ErrorKind::TiersFull | ErrorKind::UnderReserve => {
+            Failure::Unavailable(reason)
+        }
         ErrorKind::Invalid | ErrorKind::TooLarge => Failure::Invalid(reason),
         _ => Failure::Refused(reason),
     }
@@ -214,7 +216,7 @@ fn failed_write(error: KvError) -> Failure {
         ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Full(reason),
         ErrorKind::Unreadable | ErrorKind::DataLoss | ErrorKind::Precondition => Failure::Refused(reason),
         ErrorKind::Invalid | ErrorKind::TooLarge => Failure::Invalid(reason),
-        ErrorKind::Overloaded => Failure::Unavailable(reason),
+        ErrorKind::Overloaded | ErrorKind::Shed => Failure::Unavailable(reason),
         ErrorKind::ArchiveUnavailable => Failure::Archive(reason),
         _ => Failure::Final(format!("the outcome of the write is unknown: {reason}")),
     }
