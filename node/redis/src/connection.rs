@@ -5,6 +5,9 @@
 //!
 //! The end of the input may be a half-close, so the commands before it still run. If one of them is delayed, it is dropped with all
 //! later ones: its client may have timed out, and have written the same keys through another connection since.
+//!
+//! A half-close follows the last command at once, and a timeout after a silence. Reads are dropped in the second case, which frees
+//! the connection and tells their tier's queue that it is overloaded.
 
 use std::future::{pending, poll_fn};
 use std::io;
@@ -16,6 +19,7 @@ use std::time::Duration;
 use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::coop::unconstrained;
 use tokio::time::{sleep, timeout};
 
 use crate::Storage;
@@ -31,6 +35,8 @@ const PARKED_INPUT_BYTES: usize = 1 << 20;
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a client to read its last replies when the node closes the connection.
 const LINGER: Duration = Duration::from_millis(250);
+/// Input that ends later than this into a read is taken for a client's timeout.
+const HALF_CLOSE_GRACE: Duration = Duration::from_millis(200);
 
 /// A byte stream to a client.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -128,9 +134,11 @@ impl Connection {
         }
     }
 
-    /// Runs the queued commands. Returns `false` if they were dropped, because one was delayed and the input has ended.
+    /// Runs the queued commands. Returns `false` if they were dropped, because their client seems to have gone.
     async fn run_unless_abandoned(&mut self) -> bool {
         let (limit, mut is_delayed) = (self.read_limit(), false);
+        let has_only_reads = self.session.has_only_reads();
+        let (mut grace, mut has_outlasted_grace) = (pin!(async { sleep(HALF_CLOSE_GRACE).await }), false);
         let mut running = pin!(self.session.run_queue());
         poll_fn(|context| {
             if is_delayed && self.input.poll_end(&mut self.stream, limit, context).is_ready() {
@@ -138,6 +146,18 @@ impl Connection {
             }
             let polled = running.as_mut().poll(context);
             is_delayed |= self.storage.take_delay();
+            // Further input may hold writes.
+            let may_time_out =
+                polled.is_pending() && has_only_reads && self.input.buffer.is_empty() && !self.input.has_ended;
+            if may_time_out && (has_outlasted_grace || grace.as_mut().poll(context).is_ready()) {
+                // A spent task budget must not hide a half-close from the first look.
+                let end = unconstrained(poll_fn(|context| self.input.poll_end(&mut self.stream, limit, context)));
+                let has_ended = pin!(end).poll(context).is_ready();
+                if has_ended && has_outlasted_grace && self.input.buffer.is_empty() {
+                    return Poll::Ready(false);
+                }
+                has_outlasted_grace = true;
+            }
             polled.map(|()| true)
         })
         .await

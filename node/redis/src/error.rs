@@ -37,7 +37,7 @@ impl Error {
     pub(crate) const REPLY_DROPPED: Self =
         Self::fixed("ERR the command ran, but its reply does not fit into the node's client buffers");
     pub(crate) const ABANDONED: Self = Self::fixed(
-        "ERR the input ended while a shard was unavailable; the outcome of the running commands is unknown, and later ones were dropped",
+        "ERR the input ended while a shard was unavailable or slow; the outcome of the running commands is unknown, and later ones were dropped",
     );
     pub(crate) const SCRIPTS_TOO_LARGE: Self =
         Self::fixed("ERR the commands, their scripts and the keys that those list exceed the limit of 32 MiB");

@@ -105,6 +105,12 @@ impl Session {
         !self.queue.is_empty()
     }
 
+    /// Whether there are commands to run, and all are non-blocking reads of data.
+    pub(crate) fn has_only_reads(&self) -> bool {
+        let is_read = |call: &Call| matches!(call.spec.action, Action::Data(command) if command.is_read_only() && !command.may_block());
+        self.has_queue() && !self.is_parked() && self.queue.iter().flatten().all(is_read)
+    }
+
     pub(crate) fn queued_bytes(&self) -> usize {
         self.queue.iter().flatten().map(|call| footprint(&call.words)).sum()
     }
