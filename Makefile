@@ -48,10 +48,10 @@ test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kube
 test-slow: bootstrap ## The simulations and the slow cluster tests; CI runs them after make test
 	@scripts/test --slow
 
-test-faults: bootstrap ## Failovers, repairs, outages, moves under load, bad disks and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
+test-faults: bootstrap ## Failovers, repairs, outages, overload, moves under load, bad disks and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
 	@scripts/build
 	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all -E \
-		'test(/^(failover|repairs|outages|moves|last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)' $(ARGS)
+		'test(/^(failover|repairs|outages|overload|moves|last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)' $(ARGS)
 
 test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length (ARGS=FILTER)
 	@scripts/build

@@ -25,6 +25,7 @@ mod mobile;
 mod model;
 mod moves;
 mod outages;
+mod overload;
 mod pools;
 mod read_shares;
 mod recovery;
