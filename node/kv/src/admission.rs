@@ -197,8 +197,13 @@ impl AdmissionPool {
             let _held = held;
             call()
         };
+        let caller = self.inner.queues[tier.min(MAX_TIERS - 1)].shedding.as_deref().map(PermitQueue::caller);
         let task = self.spawn(tier, self.inner.limits.waiting, deadline, call).await?;
-        until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT))
+        let outcome = until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?;
+        if let Some(caller) = caller {
+            caller.served();
+        }
+        outcome.map_err(|_| lost(NO_RESULT))
     }
 
     /// Waits until scripts use less than half of a tier's threads. The queues of the shards bound the waiters.

@@ -24,7 +24,31 @@ pub(crate) struct Waiter<'a> {
     pub(crate) permit: oneshot::Receiver<OwnedSemaphorePermit>,
 }
 
+/// Counts as a caller that gave up, if it is dropped before it is [served](Self::served).
+pub(crate) struct Caller<'a> {
+    queue: &'a PermitQueue,
+    waits_since: Option<Instant>,
+}
+
+impl Caller<'_> {
+    pub(crate) fn served(mut self) {
+        self.waits_since = None;
+    }
+}
+
+impl Drop for Caller<'_> {
+    fn drop(&mut self) {
+        if let Some(since) = self.waits_since {
+            self.queue.0.lock().waiters.abandon(since.elapsed(), Instant::now());
+        }
+    }
+}
+
 impl PermitQueue {
+    pub(crate) fn caller(&self) -> Caller<'_> {
+        Caller { queue: self, waits_since: Some(Instant::now()) }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().waiters.is_empty()
     }
@@ -57,6 +81,6 @@ impl PermitQueue {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.queue.0.lock().waiters.abandon(self.id, Instant::now());
+        self.queue.0.lock().waiters.remove(self.id);
     }
 }

@@ -71,9 +71,13 @@ impl<T> SheddingQueue<T> {
         next.map(|(_, (_, waiter))| waiter)
     }
 
-    /// Removes a waiter whose caller has gone, unless it has started.
-    pub(crate) fn abandon(&mut self, id: u64, now: Instant) {
-        if self.waiters.remove(&id).is_some_and(|(arrived, _)| now - arrived >= MIN_TIMEOUT) {
+    pub(crate) fn remove(&mut self, id: u64) {
+        self.waiters.remove(&id);
+    }
+
+    /// Counts a caller that gave up. Its read may have started: under slight overload, FIFO starts nearly all, but too late.
+    pub(crate) fn abandon(&mut self, waited: Duration, now: Instant) {
+        if waited >= MIN_TIMEOUT {
             self.decay(now);
             self.abandoned += 1.0;
         }
@@ -103,7 +107,8 @@ mod tests {
         let (mut queue, start) = (SheddingQueue::default(), Instant::now());
         let ids = Vec::from_iter((0..1000 + abandoned).map(|waiter| queue.push(waiter, start).unwrap()));
         for id in &ids[1000..] {
-            queue.abandon(*id, start + wait);
+            queue.remove(*id);
+            queue.abandon(wait, start + wait);
         }
         (queue, start + wait)
     }
@@ -132,19 +137,27 @@ mod tests {
     }
 
     #[test]
-    fn an_open_loop_keeps_the_device_busy_with_fresh_reads() {
-        for arrivals in [2, 5] {
-            let (mut queue, start, mut ids, mut fresh) = (SheddingQueue::default(), Instant::now(), Vec::new(), 0);
-            // The device starts one read a tick, and callers wait for 100 ticks.
-            for tick in 0..1300_usize {
-                let now = start + Duration::from_millis(10 * tick as u64);
-                ids.push(Vec::from_iter((0..arrivals).filter_map(|_| queue.push(tick, now))));
-                if let Some(expired) = tick.checked_sub(100) {
-                    ids[expired].iter().for_each(|id| queue.abandon(*id, now));
+    fn an_open_loop_completes_most_reads_in_time() {
+        const TICK: Duration = Duration::from_millis(10);
+        for percent in [105, 200, 500] {
+            let (mut queue, start, mut served) = (SheddingQueue::default(), Instant::now(), 0);
+            let mut callers = BTreeMap::new();
+            // The device starts one read a tick, which takes 10 ticks. Callers wait for 100.
+            for tick in 0..10_000 {
+                let now = start + TICK * tick;
+                for caller in tick * percent / 100..(tick + 1) * percent / 100 {
+                    callers.extend(queue.push(caller, now).map(|id| (caller, (id, tick + 100))));
                 }
-                fresh += usize::from(tick - queue.pop(now).unwrap() < 50 && tick >= 300);
+                while let Some(expired) = callers.first_entry().filter(|first| first.get().1 <= tick) {
+                    queue.remove(expired.remove().0);
+                    queue.abandon(SECOND, now);
+                }
+                if let Some(caller) = queue.pop(now).filter(|caller| callers[caller].1 >= tick + 10) {
+                    callers.remove(&caller);
+                    served += 1;
+                }
             }
-            assert!(fresh >= 950, "{fresh} of 1000 at {arrivals} times the capacity");
+            assert!(served >= 9500, "{served} of 10000 at {percent} % of the capacity");
         }
     }
 }

@@ -14,7 +14,7 @@ const VALUE_BYTES: usize = 16 << 10;
 const WINDOW: Duration = Duration::from_secs(5);
 
 /// The bytes that the nodes have read from files, cached or not.
-fn bytes_read(cluster: &Cluster) -> Result<u64> {
+pub(crate) fn bytes_read(cluster: &Cluster) -> Result<u64> {
     let mut bytes = 0;
     for node in NODES {
         let io = std::fs::read_to_string(format!("/proc/{}/io", cluster.pid(node)?))?;

@@ -19,6 +19,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::hints::bytes_read;
 use crate::sick_disk::fixture::{move_seeds, node_status};
 
 const SHARDS: [&str; 3] = ["a", "g", "p"];
@@ -168,6 +169,15 @@ async fn seed(cluster: &Cluster) -> Result<Vec<String>> {
         move_seeds(cluster, prefix, "cold").await?;
     }
     client.put(HOT_KEY.to_owned(), vec![0_u8; VALUE_BYTES]).await?;
+    // Moves, compactions and record counts would take a part of the capacity.
+    eventually("the nodes are idle", async || {
+        let before = bytes_read(cluster)?;
+        sleep(Duration::from_secs(10)).await;
+        let read = bytes_read(cluster)? - before;
+        ensure!(read < 4 << 20, "they read {read} bytes");
+        Ok(())
+    })
+    .await?;
     cluster.apply("StorageTier", "cold", json!({"throttle": "2Mi"}))?;
     for node in NODES {
         eventually("the cold tier is throttled", async || {
@@ -205,6 +215,11 @@ async fn an_overloaded_slow_tier_serves_most_of_its_capacity_in_time() -> Result
             failures.push(figures);
         }
     }
+    // Shedding ends first.
+    sleep(Duration::from_secs(5)).await;
+    let afterwards = load.capacity().await.context("patient clients after the overload")?;
+    println!("capacity afterwards: {afterwards:.0} reads/s");
+    ensure!(afterwards < 1.2 * capacity, "the capacity was underestimated");
     ensure!(failures.is_empty(), "{failures:#?}");
     drop(load);
     cluster.finish()
