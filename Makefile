@@ -248,7 +248,7 @@ bench-etcd: ## Writes to three nodes against three members of etcd, in the relea
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
 		--rounds 3 etcd $(ARGS)
 
-bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--only tiers,fast,wide"; the README's chart is "--only headline")
+bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--only tiers,fast,wide")
 	@scripts/bootstrap
 	@$(RELEASE)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)

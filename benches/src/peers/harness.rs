@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
+use super::chart::Bar;
 use super::generator::{Generator, Sample};
 use super::settings::{ADDRESSES, MIN_SHARDS, Settings};
 use super::system::{MEMORY_MIB, Sizes, System};
@@ -27,6 +28,7 @@ pub struct Harness<'a> {
     pub settings: &'a Settings,
     pub report: &'a mut Report,
     pub generator: Generator,
+    pub bars: Vec<Bar>,
 }
 
 impl Harness<'_> {

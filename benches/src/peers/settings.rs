@@ -26,7 +26,7 @@ pub struct Settings {
     /// The thermoctl binary, with the node binary beside it. Defaults to the one beside this program.
     #[arg(long)]
     pub thermoctl: Option<PathBuf>,
-    /// The number of records, which sizes tiers, shards and warm-ups [default: 4000000 for tiers, fast and wide; else 1000000].
+    /// The number of records, which sizes tiers, shards and warm-ups [default: 4000000 for tiers, fast, wide and trace; else 1000000].
     #[arg(long, value_parser = clap::value_parser!(u64).range(MIN_RECORDS..))]
     records: Option<u64>,
     /// Seconds of a measurement. Some loads run up to 5 times as long [default: 10 for tiers, fast and wide; else 3].
@@ -41,10 +41,10 @@ pub struct Settings {
     /// Adds a replay of these blocks to tiers: CSV with the columns block,op,key, plain or as .xz, .gz or .zst.
     #[arg(long, value_name = "FILE")]
     pub chain: Option<PathBuf>,
-    /// Adds a replay of this trace to the headline: one key per line, plain or as .xz, .gz or .zst.
+    /// What the part trace replays: one key per line, plain or as .xz, .gz or .zst.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
-    /// Draws the headline's chart into this file [default: peers.svg in the folder of the stores].
+    /// Draws the chart of tiers, fast and wide into this file [default: peers.svg in the folder of the stores].
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
     /// The block cache of Kvrocks [default: a node's 256 for tiers, fast and wide; else the cluster's 384 per copy].
@@ -53,7 +53,7 @@ pub struct Settings {
     /// The block size of Kvrocks. Its own default of 16384 wastes most of its cache on scattered hot records.
     #[arg(long, value_name = "BYTES", default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1024..))]
     pub kvrocks_block: u64,
-    /// Runs only these parts [default: all except headline, bulk and tls].
+    /// Runs only these parts [default: all except bulk and tls, and trace only with --trace].
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
 }
@@ -61,7 +61,7 @@ pub struct Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Part {
     /// Hotspot, idle, paced, mixed, cached, uniform, SETs and blocks, with a tenth of the data on NVMe, against Kvrocks.
-    #[value(alias = "writes")]
+    #[value(alias = "writes", alias = "headline")]
     Tiers,
     /// Uniform GET and MGET of half as many records, all on the fast tier, against Kvrocks.
     Fast,
@@ -71,8 +71,8 @@ pub enum Part {
     Reads,
     /// Cached gRPC Get from separate clients, against GET on Kvrocks.
     Grpc,
-    /// The chart: hotspot, mixed, uniform, writes, a trace and storage cost, against Kvrocks on NVMe, SSD and HDD.
-    Headline,
+    /// The reads of --trace, against Kvrocks, both on NVMe, SSD and HDD.
+    Trace,
     /// MGET and BatchGet of cold keys, against GETs in turn.
     ColdBatches,
     /// Hot requests beside cold requests on a hard disk, against each alone.
@@ -97,8 +97,12 @@ pub const ADDRESSES: [Ipv4Addr; 2] = [FIRST_ADDRESS, Ipv4Addr::from_bits(FIRST_A
 impl Settings {
     /// Whether any of these parts is selected.
     pub fn wants(&self, parts: &[Part]) -> bool {
-        let by_default = |part: &Part| self.only.is_empty() && !matches!(part, Part::Headline | Part::Bulk | Part::Tls);
-        parts.iter().any(|part| by_default(part) || self.only.contains(part))
+        let by_default = |part: &Part| match part {
+            Part::Trace => self.trace.is_some(),
+            Part::Bulk | Part::Tls => false,
+            _ => true,
+        };
+        parts.iter().any(|part| if self.only.is_empty() { by_default(part) } else { self.only.contains(part) })
     }
 
     /// These settings with the defaults of the named steps.
@@ -109,6 +113,11 @@ impl Settings {
             kvrocks_cache: self.kvrocks_cache.or(Some(MEMORY_MIB)),
             ..self.clone()
         }
+    }
+
+    /// These settings with as much data as the named steps have.
+    pub fn for_trace(&self) -> Self {
+        Self { records: self.records.or(Some(STEP_RECORDS)), ..self.clone() }
     }
 
     pub fn records(&self) -> u64 {

@@ -3,16 +3,20 @@
 use std::time::Duration;
 
 use super::chain::{self, Block};
+use super::chart::Bar;
+use super::cost;
 use super::generator::Sample;
 use super::harness::{Harness, SETTLE_TIMEOUT, order};
 use super::meter::{Meter, READ_SOURCES, Usage};
 use super::settings::{ADDRESSES, MIN_RECORDS, Part, STEP_RECORDS, Settings};
 use super::system::{Sizes, System};
 use super::workload::{Command, Keys, Load, VALUE_BYTES};
-use crate::tiers::devices::{Device, Speed};
+use crate::report::median;
+use crate::tiers::devices::{Device, Profile, Speed};
 
 const NVME: Speed = Speed { latency: Duration::from_micros(30), ..Speed::NVME };
 const SSD: Speed = Speed { latency: Duration::from_micros(150), ..Speed::SSD };
+const HDD: Speed = Speed { latency: Duration::from_millis(6), ..Profile::Hdd.speed(Device::Slow) };
 /// The chain's warm-up has the blocks of so many rounds.
 const CHAIN_WARM_UP_ROUNDS: usize = 3;
 
@@ -51,9 +55,11 @@ async fn tiers(harness: &mut Harness<'_>, blocks: Option<&[Block]>) -> anyhow::R
     let mut stores = Box::pin(Stores::load(harness, settings.sizes())).await?;
     stores.warm_up(get(Keys::Hot).depth(16), 75).await?;
     stores.compare("hotspot-nvme", hotspot, length, NVME).await?;
+    cost::report(stores.harness.report, [stores.ours.stored()?, stores.kvrocks.stored()?], settings.data_bytes());
     stores.idle_after(hotspot, length).await?;
     stores.compare_across_devices("hotspot-ssd", hotspot, length).await?;
     stores.compare("hotspot-paced", hotspot.paced(settings.paced_rate), length, SSD).await?;
+    stores.compare("hotspot-hdd", hotspot, length * 3 / 10, HDD).await?;
     stores.compare("mixed", Load::new(Command::Mixed, Keys::Hotspot), length, NVME).await?;
     stores.warm_up(get(Keys::Cached), 3).await?;
     stores.compare("cached-get", get(Keys::Cached), length * 3 / 5, NVME).await?;
@@ -140,6 +146,10 @@ impl<'a, 'b> Stores<'a, 'b> {
         let [ours, theirs] = Box::pin(self.measure([(&self.ours, slow), (&self.kvrocks, slow)], load, length)).await?;
         let sides = [ours.as_slice(), theirs.as_slice()];
         self.report(name, sides)?;
+        // Kvrocks syncs each write of a pipeline, so that rate is no fair comparison.
+        if slow == NVME && !(load.command == Command::Set && load.depth > 1) {
+            self.add_bar(name, sides);
+        }
         if load.command == Command::Set {
             self.report_pair(&format!("{name}: server CPU until settled"), "us/op", sides, |round| {
                 round.per_operation(round.usage.cpu.as_micros() as u64)
@@ -159,6 +169,7 @@ impl<'a, 'b> Stores<'a, 'b> {
         let [on_nvme, ours, theirs] = Box::pin(self.measure(sides, load, length)).await?;
         let across = [ours.as_slice(), on_nvme.as_slice()];
         self.report_pair(&format!("{name}, against Kvrocks on NVMe"), "ops/s", across, |round| round.sample.rate);
+        self.add_bar(name, across);
         self.report(name, [ours.as_slice(), theirs.as_slice()])?;
         self.report_shares(name, &ours);
         Ok(())
@@ -233,6 +244,7 @@ impl<'a, 'b> Stores<'a, 'b> {
         }
         let (name, [ours, theirs]) = (format!("chain-{}", warm_up.len()), rounds);
         self.report(&name, [ours.as_slice(), theirs.as_slice()])?;
+        self.add_bar(&name, [ours.as_slice(), theirs.as_slice()]);
         self.report_shares(&name, &ours);
         Ok(())
     }
@@ -257,6 +269,12 @@ impl<'a, 'b> Stores<'a, 'b> {
         let peaks = (self.ours.peak_rss_mib()? as f64, self.kvrocks.peak_rss_mib()? as f64);
         self.harness.report.pair(&format!("{name}: peak RSS so far"), "MiB", &[peaks], "", |_| true);
         Ok(())
+    }
+
+    fn add_bar(&mut self, step: &str, [ours, on_nvme]: [&[Round]; 2]) {
+        let ratios: Vec<f64> =
+            ours.iter().zip(on_nvme).map(|(ours, theirs)| ours.sample.rate / theirs.sample.rate).collect();
+        self.harness.bars.push(Bar { step: step.to_owned(), ratio: median(&ratios) });
     }
 
     fn report_shares(&mut self, name: &str, ours: &[Round]) {

@@ -48,7 +48,7 @@ impl Device {
 }
 
 /// The speed of one device.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Speed {
     pub iops: u32,
     pub megabytes_per_second: u32,
