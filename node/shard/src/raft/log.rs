@@ -142,7 +142,6 @@ impl ReplicaLog {
         if let Some((last, _)) = entries.last() {
             self.committed.note_appended(*last);
         }
-        // Answered by the log's writer, after the sync and in the order of the requests.
         let failure = Arc::clone(&self.append_failure);
         let done = Box::new(move |outcome: io::Result<()>| {
             if let Err(error) = &outcome {

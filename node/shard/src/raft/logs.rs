@@ -33,7 +33,8 @@ pub trait Logs: Send + Sync + 'static {
     /// Appends entries, which follow each other and the last one. If they are refused, `done` is called before this returns.
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable);
 
-    /// As [`append`](Self::append), but other tasks that are ready to run may add their entries to the same sync first.
+    /// As [`append`](Self::append), but other tasks that are ready to run may add their entries to the same sync first. `done` may
+    /// be called after that of a later request.
     fn append_with_others(self: Arc<Self>, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
         self.append(replica, entries, done);
     }
@@ -105,16 +106,8 @@ impl Logs for LogStore {
         Self::append(self, replica.0, entries, completion(done));
     }
 
-    // One message brings entries for many shards. Woken by the first, the writer would sync it alone, and the others after it.
     fn append_with_others(self: Arc<Self>, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {
-        self.append_deferred(replica.0, entries, completion(done));
-        let store = Arc::downgrade(&self);
-        tokio::spawn(async move {
-            tokio::task::yield_now().await;
-            if let Some(store) = store.upgrade() {
-                store.start_deferred();
-            }
-        });
+        super::append_batch::append(&self, replica, entries, done);
     }
 
     fn truncate_from(&self, replica: ReplicaId, index: u64, done: Durable) {
@@ -159,31 +152,5 @@ impl Logs for LogStore {
 
     fn read_state(&self, replica: ReplicaId, key: StateKey) -> Option<Bytes> {
         Self::read_state(self, replica.0, key)
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use thermocline_engine::log::LogOptions;
-    use tokio::sync::oneshot;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn appends_of_ready_tasks_become_durable_in_one_batch() {
-        let directory = tempfile::tempdir().unwrap();
-        let store = Arc::new(LogStore::open(directory.path(), LogOptions::default()).unwrap());
-        let before = store.stats().batches;
-        let appends = [1, 2, 3].map(|replica| {
-            let (sender, durable) = oneshot::channel();
-            let done: Durable = Box::new(move |outcome| drop(sender.send(outcome)));
-            Arc::clone(&store).append_with_others(ReplicaId(replica), vec![(0, "entry".into())], done);
-            durable
-        });
-        for durable in appends {
-            durable.await.unwrap().unwrap();
-        }
-        assert_eq!(store.stats().batches - before, 1);
     }
 }

@@ -10,6 +10,7 @@
 //! the process, and by a power loss it goes back to an earlier entry, from which the log is applied again. So a log is purged only
 //! up to what was synced in the state machine.
 
+mod append_batch;
 mod append_timeout;
 mod apply_queue;
 mod election;
