@@ -156,6 +156,15 @@ impl Fitness {
         self.recent(node, |report| report.of(replica)).flatten()
     }
 
+    /// Whether a peer has recently reported this as the worst cause of its node.
+    pub(crate) fn any_peer_has(&self, cause: Cause) -> bool {
+        self.0
+            .peers
+            .read()
+            .values()
+            .any(|(report, heard)| report.node == Some(cause) && heard.elapsed() < REPORT_LIFETIME)
+    }
+
     /// Whether a peer has reported recently, which shows that it runs. Only an unfit node asks its peers.
     pub(crate) fn has_heard(&self, node: NodeId) -> bool {
         self.recent(node, |_| ()).is_some()

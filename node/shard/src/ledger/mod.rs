@@ -49,6 +49,8 @@ pub(crate) enum Unfinished {
 pub struct Ledger {
     /// The range is here too: a split takes locks away before the shard's view changes.
     published: RwLock<(LedgerState, Option<KeyRange>)>,
+    /// The clock of `published`, which every request reads. Set under its write lock.
+    clock_ms: AtomicU64,
     changed: Notify,
     /// Incremented under the write lock of `published`.
     lock_changes: AtomicU64,
@@ -59,7 +61,7 @@ pub struct Ledger {
 impl Ledger {
     /// The latest wall time in the shard's log since its last reset, by which records expire. 0: the shard has never applied an operation.
     pub fn clock_ms(&self) -> u64 {
-        self.published.read().0.header.clock_ms
+        self.clock_ms.load(Ordering::SeqCst)
     }
 
     /// No record of the shard expires after this time.
@@ -183,6 +185,7 @@ impl Ledger {
     pub(crate) fn publish(&self, state: &mut LedgerState, range: Option<&KeyRange>) {
         let mut published = self.published.write();
         let has_changed = state.copy_changes_to(&mut published.0);
+        self.clock_ms.store(state.header.clock_ms, Ordering::SeqCst);
         self.lock_changes.fetch_add(has_changed.into(), Ordering::Relaxed);
         if published.1.as_ref() != range {
             published.1 = range.cloned();

@@ -306,7 +306,9 @@ impl<S: ShardStore> Machine<S> {
         let mut batch = Batch::default();
         for step in steps {
             let (replica, index) = (self.replica, step.index);
-            let decoded = step.command.map(Decoded::of).transpose();
+            // A witness has no data for operations to change.
+            let command = step.command.filter(|command| self.role == Role::Data || !operation::is_command(command));
+            let decoded = command.map(Decoded::of).transpose();
             let decoded = decoded.map_err(|source| MachineError::Entry { replica, index, source })?;
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
@@ -319,7 +321,7 @@ impl<S: ShardStore> Machine<S> {
                     self.write(&mut batch)?;
                     self.load(index, &load, &mut batch)?
                 }
-                Some(Decoded::Effects(effects)) if self.role == Role::Data => {
+                Some(Decoded::Effects(effects)) => {
                     let outcomes = self.operate(entry, effects, &mut batch)?;
                     if step.election.leader == replica {
                         self.published.keep_outcomes(index, outcomes);
@@ -333,7 +335,7 @@ impl<S: ShardStore> Machine<S> {
                     self.recover(index, &recovery, &mut batch)
                 }
                 Some(Decoded::ClockReset(reset)) => self.reset_clock(index, reset),
-                Some(Decoded::Effects(_)) | None => Applied::Nothing,
+                None => Applied::Nothing,
             };
             self.recording.index = index;
             if !matches!(done, Applied::Writes(_)) {

@@ -7,7 +7,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 
 use super::RaftReplica;
-use crate::ReplicaId;
 use crate::fitness::Cause;
 use crate::machine::ShardStore;
 use crate::raft::types::{TypeConfig, payload_bytes};
@@ -23,22 +22,20 @@ impl<S: ShardStore> RaftReplica<S> {
     /// Whether this leader has room, but every quorum includes a follower without. It must then leave their reserves to reads.
     #[doc(hidden)]
     pub fn needs_full_follower(&self) -> bool {
-        !self.succession.fitness.has(Cause::DiskFull) && !self.has_quorum_with_room()
+        let fitness = &self.succession.fitness;
+        fitness.any_peer_has(Cause::DiskFull) && !fitness.has(Cause::DiskFull) && !self.has_quorum_with_room()
     }
 
     fn has_quorum_with_room(&self) -> bool {
-        let (fitness, metrics) = (&self.succession.fitness, self.metrics.borrow_watched());
-        let membership = metrics.membership_config.membership();
-        let has_room = |voter: ReplicaId| {
+        let (fitness, group) = (&self.succession.fitness, self.group());
+        group.is_quorum(|voter| {
             let cause = if voter == self.replica {
                 fitness.of_local(voter)
             } else {
-                membership.get_node(&voter).and_then(|member| fitness.of_peer(member.node, voter))
+                group.members.get(&voter).and_then(|member| fitness.of_peer(member.node, voter))
             };
             cause != Some(Cause::DiskFull)
-        };
-        let sets = membership.get_joint_config();
-        sets.iter().all(|voters| voters.iter().filter(|voter| has_room(**voter)).count() * 2 > voters.len())
+        })
     }
 
     pub(super) fn has_room_to_propose(&self, bytes: usize) -> bool {
