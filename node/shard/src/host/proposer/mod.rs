@@ -4,6 +4,7 @@
 //! into an `entry` in one of the node's `rounds`. It keeps its latches until the outcome of that entry is known, even if its caller
 //! has gone.
 
+mod cpu_load;
 mod entry;
 mod latches;
 mod outbox;
@@ -192,7 +193,7 @@ async fn propose<R: Replica>(
     // Goes on whatever else happens: writes that keep coming do not put the look off.
     let mut looks = tokio::time::interval(ABANDONED);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut next_round, mut round) = (Fuse::terminated(), None);
+    let (mut next_round, mut round, mut joined_urgently) = (Fuse::terminated(), None, false);
     loop {
         scheduler.grant();
         // Evaluations that need no device end at once, and share the next entry.
@@ -205,8 +206,10 @@ async fn propose<R: Replica>(
         let may_go = |last: &Last| last.next_at(rate).is_some_and(|at| at <= Instant::now());
         while under_way.leaves_room_for(scheduler.outbox.requests()) && may_go(&last) {
             if round.is_none() && scheduler.outbox.is_small() {
-                if next_round.is_terminated() {
-                    next_round = rounds.join().fuse();
+                let is_urgent = scheduler.outbox.has_urgent();
+                if next_round.is_terminated() || (is_urgent && !joined_urgently) {
+                    next_round = rounds.join(is_urgent).fuse();
+                    joined_urgently = is_urgent;
                 }
                 break;
             }

@@ -79,6 +79,10 @@ impl Outbox {
             && self.proposals.iter().map(|proposal| proposal.bytes).sum::<usize>() < MANY_BYTES
     }
 
+    pub(super) fn has_urgent(&self) -> bool {
+        self.proposals.iter().flat_map(|proposal| &proposal.requests).any(Request::is_urgent)
+    }
+
     pub(super) const fn room(&self) -> usize {
         (QUEUE / 2).saturating_sub(self.requests)
     }

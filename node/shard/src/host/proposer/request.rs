@@ -120,6 +120,11 @@ impl Request {
         !matches!(&self.claim, Claim::Keys(keys, _) if keys.is_empty())
     }
 
+    /// Whether it is a step of a transaction that takes, holds or releases locks.
+    pub(super) const fn is_urgent(&self) -> bool {
+        matches!(self.operation.kind, Some(Kind::Prepare(_) | Kind::Commit(_) | Kind::Finish(_)))
+    }
+
     pub(super) const fn starts_clock(&self) -> bool {
         matches!(self.caller, Caller::Single { starts_clock: true, .. })
     }

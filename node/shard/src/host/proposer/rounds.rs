@@ -2,13 +2,14 @@
 //!
 //! Entries that start together share a log sync, a message to each peer and an apply batch, which cost more than the entries. Shards
 //! that each propose at their own time share little. An idle node starts a round at once. A node that is short of CPU leaves a gap
-//! between rounds, so that each carries more writes.
+//! between rounds, so that each carries more writes. The steps of a transaction end a gap: they follow one another, and hold locks.
 
 use std::time::Duration;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+
+use super::cpu_load::CpuLoad;
 
 /// The next round starts after this time, even if an entry still waits for a distant or unreachable quorum.
 const LONGEST_ROUND: Duration = Duration::from_millis(10);
@@ -25,46 +26,73 @@ const IDLE_WEIGHT: u32 = 3;
 const FEW_WRITES: f64 = 8.0;
 /// Rounds that carry more writes on average have several clients.
 const ONE_CLIENT: f64 = 1.2;
+/// Up to this [contention](CpuLoad::contention), the CPUs count as unsaturated.
+const LOW_CONTENTION: f64 = 0.25;
+/// Above it, the gap grows by this many rounds per unit of contention, up to both of the following bounds.
+const CONTENTION_GAIN: f64 = 4.0;
+const MAX_GAP_ROUNDS: f64 = 3.0;
+const LONGEST_GAP: Duration = Duration::from_millis(20);
+/// With CPU to spare, this many shards start a round beside the running one. More would share little more.
+const MANY_SHARDS: usize = 32;
 
 /// An entry's membership in a round. Each entry sends its number of writes. The round ends when all its tickets are dropped.
 pub(super) type Ticket = mpsc::UnboundedSender<usize>;
 
+struct Waiter {
+    ticket: oneshot::Sender<Ticket>,
+    is_urgent: bool,
+}
+
 /// The rounds of one node. Clones share them.
 #[derive(Clone)]
 pub(in crate::host) struct Rounds {
-    /// A shard waits for one ticket at a time, which bounds the queue.
-    waiting: mpsc::UnboundedSender<oneshot::Sender<Ticket>>,
+    /// A shard joins a round at most twice, which bounds the queue.
+    waiting: mpsc::UnboundedSender<Waiter>,
 }
 
 impl Rounds {
     pub(in crate::host) fn start() -> Self {
-        Self::with_busy_time(worker_busy_time)
+        Self::with_load(CpuLoad::measure)
     }
 
-    fn with_busy_time(busy_time: impl Fn() -> Duration + Send + 'static) -> Self {
+    fn with_load(measure: impl Fn() -> CpuLoad + Send + 'static) -> Self {
         let (waiting, queue) = mpsc::unbounded_channel();
-        tokio::spawn(run(queue, busy_time));
+        tokio::spawn(run(NextRound { queue, waiters: Vec::new() }, measure));
         Self { waiting }
     }
 
-    /// Resolves when the next round starts. It fails only while the runtime shuts down.
-    pub(super) fn join(&self) -> oneshot::Receiver<Ticket> {
-        let (waiter, ticket) = oneshot::channel();
-        drop(self.waiting.send(waiter));
-        ticket
+    /// Resolves when the next round starts, which an urgent entry makes it do without a gap. It fails only while the runtime shuts down.
+    pub(super) fn join(&self, is_urgent: bool) -> oneshot::Receiver<Ticket> {
+        let (ticket, started) = oneshot::channel();
+        drop(self.waiting.send(Waiter { ticket, is_urgent }));
+        started
     }
 }
 
-/// The time that the average runtime worker has spent running tasks. It is zero on a single-threaded runtime, which keeps simulations
-/// deterministic.
-fn worker_busy_time() -> Duration {
-    let runtime = Handle::current();
-    if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
-        return Duration::ZERO;
+/// The shards that wait for a round.
+struct NextRound {
+    queue: mpsc::UnboundedReceiver<Waiter>,
+    waiters: Vec<Waiter>,
+}
+
+impl NextRound {
+    /// Takes in waiters until they meet a condition. Returns `false` once no more can come.
+    async fn fill_until(&mut self, is_met: fn(&[Waiter]) -> bool) -> bool {
+        while !is_met(&self.waiters) {
+            if self.queue.recv_many(&mut self.waiters, MANY_SHARDS).await == 0 {
+                return false;
+            }
+        }
+        true
     }
-    let metrics = runtime.metrics();
-    let total: Duration = (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum();
-    total.div_f64(metrics.num_workers() as f64)
+
+    fn fill(&mut self) {
+        self.waiters.extend(std::iter::from_fn(|| self.queue.try_recv().ok()));
+    }
+}
+
+fn has_urgent(waiters: &[Waiter]) -> bool {
+    waiters.iter().any(|waiter| waiter.is_urgent)
 }
 
 /// The next gap, from the workers' busy time in the last cycle of gap and round. It tends to their busy time less [`IDLE_WEIGHT`] times
@@ -83,24 +111,34 @@ fn sparse_gap(mean_busy: Duration, mean_writes: f64) -> Duration {
     mean_busy.mul_f64((FEW_WRITES / mean_writes).powi(2).min(1.0))
 }
 
-async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_time: impl Fn() -> Duration) {
+/// The gap while other threads compete for the CPUs. They use the time, and the gap closes as they stop queueing.
+fn contended_gap(round: Duration, contention: f64, mean_writes: f64) -> Duration {
+    let rounds = (CONTENTION_GAIN * (contention - LOW_CONTENTION)).min(MAX_GAP_ROUNDS).min(mean_writes - ONE_CLIENT);
+    round.mul_f64(rounds.max(0.0)).min(LONGEST_GAP)
+}
+
+async fn run(mut next: NextRound, measure: impl Fn() -> CpuLoad) {
     let (mut gap, mut last_round) = (Duration::ZERO, Duration::ZERO);
-    let (mut last_end, mut last_busy) = (Instant::now(), busy_time());
+    let (mut last_end, mut last_load) = (Instant::now(), measure());
     let (mut mean_busy, mut mean_writes) = (Duration::ZERO, 0.0);
-    while let Some(first) = queue.recv().await {
+    while next.fill_until(|waiters| !waiters.is_empty()).await {
         // Other tasks that are ready to run join first.
         tokio::task::yield_now().await;
+        next.fill();
+        let contended = contended_gap(last_round, last_load.contention, mean_writes);
+        let has_spare_cpu = gap.is_zero() && contended.is_zero();
         let rest = gap.max(REJOIN.min(last_round / 2)).checked_sub(last_end.elapsed() + TICK);
         let least = (last_round >= LONG_ROUND && last_end.elapsed() < last_round).then_some(UNTIL_NEXT_TICK);
         // With one shard waiting there may be only one client, and a delay would add latency without batching.
-        let shared = rest.max(least).filter(|_| !queue.is_empty());
-        if let Some(wait) = shared.max(sparse_gap(mean_busy, mean_writes).checked_sub(last_end.elapsed() + TICK)) {
-            tokio::time::sleep(wait).await;
+        let shared = rest.max(least).filter(|_| next.waiters.len() > 1);
+        let loaded = contended.max(sparse_gap(mean_busy, mean_writes)).checked_sub(last_end.elapsed() + TICK);
+        if let Some(wait) = shared.max(loaded).filter(|_| !has_spare_cpu || next.waiters.len() < MANY_SHARDS) {
+            let _ = timeout(wait, next.fill_until(has_urgent)).await;
+            next.fill();
         }
         let ((ticket, mut ended), start) = (mpsc::unbounded_channel(), Instant::now());
-        for waiter in std::iter::successors(Some(first), |_| queue.try_recv().ok()) {
-            drop(waiter.send(ticket.clone()));
-        }
+        let is_urgent = has_urgent(&next.waiters);
+        next.waiters.drain(..).for_each(|waiter| drop(waiter.ticket.send(ticket.clone())));
         drop(ticket);
         let mut writes = 0_usize;
         let round = async {
@@ -108,13 +146,21 @@ async fn run(mut queue: mpsc::UnboundedReceiver<oneshot::Sender<Ticket>>, busy_t
                 writes += more;
             }
         };
-        let _ = tokio::time::timeout(LONGEST_ROUND, round).await;
-        let (end, busy) = (Instant::now(), busy_time());
+        tokio::select! {
+            biased;
+            _ = timeout(LONGEST_ROUND, round) => {}
+            _ = next.fill_until(|waiters| waiters.len() >= MANY_SHARDS), if has_spare_cpu => {}
+        }
+        let (end, load) = (Instant::now(), measure());
+        let busy = load.busy.saturating_sub(last_load.busy);
         last_round = LONGEST_ROUND.min(end - start);
-        gap = next_gap(gap, last_round, end - last_end, busy.saturating_sub(last_busy));
-        mean_busy = (3 * mean_busy + LONGEST_ROUND.min(busy.saturating_sub(last_busy))) / 4;
-        mean_writes = (3.0 * mean_writes + writes as f64) / 4.0;
-        (last_end, last_busy) = (end, busy);
+        gap = next_gap(gap, last_round, end - last_end, busy);
+        mean_busy = (3 * mean_busy + LONGEST_ROUND.min(busy)) / 4;
+        // The parts of a transaction are no sign of several clients.
+        if !is_urgent {
+            mean_writes = (3.0 * mean_writes + writes as f64) / 4.0;
+        }
+        (last_end, last_load) = (end, load);
     }
 }
 
@@ -128,15 +174,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_round_starts_when_the_last_one_has_ended_or_is_overdue() {
         let (rounds, start, soon) = (Rounds::start(), Instant::now(), LONGEST_ROUND / 2);
-        let first = tokio::try_join!(rounds.join(), rounds.join()).unwrap();
+        let first = tokio::try_join!(rounds.join(false), rounds.join(false)).unwrap();
         assert_eq!(start.elapsed(), Duration::ZERO);
         tokio::spawn(async move {
             sleep(soon).await;
             drop(first);
         });
-        let _stuck = rounds.join().await.unwrap();
+        let _stuck = rounds.join(false).await.unwrap();
         assert_eq!(start.elapsed(), soon);
-        rounds.join().await.unwrap();
+        rounds.join(false).await.unwrap();
         assert_eq!(start.elapsed(), soon + LONGEST_ROUND);
     }
 
@@ -151,15 +197,56 @@ mod tests {
             (0.7, TICK, 2, Duration::ZERO),
         ] {
             let boot = Instant::now();
-            let rounds = Rounds::with_busy_time(move || boot.elapsed().mul_f64(utilization));
+            let rounds =
+                Rounds::with_load(move || CpuLoad { busy: boot.elapsed().mul_f64(utilization), contention: 0.0 });
             let mut waited = Duration::MAX;
             for _ in 0..10 {
                 let start = Instant::now();
-                let _tickets = futures::future::try_join_all((0..shards).map(|_| rounds.join())).await.unwrap();
+                let _tickets = futures::future::try_join_all((0..shards).map(|_| rounds.join(false))).await.unwrap();
                 waited = start.elapsed();
                 sleep(round).await;
             }
             assert_eq!(waited, gap, "{shards} shards at {utilization}");
+        }
+    }
+
+    /// Rounds that have just carried so many writes each, for half of [`LONGEST_ROUND`].
+    async fn after_rounds(contention: f64, writes: usize) -> Rounds {
+        let rounds = Rounds::with_load(move || CpuLoad { busy: Duration::ZERO, contention });
+        for _ in 0..10 {
+            let ticket = rounds.join(false).await.unwrap();
+            ticket.send(writes).unwrap();
+            sleep(LONGEST_ROUND / 2).await;
+        }
+        rounds
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn contended_cpus_delay_several_clients_but_never_a_single_one() {
+        for (contention, writes, waits) in [(9.0, 20, true), (9.0, 1, false), (LOW_CONTENTION, 20, false)] {
+            let (rounds, start) = (after_rounds(contention, writes).await, Instant::now());
+            rounds.join(false).await.unwrap();
+            assert_eq!(!start.elapsed().is_zero(), waits, "{writes} writes at {contention}");
+            assert!(start.elapsed() <= LONGEST_GAP);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_urgent_entry_ends_the_gap_for_all_shards() {
+        let (rounds, start) = (after_rounds(9.0, 20).await, Instant::now());
+        let waiting = rounds.join(false);
+        sleep(TICK).await;
+        tokio::try_join!(waiting, rounds.join(true)).unwrap();
+        assert_eq!(start.elapsed(), TICK);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_shards_overlap_the_running_round_unless_cpus_are_contended() {
+        for (contention, overlaps) in [(0.0, true), (9.0, false)] {
+            let rounds = after_rounds(contention, 20).await;
+            let (_running, start) = (rounds.join(false).await.unwrap(), Instant::now());
+            futures::future::try_join_all((0..MANY_SHARDS).map(|_| rounds.join(false))).await.unwrap();
+            assert_eq!(start.elapsed().is_zero(), overlaps);
         }
     }
 
