@@ -22,6 +22,8 @@ const MAX_TURN: Duration = Duration::from_millis(200);
 const PREPARE_TIMEOUT: Duration = Duration::from_millis(LOCK_TIMEOUTS_MS[0]);
 /// They first wait up to this long for the group's rollback, which an unavailable shard stalls too.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Up to this size, a write outside a group also stores one lock record per shard instead of one per key.
+const LOCK_SET_BYTES: usize = 4 << 20;
 
 pub(super) struct Write {
     changes: Vec<Change>,
@@ -50,6 +52,8 @@ impl Coordinator {
                 return result;
             }
         }
+        let changes =
+            if bytes <= LOCK_SET_BYTES && self.has_request_core() { in_steps(vec![changes]) } else { changes };
         let outcome = self.commit(Update { conditions: Vec::new(), changes }, None).await;
         outcome.and_then(|outcome| committed(&outcome)).map_err(error_of)
     }
