@@ -35,6 +35,26 @@ impl Engine {
         self.components.reader.probe_unheated(key, reach)
     }
 
+    /// The record, if the row cache has it. A miss is not counted.
+    #[must_use]
+    pub fn probe_row_cache(&self, key: &[u8], heats: bool) -> Option<Record> {
+        self.components.reader.probe_row_cache(key, heats)
+    }
+
+    /// Reads a key that the row cache lacks, with one lookup in each tier. It uses the fastest tier's device, and asks `admit` on
+    /// reaching each slower tier. `admit` must not block.
+    ///
+    /// # Errors
+    /// When the key is not allowed or its tier cannot be read.
+    pub fn probe_gated(
+        &self,
+        key: &[u8],
+        heats: bool,
+        admit: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<Probe<Option<Record>>> {
+        self.components.reader.probe_gated(key, heats, admit)
+    }
+
     /// Reads a record of a slower tier into the row cache, unless too few such records get used. It adds no heat.
     ///
     /// # Errors

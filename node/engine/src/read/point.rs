@@ -85,16 +85,50 @@ impl Reader {
     /// Reads a key that the row cache lacks, and offers the record to it.
     pub(super) fn read_through(&self, key: &[u8], reach: usize, turn: &Turn<'_>) -> Result<Probe<Option<Record>>> {
         let before = self.row_cache.before_read(&self.locks.stripes, key);
+        let probed = self.find_counted(key, |tier| tier < reach)?;
+        Ok(probed.map(|found| Some(self.served(key, before, found?, turn))))
+    }
+
+    /// Reads a key past the row cache. `admit` decides on each slower tier's device when the read gets there.
+    pub(crate) fn probe_gated(
+        &self,
+        key: &[u8],
+        heats: bool,
+        admit: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<Probe<Option<Record>>> {
+        check_key(key)?;
+        if !heats {
+            return Ok(self.find_gated(key, false, |tier| tier == 0 || admit(tier))?.map(|found| found?.into_live()));
+        }
+        let (before, mut turn) = (self.row_cache.before_read(&self.locks.stripes, key), Turn::Untracked);
+        let probed = self.find_counted(key, |tier| {
+            if tier > 0 && !admit(tier) {
+                return false;
+            }
+            // A duplicate reports the tier that it needs, and waits in the caller's next probe.
+            turn = self.in_flight.join(key, tier + 1);
+            !matches!(turn, Turn::Duplicate(_))
+        })?;
+        Ok(probed.map(|found| Some(self.served(key, before, found?, &turn))))
+    }
+
+    /// Finds a live record, and counts the read if it is complete.
+    fn find_counted(&self, key: &[u8], admit: impl FnMut(usize) -> bool) -> Result<Probe<Option<Found>>> {
         let timer = self.storage.stats.read_timer(&self.storage.environment);
-        Ok(self.find_within(key, true, reach)?.map(|found| {
+        Ok(self.find_gated(key, true, admit)?.map(|found| {
             self.row_cache.count_miss();
             self.storage.stats.read(timer, &self.storage.environment);
             let found = found.filter(|found| found.kind != RecordKind::Tombstone)?;
             if found.tier > 0 {
                 self.prefetch.read_below(key, self.storage.environment.clock.monotonic());
             }
-            Some(self.served(key, before, found, turn))
+            Some(found)
         }))
+    }
+
+    /// Leaves it to the read that follows to count a miss.
+    pub(crate) fn probe_row_cache(&self, key: &[u8], heats: bool) -> Option<Record> {
+        if heats { self.serve_cached(key) } else { self.row_cache.get(key).map(Record::of_row) }
     }
 
     pub(crate) fn probe_unheated(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
@@ -170,6 +204,16 @@ impl Reader {
     }
 
     pub(crate) fn find_within(&self, key: &[u8], count: bool, reach: usize) -> Result<Probe<Option<Found>>> {
+        self.find_gated(key, count, |tier| tier < reach)
+    }
+
+    /// Uses a tier's device if `admit` allows it, and otherwise only its memory.
+    fn find_gated(
+        &self,
+        key: &[u8],
+        count: bool,
+        mut admit: impl FnMut(usize) -> bool,
+    ) -> Result<Probe<Option<Found>>> {
         let _reading = self.locks.readers.enter();
         if let Some(queued) = self.storage.buffered.get(key) {
             let kind = if queued.value.is_some() { RecordKind::Value } else { RecordKind::Tombstone };
@@ -178,6 +222,7 @@ impl Reader {
         }
         let data_key = keys::encode(key);
         self.storage.descend(key, &self.storage.quarantine.view(), |tier| {
+            let reach = if admit(tier) { ALL_TIERS } else { 0 };
             let timer = count.then(|| self.storage.stats.tier_timer(&self.storage.environment));
             let options =
                 if tier < reach { &self.storage.database.point_read } else { &self.storage.database.memory_read };

@@ -18,7 +18,7 @@ impl Storage {
         &self,
         key: &[u8],
         quarantine: &QuarantineView<'_>,
-        probe_tier: impl Fn(usize) -> Result<Probe<Option<Found>>>,
+        mut probe_tier: impl FnMut(usize) -> Result<Probe<Option<Found>>>,
     ) -> Result<Probe<Option<Found>>> {
         for tier in 0..self.database.tier_count() {
             match probe_tier(tier)? {

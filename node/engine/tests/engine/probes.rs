@@ -46,6 +46,26 @@ fn beside_a_stuck_read(engine: &Engine, clock: &StopClock, cold_key: &[u8], body
 }
 
 #[test]
+fn a_gated_probe_asks_only_for_the_slower_tiers_that_it_reaches() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = tiered(directory.path(), Environment::system(7));
+    let probe = |number, admits: bool| {
+        let mut asked = Vec::new();
+        let probed = engine.probe_gated(&ordered(number), true, &mut |tier| {
+            asked.push(tier);
+            admits
+        });
+        (found(probed), asked)
+    };
+    assert_eq!(engine.probe_row_cache(&ordered(1500), true), None);
+    assert_eq!(probe(1500, false), (Probe::Ready(Some(value_of(1500))), vec![]));
+    assert_eq!(probe(500, false), (Probe::Needs(1), vec![1]));
+    assert_eq!(probe(500, true), (Probe::Ready(Some(value_of(500))), vec![1]));
+    let stats = engine.stats();
+    assert_eq!((stats.row_cache_misses, stats.tiers[0].reads, stats.tiers[1].reads), (2, 1, 1));
+}
+
+#[test]
 fn a_probe_names_the_device_that_it_needs_and_is_counted_once() {
     let directory = tempfile::tempdir().unwrap();
     let engine = tiered(directory.path(), Environment::system(7));
