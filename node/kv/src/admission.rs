@@ -17,7 +17,9 @@ use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::batching::BatchingWorkers;
 use crate::byte_bound::{ByteBound, HeldBytes};
+use crate::device_speed::DeviceSpeed;
 use crate::limits::MAX_MESSAGE_BYTES;
 use crate::permit_queue::PermitQueue;
 use crate::queue_depth::QueueDepth;
@@ -31,6 +33,9 @@ const ANSWER_POLL: Duration = Duration::from_millis(1);
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 const NO_RESULT: &str = "its thread panicked, or the node is stopping";
+
+/// A place among the running calls of a tier.
+pub(crate) type TierPermit = OwnedSemaphorePermit;
 
 /// The bounds of a pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +93,7 @@ struct Inner {
     limits: Limits,
     /// By tier. Calls that read no particular tier use the first.
     queues: [Queue; MAX_TIERS],
+    brief_workers: BatchingWorkers,
     bytes: ByteBound,
     /// Apart from requests: clients that are slow to take their answers must not keep others from writing.
     answers: ByteBound,
@@ -106,6 +112,7 @@ struct Queue {
     shedding: Option<Arc<PermitQueue>>,
     script_turns: Arc<Semaphore>,
     depth: Arc<QueueDepth>,
+    speed: DeviceSpeed,
     waiting: AtomicUsize,
     workers: Arc<Workers>,
 }
@@ -158,7 +165,9 @@ impl AdmissionPool {
                     script_turns: Arc::new(Semaphore::new(limits.running.div_ceil(2))),
                     waiting: AtomicUsize::new(0),
                     workers: Arc::default(),
+                    speed: if tier == 0 { DeviceSpeed::default() } else { DeviceSpeed::slow() },
                 }),
+                brief_workers: BatchingWorkers::new(std::thread::available_parallelism().map_or(1, usize::from)),
                 bytes: bound("in-flight requests", limits.bytes),
                 answers: answers("in-flight responses", limits.bytes),
                 streams: ByteBound::new("open scans", limits.bytes),
@@ -197,7 +206,7 @@ impl AdmissionPool {
             let _held = held;
             call()
         };
-        let caller = self.inner.queues[tier.min(MAX_TIERS - 1)].shedding.as_deref().map(PermitQueue::caller);
+        let caller = self.queue(tier).shedding.as_deref().map(PermitQueue::caller);
         let task = self.spawn(tier, self.inner.limits.waiting, deadline, call).await?;
         let outcome = until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?;
         if let Some(caller) = caller {
@@ -206,9 +215,60 @@ impl AdmissionPool {
         outcome.map_err(|_| lost(NO_RESULT))
     }
 
+    /// As [`run`](Self::run), for a call that reads only quick devices. It may trade its permit for that of another tier.
+    pub(crate) async fn run_brief<T, F>(
+        &self,
+        bytes: usize,
+        deadline: Option<Instant>,
+        call: F,
+    ) -> Result<T, AdmissionError>
+    where
+        T: Send + 'static,
+        F: FnOnce(TierPermit) -> T + Send + 'static,
+    {
+        let mut held = self.request_bytes();
+        self.grow(&mut held, bytes)?;
+        let permit = self.permit(0, self.inner.limits.waiting, deadline).await?;
+        let task = self.inner.brief_workers.spawn(move || {
+            let _held = held;
+            call(permit)
+        });
+        until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT))
+    }
+
+    fn queue(&self, tier: usize) -> &Queue {
+        &self.inner.queues[tier.min(MAX_TIERS - 1)]
+    }
+
+    pub(crate) fn speed(&self, tier: usize) -> &DeviceSpeed {
+        &self.queue(tier).speed
+    }
+
+    /// Whether a call would get a permit at once.
+    pub(crate) fn has_room(&self, tier: usize) -> bool {
+        self.queue(tier).permits.available_permits() > 0
+    }
+
+    pub(crate) fn running_on_fastest(&self) -> usize {
+        self.inner.limits.running.saturating_sub(self.queue(0).permits.available_permits())
+    }
+
+    /// Never overtakes a waiting call.
+    pub(crate) fn try_permit(&self, tier: usize) -> Option<TierPermit> {
+        let queue = self.queue(tier);
+        let has_turn = queue.waiting.load(Ordering::Relaxed) == 0
+            || queue.shedding.as_ref().is_none_or(|shedding| shedding.is_empty());
+        if has_turn { Arc::clone(&queue.permits).try_acquire_owned().ok() } else { None }
+    }
+
+    /// Drops a permit, and adapts the tier's depth to the latency of its call.
+    pub(crate) fn release(&self, tier: usize, permit: TierPermit, latency: Duration) {
+        self.queue(tier).depth.finish(permit, latency);
+    }
+
     /// Waits until scripts use less than half of a tier's threads. The queues of the shards bound the waiters.
     pub(crate) async fn script_turn(&self, tier: usize) -> Result<OwnedSemaphorePermit, AdmissionError> {
-        Arc::clone(&self.inner.queues[tier.min(MAX_TIERS - 1)].script_turns).acquire_owned().await.map_err(lost)
+        Arc::clone(&self.queue(tier).script_turns).acquire_owned().await.map_err(lost)
     }
 
     /// Runs a step of a stream that [`open_stream`](Self::open_stream) has admitted. The limit on open streams bounds the queue,
@@ -242,16 +302,7 @@ impl AdmissionPool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let queue = &self.inner.queues[tier.min(MAX_TIERS - 1)];
-        let has_turn = queue.shedding.as_ref().is_none_or(|shedding| shedding.is_empty());
-        let permit = if has_turn && let Ok(permit) = Arc::clone(&queue.permits).try_acquire_owned() {
-            permit
-        } else {
-            until(deadline, self.wait_for_permit(queue, limit)).await.ok_or(AdmissionError::ExpiredWaiting)??
-        };
-        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            return Err(AdmissionError::ExpiredWaiting);
-        }
+        let (queue, permit) = (self.queue(tier), self.permit(tier, limit, deadline).await?);
         let depth = Arc::clone(&queue.depth);
         Ok(queue.workers.spawn(move || {
             let start = Instant::now();
@@ -259,6 +310,20 @@ impl AdmissionPool {
             depth.finish(permit, start.elapsed());
             outcome
         }))
+    }
+
+    async fn permit(&self, tier: usize, limit: usize, deadline: Option<Instant>) -> Result<TierPermit, AdmissionError> {
+        let permit = match self.try_permit(tier) {
+            Some(permit) => permit,
+            None => {
+                let waiting = Box::pin(until(deadline, self.wait_for_permit(self.queue(tier), limit)));
+                waiting.await.ok_or(AdmissionError::ExpiredWaiting)??
+            }
+        };
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            return Err(AdmissionError::ExpiredWaiting);
+        }
+        Ok(permit)
     }
 
     async fn wait_for_permit(&self, queue: &Queue, limit: usize) -> Result<OwnedSemaphorePermit, AdmissionError> {

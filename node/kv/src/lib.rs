@@ -24,12 +24,14 @@
 
 pub mod admission;
 mod backlog;
+mod batching;
 pub mod byte_bound;
 pub mod cold;
 mod context;
 mod coordinator;
 pub mod deadlines;
 pub mod delay;
+mod device_speed;
 mod dispatcher;
 pub mod environment;
 mod error;

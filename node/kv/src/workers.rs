@@ -1,4 +1,4 @@
-//! Runs blocking jobs with few thread wake-ups, which cost more CPU time than a read from a fast device.
+//! Runs blocking jobs that may take long, with few thread wake-ups. Brief ones go to [`batching`](crate::batching).
 //!
 //! At most one thread is being woken at a time. A thread that leaves jobs in the queue wakes the next one before it runs its own, so
 //! no job waits for a blocked one. On a busy host, it has often emptied the queue by the time the next thread gets a CPU.

@@ -1,38 +1,32 @@
 //! Reads this node's engine so that a request waits only for the device that holds its data.
 //!
-//! Every read starts in place, with only memory in *reach*. If the engine needs a tier's device, the read runs again on a thread of
-//! that tier's queue. A slow or blocked device therefore fills only its own queue.
+//! Every read starts in place, with only memory in *reach*. A point read then goes through the quick devices in one of the [`runs`].
+//! Any other read of a device runs on a thread of that tier's queue. A slow or blocked device therefore fills only its own queue.
 
+mod in_place;
 mod overflow;
+mod page;
 mod prefetch;
+mod runs;
 #[cfg(test)]
 mod tests;
 mod view;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use thermocline_engine::{Engine, EngineError, Probe, Record};
 use tokio::time::Instant;
 
 pub(crate) use self::overflow::{Miss, Spill};
 use self::overflow::{Overflow, Ticket};
+pub use self::page::{PAGE_BYTES, PAGE_KEYS};
+pub(crate) use self::runs::RunPlan;
 use self::view::ReadSet;
 pub use self::view::View;
 use crate::admission::AdmissionPool;
-use crate::{KvError, Result, cold};
+use crate::{Result, cold};
 
-/// The keys that one page reads.
-pub const PAGE_KEYS: usize = 1024;
-/// A page ends once it has this much from memory, or this much from devices.
-pub const PAGE_BYTES: usize = 256 << 10;
-/// The device reads that a page has in flight. A value's size is unknown until it is in memory, so the window starts small and
-/// grows by one with each small value.
-const FIRST_WINDOW: usize = 4;
-const MAX_WINDOW: usize = 16;
 /// The single misses that one [`Reader::run`] spills. It starts over after each.
 const MAX_SPILLS: usize = 4;
 
@@ -76,97 +70,31 @@ impl Reader {
 
     /// Reads a stored record, expired or not.
     pub async fn get(&self, key: &Bytes, deadline: Option<Instant>) -> Result<Option<Record>> {
-        match self.get_in_place(key)? {
+        match self.get_in_place(key, true)? {
             Probe::Ready(record) => Ok(record),
             Probe::Needs(tier) => Box::pin(self.fetch(key.clone(), tier, true, deadline)).await,
         }
     }
 
-    /// The first half of [`get`](Self::get): the record if memory has it, or else the tier to [`fetch`](Self::fetch) it from.
-    pub(crate) fn get_in_place(&self, key: &[u8]) -> Result<Probe<Option<Record>>> {
-        Ok(probe(&self.engine, key, 0, true)?)
-    }
-
-    /// Reads a page: the records of the first keys, at least one. Its misses reach their devices in parallel.
-    pub async fn get_many(&self, plan: ReadPlan<'_>) -> Result<Vec<Option<Record>>> {
-        let (mut records, mut misses, mut bytes) = (Vec::with_capacity(plan.keys.len().min(PAGE_KEYS)), Vec::new(), 0);
-        for (index, key) in plan.keys.iter().take(PAGE_KEYS).enumerate() {
-            match probe(&self.engine, key, 0, plan.heats)? {
-                Probe::Ready(record) => {
-                    bytes += value_bytes(record.as_ref());
-                    records.push(record);
-                }
-                Probe::Needs(tier) => {
-                    misses.push((index, tier));
-                    records.push(None);
-                }
-            }
-            if bytes >= PAGE_BYTES {
-                break;
-            }
-        }
-        if !misses.is_empty() {
-            Box::pin(self.fetch_misses(plan, misses, &mut records)).await?;
-        }
-        Ok(records)
-    }
-
-    /// Fills in the misses, given by index and tier. Cuts `records` off at the first one that does not fit the page.
-    async fn fetch_misses(
+    /// Reads a record that needs the device of `tier`, or of a slower one.
+    pub async fn fetch(
         &self,
-        plan: ReadPlan<'_>,
-        misses: Vec<(usize, usize)>,
-        records: &mut Vec<Option<Record>>,
-    ) -> Result<()> {
-        let (mut misses, mut running, mut bytes) = (misses.into_iter(), FuturesUnordered::new(), 0);
-        let mut window = if self.pool.value_sizes().expected() > 0 { 1 } else { FIRST_WINDOW };
-        loop {
-            while running.len() < window
-                && bytes < PAGE_BYTES
-                && let Some((index, tier)) = misses.next()
-            {
-                let fetch = self.fetch(plan.keys[index].clone(), tier, plan.heats, plan.deadline);
-                running.push(async move { (index, fetch.await) });
-            }
-            let Some((index, record)) = running.next().await else { break };
-            records[index] = record?;
-            bytes += value_bytes(records[index].as_ref());
-            window = MAX_WINDOW.min(window + 1);
-        }
-        records.truncate(misses.next().map_or(usize::MAX, |(index, _)| index));
-        Ok(())
-    }
-
-    /// Probes the first keys in turn, on one thread that reads only the fastest tier's device. Stops after `budget` or at the size
-    /// of a page, but not before the first key.
-    pub(crate) async fn probe_fastest(
-        &self,
-        keys: Vec<Bytes>,
-        budget: Duration,
+        key: Bytes,
+        mut tier: usize,
+        heats: bool,
         deadline: Option<Instant>,
-    ) -> Result<Vec<Result<Probe<Option<Record>>>>> {
-        let (engine, key_bytes) = (self.engine.clone(), keys.iter().map(Bytes::len).sum::<usize>());
-        let mut ticket = self.ticket(0);
-        let run = move || {
-            let (start, mut probes, mut bytes) = (Instant::now(), Vec::with_capacity(keys.len()), 0);
-            for key in keys {
-                // The first key stands for the run.
-                let probed = std::mem::take(&mut ticket).measure(|| engine.probe(&key, 1)).map_err(KvError::from);
-                if let Ok(Probe::Ready(record)) = &probed {
-                    bytes += value_bytes(record.as_ref());
-                }
-                probes.push(probed);
-                if bytes >= PAGE_BYTES || start.elapsed() >= budget {
-                    break;
-                }
+    ) -> Result<Option<Record>> {
+        if self.suits_run(tier) {
+            match self.read_single(key.clone(), heats, deadline).await? {
+                Probe::Ready(record) => return Ok(record),
+                Probe::Needs(slower) => tier = slower,
             }
-            probes
-        };
-        Ok(self.pool.run_on(0, key_bytes, deadline, run).await?)
+        }
+        Box::pin(self.fetch_queued(key, tier, heats, deadline)).await
     }
 
     /// Reads a record on the queue of `tier`, and then on those of the slower tiers that it needs, unless it spills.
-    pub async fn fetch(
+    async fn fetch_queued(
         &self,
         key: Bytes,
         mut tier: usize,
@@ -185,10 +113,15 @@ impl Reader {
                 return Ok(record);
             }
             let (engine, bytes, key, ticket) = (self.engine.clone(), key.len(), key.clone(), self.ticket(tier));
-            let read = move || ticket.measure(|| probe(&engine, &key, tier + 1, heats));
-            match self.pool.run_on(tier, bytes, deadline, read).await?? {
+            let read = move || {
+                let start = Instant::now();
+                (ticket.measure(|| probe(&engine, &key, tier + 1, heats)), start.elapsed())
+            };
+            let (probed, read_time) = self.pool.run_on(tier, bytes, deadline, read).await?;
+            match probed? {
                 Probe::Ready(record) => {
-                    cold::note(record.as_ref().is_some_and(|record| record.value.is_cold()));
+                    note_cold(record.as_ref());
+                    self.pool.speed(tier).observe(read_time);
                     self.note_local_read(tier, value_bytes(record.as_ref()));
                     return Ok(record);
                 }
@@ -288,6 +221,10 @@ fn probe(engine: &Engine, key: &[u8], reach: usize, heats: bool) -> Result<Probe
     let probed = if heats { engine.probe(key, reach) } else { engine.probe_unheated(key, reach) };
     cold::note(matches!(&probed, Ok(Probe::Ready(Some(record))) if record.value.is_cold()));
     probed
+}
+
+fn note_cold(record: Option<&Record>) {
+    cold::note(record.is_some_and(|record| record.value.is_cold()));
 }
 
 fn value_bytes(record: Option<&Record>) -> usize {

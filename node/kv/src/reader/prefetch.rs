@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use thermocline_engine::Probe;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,11 +18,11 @@ const MAX_BACKLOG_SECONDS: f64 = 0.1;
 
 /// The keys that are being prefetched. Removing a key closes its channel.
 #[derive(Default)]
-pub(super) struct InFlight(Mutex<HashMap<Bytes, watch::Sender<()>>>);
+pub(super) struct InFlight(RwLock<HashMap<Bytes, watch::Sender<()>>>);
 
 impl InFlight {
     fn try_insert(&self, key: &Bytes) -> bool {
-        let mut keys = self.0.lock();
+        let mut keys = self.0.write();
         let is_admitted = keys.len() < MAX_IN_FLIGHT && !keys.contains_key(key);
         if is_admitted {
             keys.insert(key.clone(), watch::channel(()).0);
@@ -31,7 +31,7 @@ impl InFlight {
     }
 
     fn subscribe(&self, key: &Bytes) -> Option<watch::Receiver<()>> {
-        self.0.lock().get(key).map(watch::Sender::subscribe)
+        self.0.read().get(key).map(watch::Sender::subscribe)
     }
 }
 
@@ -45,7 +45,7 @@ impl Reader {
             let reader = self.clone();
             tokio::spawn(async move {
                 reader.prefetch_from(tier, &key).await;
-                overflow.prefetches.0.lock().remove(&key);
+                overflow.prefetches.0.write().remove(&key);
             });
         }
     }
@@ -62,6 +62,10 @@ impl Reader {
     fn is_busy(&self, tier: usize) -> bool {
         self.pool.queue_lengths().nth(tier).is_none_or(|(_, waiting)| waiting > 0)
             || self.backlog(tier).is_some_and(|backlog| backlog.expected_seconds > MAX_BACKLOG_SECONDS)
+    }
+
+    pub(super) fn is_prefetching(&self, key: &Bytes) -> bool {
+        self.overflow.as_ref().is_some_and(|overflow| overflow.prefetches.0.read().contains_key(key))
     }
 
     /// Waits for a running prefetch of the key, so that the device reads it only once. Returns whether one has finished.

@@ -1,11 +1,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use thermocline_engine::{Durability, EngineOptions, Environment, Medium, TierSpec};
+use thermocline_engine::{Cancel, Durability, EngineOptions, Environment, KeyRange, Medium, MoveRequest, TierSpec};
 use thermocline_shard::program::RecordSource;
 
+use super::page::{FIRST_WINDOW, MAX_WINDOW};
 use super::*;
 use crate::admission::{AdmissionError, Limits};
 use crate::backlog::Backlog;
@@ -78,11 +80,81 @@ async fn a_run_on_the_fastest_tier_stops_at_its_time_or_size_limit() {
     let names = ["a", "b", "c", "d"];
     put(reader.engine(), &names, &vec![7; PAGE_BYTES / 2]);
     reader.engine().flush().unwrap();
-    for (budget, count) in [(Duration::ZERO, 1), (Duration::MAX, 2)] {
-        let probes = reader.probe_fastest(names.map(Bytes::from).into(), budget, None).await.unwrap();
+    for (max_time, count) in [(Duration::ZERO, 1), (Duration::MAX, 2)] {
+        let plan = RunPlan { max_time, max_bytes: PAGE_BYTES, descends: false, heats: true, deadline: None };
+        let probes = reader.read_run(names.map(Bytes::from).into(), plan).await.unwrap();
         assert_eq!(probes.len(), count);
         assert!(probes.iter().all(|probed| matches!(probed, Ok(Probe::Ready(Some(_))))));
     }
+}
+
+/// A reader of two quick tiers, with nothing cached. The keys with even numbers are on the slower one. A value repeats its key.
+fn tiered(running: usize, repeats: usize) -> (Reader, Vec<Bytes>, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let open = || {
+        let tiers = [("hot", 0), ("cold", 1)].map(|(name, rank)| {
+            let mut tier = TierSpec::new(name, rank, Medium::Nvme, directory.path().join(name), 1 << 30);
+            tier.settings.reserve_bytes = 1 << 20;
+            tier
+        });
+        Engine::open(EngineOptions::new(Vec::from(tiers), 64 << 20), Environment::system(7)).unwrap()
+    };
+    let (engine, keys) = (open(), Vec::from_iter((0..200).map(|number| Bytes::from(format!("{number:04}")))));
+    let fill = |first: usize| {
+        for key in keys.iter().skip(first).step_by(2) {
+            engine.put(key, &key.repeat(repeats), Durability::Wal).unwrap();
+        }
+    };
+    fill(0);
+    let (range, to, cancel) = (KeyRange::all(), "cold".to_owned(), &Cancel::default());
+    engine.move_range(&MoveRequest { range, to, bytes_per_second: None, cancel, progress: &|_| {} }).unwrap();
+    fill(1);
+    engine.flush().unwrap();
+    engine.close().unwrap();
+    let pool = AdmissionPool::new(Limits { running, waiting: 64, bytes: 16 << 20 });
+    (0..64).for_each(|_| pool.speed(1).observe(Duration::from_micros(100)));
+    (Reader::new(open(), pool), keys, directory)
+}
+
+#[tokio::test]
+async fn a_run_descends_only_to_a_quick_tier_with_a_free_permit() {
+    let (reader, keys, _directory) = tiered(1, 1000);
+    let read = |index: usize| reader.read_single(keys[index].clone(), true, None);
+    let held = reader.pool().try_permit(1).unwrap();
+    assert_eq!(read(0).await.unwrap(), Probe::Needs(1));
+    drop(held);
+    assert!(matches!(read(0).await, Ok(Probe::Ready(Some(_)))));
+    (0..64).for_each(|_| reader.pool().speed(1).observe(Duration::from_millis(10)));
+    assert_eq!(read(100).await.unwrap(), Probe::Needs(1));
+    assert_eq!(reader.pool().state().running, 0);
+}
+
+#[tokio::test]
+async fn pages_return_every_record_of_both_tiers_in_order() {
+    for (running, repeats) in [(64, 250), (1, 250), (64, 5000)] {
+        let (reader, keys, _directory) = tiered(running, repeats);
+        let mut rest = &keys[..];
+        while !rest.is_empty() {
+            let page = reader.get_many(ReadPlan { keys: rest, ..PLAN }).await.unwrap();
+            assert!((1..=5 * PAGE_BYTES / (4 * repeats)).contains(&page.len()), "{} records", page.len());
+            for (key, record) in rest.iter().zip(&page) {
+                assert!(record.as_ref().unwrap().value == key.repeat(repeats), "{key:?}");
+            }
+            rest = &rest[page.len()..];
+        }
+    }
+}
+
+#[tokio::test]
+async fn memtables_answer_in_place_while_the_fastest_tier_has_no_permit() {
+    let (reader, keys, _directory) = tiered(1, 1);
+    put(reader.engine(), &["new"], b"1");
+    for key in &keys[..40] {
+        assert!(matches!(reader.get_in_place(key, true), Ok(Probe::Needs(_))));
+    }
+    assert_eq!(reader.get_in_place(b"new", true).unwrap(), Probe::Needs(0), "the lookup is skipped");
+    let _held = reader.pool().try_permit(0).unwrap();
+    assert!(matches!(reader.get_in_place(b"new", true), Ok(Probe::Ready(Some(_)))));
 }
 
 /// Serves every key but `refused`. During the read of `raced`, a write changes that key and `cached`.
@@ -106,6 +178,7 @@ fn congested() -> (Reader, tempfile::TempDir) {
     put(reader.engine(), &["cached"], b"local");
     let reader = reader.spilling_to(Peer(reader.engine().clone()));
     for _ in 0..32 {
+        reader.pool().speed(0).observe(Duration::from_secs(1));
         let mut device = reader.overflow.as_ref().unwrap().devices[0].lock();
         let position = device.queue.enter();
         device.observe(position, Duration::from_secs(1), Duration::from_secs(1));

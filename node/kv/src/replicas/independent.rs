@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Permit, Replicas, Served};
 use crate::byte_bound::HeldBytes;
+use crate::reader::{PAGE_BYTES, RunPlan};
 use crate::restore_fence::FencedKeys;
 use crate::visibility::Visibility;
 use crate::{Context, Result};
@@ -70,7 +71,7 @@ enum Step {
 pub struct IndependentReads<'a> {
     replicas: &'a Replicas,
     steps: FuturesUnordered<BoxFuture<'a, Step>>,
-    /// Misses of the fastest tier that are in no run yet. During a backlog they are read singly, so that they can spill.
+    /// Misses of the fastest tier that are in no run yet. On a slow device they are read singly, so that they can spill.
     fast_misses: Vec<Get>,
     open_runs: usize,
     outcomes: Vec<(u32, ReadOutcome)>,
@@ -134,10 +135,8 @@ impl<'a> IndependentReads<'a> {
                 let reader = self.replicas.reader_for(group.consistency);
                 for (key, index) in keys.into_iter().zip(first..) {
                     let get = Get { index, key, group: Arc::clone(&group) };
-                    match reader.get_in_place(&get.key) {
-                        Ok(Probe::Needs(0)) if self.may_fetch() && reader.backlog(0).is_none() => {
-                            self.fast_misses.push(get)
-                        }
+                    match reader.get_in_place(&get.key, true) {
+                        Ok(Probe::Needs(0)) if self.may_fetch() && reader.suits_run(0) => self.fast_misses.push(get),
                         probed => self.resolve(get, probed),
                     }
                 }
@@ -165,10 +164,12 @@ impl<'a> IndependentReads<'a> {
             let deadline = last.group.context.deadline;
             let gets = self.fast_misses.split_off(self.fast_misses.len().saturating_sub(RUN_KEYS));
             let keys: Vec<Bytes> = gets.iter().map(|get| get.key.clone()).collect();
+            // A slower tier must delay no other key.
+            let plan = RunPlan { max_time: RUN_TIME, max_bytes: PAGE_BYTES, descends: false, heats: true, deadline };
             self.open_runs += 1;
             self.steps.push(Box::pin(async move {
                 // The keys of a refused run are tried singly.
-                let probes = replicas.spilling_reader.probe_fastest(keys, RUN_TIME, deadline).await.unwrap_or_default();
+                let probes = replicas.spilling_reader.read_run(keys, plan).await.unwrap_or_default();
                 Step::Probed(gets, probes)
             }));
         }
