@@ -50,6 +50,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 pub mod throttle;
+mod tick;
 pub mod value_sizes;
 pub mod visibility;
 mod workers;

@@ -9,7 +9,7 @@
 //! A half-close follows the last command at once, and a timeout after a silence. Reads are dropped in the second case, which frees
 //! the connection and tells their tier's queue that it is overloaded.
 
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::coop::unconstrained;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::Storage;
 use crate::error::Result;
@@ -43,6 +44,22 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
+/// Waits for the revocation of the current login. It stays registered between commands, because connections share the token.
+#[derive(Default)]
+struct Revocation(Option<(CancellationToken, Pin<Box<WaitForCancellationFutureOwned>>)>);
+
+impl Revocation {
+    fn follow(&mut self, token: Option<&CancellationToken>) {
+        if self.0.as_ref().map(|(followed, _)| followed) != token {
+            self.0 = token.map(|token| (token.clone(), Box::pin(token.clone().cancelled_owned())));
+        }
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.0.as_mut().map_or(Poll::Pending, |(_, revoked)| revoked.as_mut().poll(context))
+    }
+}
+
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     session: Session,
@@ -54,6 +71,8 @@ pub(crate) struct Connection {
     input: Input,
     storage: Arc<dyn Storage>,
     needs_flush: bool,
+    /// Ends the [`HALF_CLOSE_GRACE`] of the running reads. Postponing a timer takes no lock, unlike arming a new one.
+    grace: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connection {
@@ -66,6 +85,7 @@ impl Connection {
             input: Input::new(Arc::clone(&session.frontend.pool), Arc::clone(&session.frontend.statistics)),
             storage: Arc::clone(&session.frontend.storage),
             needs_flush: false,
+            grace: None,
             session,
         }
     }
@@ -79,6 +99,7 @@ impl Connection {
 
     async fn exchange(&mut self) -> io::Result<()> {
         let mut closed = pin!(self.session.client.closed.clone().cancelled_owned());
+        let mut revocation = Revocation::default();
         loop {
             self.work().await;
             if self.input.has_ended {
@@ -93,12 +114,12 @@ impl Connection {
                 return Ok(());
             }
             let can_stall = is_sending || (self.parser.held_bytes() > 0 && !self.session.is_parked());
-            let revoked = self.session.revoked().cloned();
+            revocation.follow(self.session.revoked());
             tokio::select! {
                 biased;
                 progress = poll_fn(|context| self.poll_progress(context)) => progress?,
                 () = &mut closed => return Ok(()),
-                () = async { if let Some(token) = &revoked { token.cancelled().await } else { pending().await } } => {}
+                () = poll_fn(|context| revocation.poll(context)) => {}
                 () = async { sleep(STALL_TIMEOUT).await }, if can_stall => {
                     self.session.frontend.statistics.slow_clients.add(1);
                     return Err(io::ErrorKind::TimedOut.into());
@@ -138,7 +159,8 @@ impl Connection {
     async fn run_unless_abandoned(&mut self) -> bool {
         let (limit, mut is_delayed) = (self.read_limit(), false);
         let has_only_reads = self.session.has_only_reads();
-        let (mut grace, mut has_outlasted_grace) = (pin!(async { sleep(HALF_CLOSE_GRACE).await }), false);
+        let (mut has_started_grace, mut has_outlasted_grace) = (false, false);
+        let grace = self.grace.get_or_insert_with(|| Box::pin(sleep(HALF_CLOSE_GRACE)));
         let mut running = pin!(self.session.run_queue());
         poll_fn(|context| {
             if is_delayed && self.input.poll_end(&mut self.stream, limit, context).is_ready() {
@@ -149,6 +171,9 @@ impl Connection {
             // Further input may hold writes.
             let may_time_out =
                 polled.is_pending() && has_only_reads && self.input.buffer.is_empty() && !self.input.has_ended;
+            if may_time_out && !std::mem::replace(&mut has_started_grace, true) {
+                grace.as_mut().reset(Instant::now() + HALF_CLOSE_GRACE);
+            }
             if may_time_out && (has_outlasted_grace || grace.as_mut().poll(context).is_ready()) {
                 // A spent task budget must not hide a half-close from the first look.
                 let end = unconstrained(poll_fn(|context| self.input.poll_end(&mut self.stream, limit, context)));

@@ -11,7 +11,7 @@ use thermocline_shard::raft::ReadIndexError;
 use super::{Replicas, Served};
 use crate::admission::until;
 use crate::visibility::Filter;
-use crate::{Context, ErrorKind, KvError, Result};
+use crate::{Context, ErrorKind, KvError, Result, tick};
 
 /// Allows a read of a local replica. The result holds only if [`Replicas::confirm`] says so afterwards.
 pub struct Permit {
@@ -22,6 +22,7 @@ pub struct Permit {
 impl Permit {
     /// Resolves if the replica withdraws because a disk has failed. A read that waits for that disk may never end.
     pub async fn withdrawal(&self) -> KvError {
+        tick::next().await;
         Box::pin(self.resident.replica().withdrawal()).await;
         ErrorKind::Unavailable.error("a disk of this node has failed; another replica serves the shard")
     }

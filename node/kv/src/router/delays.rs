@@ -8,7 +8,7 @@ use thermocline_shard::NodeId;
 use tokio::time::sleep;
 
 use super::{PING_INTERVAL, Router};
-use crate::delay;
+use crate::{delay, tick};
 
 /// How often a slow request checks its shard's leader.
 const LEADER_POLL: Duration = Duration::from_millis(100);
@@ -37,6 +37,11 @@ impl Router {
 
     async fn report_failover(&self, key: &[u8]) -> Infallible {
         let leader = self.topology.resident(key).and_then(|resident| resident.replica().leader_node());
+        tick::next().await;
+        Box::pin(self.report_loss_of(key, leader)).await
+    }
+
+    async fn report_loss_of(&self, key: &[u8], leader: Option<NodeId>) -> Infallible {
         sleep(LEADER_POLL).await;
         futures::future::select(Box::pin(self.leader_changes(key, leader)), Box::pin(self.leader_hangs(key))).await;
         // Further transactions may queue behind this request.

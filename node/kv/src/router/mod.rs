@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub use self::attempts::{Access, Attempts};
 use self::health::PeerHealth;
 use crate::environment::{Peers, Topology};
-use crate::{Call, Context, ErrorKind, KvError, Result, printable};
+use crate::{Call, Context, ErrorKind, KvError, Result, printable, tick};
 
 /// The longest wait for a peer's response to a call.
 pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -181,12 +181,11 @@ impl Router {
         response: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let mut response = pin!(response);
-        // Nearly every response comes before the first ping, and so costs one timer.
         let first_ping = if is_repeatable { deadline.min(Instant::now() + PING_INTERVAL) } else { deadline };
-        let result = match timeout_at(first_ping, &mut response).await {
+        let result = match tick::timeout_at(first_ping, &mut response).await {
             Err(_) if first_ping < deadline => tokio::select! {
                 biased;
-                result = timeout_at(deadline, response) => result,
+                result = Box::pin(timeout_at(deadline, response)) => result,
                 () = Box::pin(self.stops_responding(node)) => Ok(Err(unreachable(node))),
             },
             result => result,
