@@ -16,6 +16,7 @@ use thermocline_structures::{elements_end, elements_start, split_point};
 
 use crate::admission::until;
 use crate::coordinator::{Coordinator, Isolation, error_of};
+use crate::dispatcher::ReadLimit;
 use crate::environment::{Feature, Node, Peers, Topology};
 use crate::visibility::{Archive, ArchiveReader, STUBS_PER_FETCH, is_stub};
 use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Reader, Replicas, Result, Router};
@@ -89,7 +90,7 @@ impl Store {
             return self.get(key).await;
         }
         let options = wire::ReadKeys { peek: true, ..wire::ReadKeys::default() };
-        let mut record = self.dispatcher.read_all(&[key], &options, usize::MAX).await?.pop().flatten();
+        let mut record = self.dispatcher.read_all(&[key], &options, &mut ReadLimit::none()).await?.pop().flatten();
         self.archive.fill(record.as_mut_slice(), false).await?;
         Ok(record)
     }
@@ -263,7 +264,7 @@ impl Store {
         let (options, mut versions) =
             (wire::ReadKeys { omit_plain_values: true, peek: true, ..wire::ReadKeys::default() }, Vec::new());
         for keys in keys.chunks(VERSIONS_PER_READ) {
-            let records = self.dispatcher.read_all(keys, &options, usize::MAX).await?;
+            let records = self.dispatcher.read_all(keys, &options, &mut ReadLimit::none()).await?;
             versions.extend(records.into_iter().map(|record| Some(record?.version)));
         }
         Ok(versions)

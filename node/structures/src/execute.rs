@@ -13,6 +13,8 @@ use crate::{Command, Effects, Entry, Output, Records, Reply, lookup};
 
 /// Once the scripts of a pipeline have run this long, its further commands fail. The front end sends them again, behind other clients.
 const PIPELINE_TIME: Duration = Duration::from_secs(1);
+/// The most that RESP adds to a string.
+const FRAMING_BYTES: usize = 16;
 
 /// Runs the code of a [`Program`](crate::Program) at the wall time `now_ms`. The caller applies the changes.
 ///
@@ -115,7 +117,8 @@ fn append_error(tx: &Transaction<'_>, error: Error, out: &mut Vec<u8>) -> error:
 fn append(tx: &Transaction<'_>, reply: &Reply, out: &mut Vec<u8>) -> error::Result<()> {
     let (start, payload, limit) = (out.len(), reply.payload_bytes(), MAX_REPLY_BYTES - tx.envelope_bytes);
     ensure(start + payload <= limit, Error::REPLY_TOO_LARGE)?;
-    out.reserve(payload + 16);
+    let items = if let Reply::Array(items) = reply { items.len() } else { 0 };
+    out.reserve(payload + (1 + items) * FRAMING_BYTES);
     reply.encode(tx.protocol(), out);
     // The budget of version 2 admits so many elements that their framing matters.
     if tx.is_v2() && out.len() > limit {

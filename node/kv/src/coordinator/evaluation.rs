@@ -12,17 +12,16 @@ use thermocline_proto::replica::v1::{self as wire, Program};
 use thermocline_proto::v1::{Condition, DetailedRecord, RecordType};
 use thermocline_shard::operation::Outcome;
 use thermocline_structures::{is_dynamic, needs_values, sets_expiry};
-use tokio::sync::{Mutex, MutexGuard, Semaphore};
+use tokio::sync::{Mutex, Semaphore};
 
 use super::source::ShardSource;
 use super::view::{Evaluated, Heads, NoSource, unchanged};
 use crate::byte_bound::HeldBytes;
+use crate::dispatcher::{LARGE_READ_BYTES, ReadLimit};
 use crate::environment::Node;
 use crate::visibility::{Archive, is_stub};
 use crate::{Dispatcher, ErrorKind, Result, deadlines, limits};
 
-/// Evaluations whose heads exceed this take turns, and leave the async worker.
-const LARGE_BYTES: usize = 1 << 20;
 const THREADS: usize = 16;
 
 /// Whether the caller's transaction has locked the keys.
@@ -97,7 +96,8 @@ impl ProgramReader {
             holds_locks: locks == Locks::Held,
             ..wire::ReadKeys::default()
         };
-        let (records, _turn) = self.bounded(locks, |bytes| self.dispatcher.read_all(&keys, &options, bytes)).await?;
+        let mut limit = self.limit(locks);
+        let records = self.dispatcher.read_all(&keys, &options, &mut limit).await?;
         let mut heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
         heads.tokens = Box::pin(self.watch_tokens(programs, locks)).await?;
         heads.now_ms = pinned_ms.unwrap_or(heads.now_ms);
@@ -108,8 +108,10 @@ impl ProgramReader {
     pub(super) async fn query(&self, program: &Program) -> Result<Option<Outcome>> {
         let programs = slice::from_ref(program);
         let (keys, omits_values) = (keys_of(programs), !needs_values(&program.code));
-        let read = |bytes| self.dispatcher.read_atomically(&keys, omits_values, bytes);
-        let (Some(records), _turn) = self.bounded(Locks::None, read).await? else { return Ok(None) };
+        let mut limit = self.limit(Locks::None);
+        let Some(records) = self.dispatcher.read_atomically(&keys, omits_values, &mut limit).await? else {
+            return Ok(None);
+        };
         let mut heads = self.heads(keys, records);
         let mut evaluated = self.run(&heads, programs, Locks::None).await?;
         if let [Outcome::Archived(_)] = evaluated.outcomes[..] {
@@ -123,12 +125,13 @@ impl ProgramReader {
     /// Whether conditions on records that were read earlier have all held at one moment since.
     pub(super) async fn still_hold(&self, conditions: &[Condition]) -> Result<bool> {
         let keys: Vec<Bytes> = conditions.iter().map(|condition| condition.key.clone()).collect();
+        let mut limit = ReadLimit::new(self.max_bytes(), None);
         // An unchanged version has lasted since the earlier read, but a missing key may have existed meanwhile.
         let records = if conditions.iter().any(|condition| condition.expected == Some(unchanged(None))) {
-            Box::pin(self.dispatcher.read_atomically(&keys, true, self.max_bytes())).await?
+            Box::pin(self.dispatcher.read_atomically(&keys, true, &mut limit)).await?
         } else {
             let options = wire::ReadKeys { omit_plain_values: true, ..wire::ReadKeys::default() };
-            Some(self.dispatcher.read_all(&keys, &options, self.max_bytes()).await?)
+            Some(self.dispatcher.read_all(&keys, &options, &mut limit).await?)
         };
         let Some(records) = records else { return Ok(false) };
         Ok(conditions
@@ -149,18 +152,8 @@ impl ProgramReader {
         (self.node.memory_limit() / 8).clamp(32 << 20, 512 << 20) as usize
     }
 
-    /// Calls `read` with a limit on its bytes, and again in turn if it is large.
-    async fn bounded<T, F: Future<Output = Result<T>>>(
-        &self,
-        locks: Locks,
-        read: impl Fn(usize) -> F,
-    ) -> Result<(T, Option<MutexGuard<'_, ()>>)> {
-        match read(LARGE_BYTES).await {
-            Err(error) if error.kind() == ErrorKind::TooLarge => {}
-            result => return Ok((result?, None)),
-        }
-        let turn = self.large[locks as usize].lock().await;
-        Ok((read(self.max_bytes()).await?, Some(turn)))
+    fn limit(&self, locks: Locks) -> ReadLimit<'_> {
+        ReadLimit::new(self.max_bytes(), Some(&self.large[locks as usize]))
     }
 
     async fn watch_tokens(&self, programs: &[Program], locks: Locks) -> Result<BTreeMap<Bytes, u64>> {
@@ -192,7 +185,7 @@ impl ProgramReader {
 
     async fn run(&self, heads: &Heads, programs: &[Program], locks: Locks) -> Result<Evaluated> {
         let has_scripts = programs.iter().any(|program| is_dynamic(&program.code));
-        if heads.bytes() <= LARGE_BYTES
+        if heads.bytes() <= LARGE_READ_BYTES
             && !has_scripts
             && let Ok(evaluated) = heads.evaluate(programs, &mut NoSource)
         {

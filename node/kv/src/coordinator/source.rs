@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::evaluation::Locks;
 use super::view::Source;
 use crate::byte_bound::HeldBytes;
+use crate::dispatcher::ReadLimit;
 use crate::{Call, Dispatcher, ErrorKind, KvError, Result, limits};
 
 /// The memory of a record besides its key and value.
@@ -72,7 +73,8 @@ impl Source for ShardSource {
     /// A transaction with locks must not wait for another one here. The record's condition reveals a write that the read has missed.
     fn head(&mut self, key: &Bytes) -> Result<Option<DetailedRecord>> {
         let options = wire::ReadKeys { holds_locks: self.locks == Locks::Held, ..wire::ReadKeys::default() };
-        let read = self.dispatcher.read_all(slice::from_ref(key), &options, usize::MAX);
+        let mut limit = ReadLimit::none();
+        let read = self.dispatcher.read_all(slice::from_ref(key), &options, &mut limit);
         let record = self.runtime.block_on(read)?.pop().flatten();
         let bytes = key.len() + record.as_ref().map_or(0, |record| record.value.len()) + HEAD_OVERHEAD_BYTES;
         self.head_bytes += bytes;

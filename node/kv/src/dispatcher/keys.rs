@@ -4,6 +4,8 @@
 //! round of calls starts, the reader notes the latest mark that it has from each node. A key whose stamp is not above that mark has
 //! not been written since before the round, so it is *stable*: its record is the one that it had when the round started. This needs
 //! neither a clock nor a second round trip.
+//!
+//! If an atomic read needs a further round, that fetches only the keys whose stamps have passed the marks of their pages.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -17,7 +19,7 @@ use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
 
-use super::Dispatcher;
+use super::{Dispatcher, ReadLimit};
 use crate::environment::Feature;
 use crate::{Call, Context, ErrorKind, PAGE_KEYS, Result};
 
@@ -44,6 +46,8 @@ pub struct Found {
     revision: Option<Revision>,
     /// The page's stamp for the key.
     stamp: Option<u64>,
+    /// The record is current while the key's stamp is not above this. `None` if it can expire, which takes no write.
+    valid_through: Option<WriteMark>,
 }
 
 /// A state that a key never returns to. Absence alone is none: the key may be created and deleted again.
@@ -73,6 +77,8 @@ impl Revision {
 struct Part {
     /// The node that seems to lead all their shards. `None`: the call is for one shard, and is routed like any other.
     node: Option<NodeId>,
+    /// The mark at which the round before has read all of them.
+    changed_since: Option<WriteMark>,
     positions: Vec<usize>,
 }
 
@@ -87,6 +93,8 @@ struct Round<'a> {
     marks: Option<Vec<WriteMark>>,
     /// By position. `None`: not read yet.
     results: Vec<Option<Result<Found>>>,
+    /// The results of the round before, if any. Each gives up its record once this round has that key.
+    earlier: Vec<Found>,
 }
 
 impl Dispatcher {
@@ -113,17 +121,17 @@ impl Dispatcher {
         ordered_prefix(round.results)
     }
 
-    /// Reads all keys, each at a moment of its own. Fails if the values exceed `max_bytes`.
+    /// Reads all keys, each at a moment of its own.
     pub(crate) async fn read_all(
         &self,
         keys: &[Bytes],
         options: &wire::ReadKeys,
-        max_bytes: usize,
+        limit: &mut ReadLimit<'_>,
     ) -> Result<Vec<Option<v1::DetailedRecord>>> {
         let context = Context::unrouted();
         let mut round = Round::new(self, &context, keys);
         round.template = wire::ReadKeys { any_order: true, ..options.clone() };
-        Ok(round.complete(max_bytes).await?.into_iter().map(|found| found.record).collect())
+        Ok(round.complete(limit).await?.into_iter().map(|found| found.record).collect())
     }
 
     /// The keys' watch tokens at their leaders. A key that exists has none: it could expire without a write.
@@ -132,34 +140,36 @@ impl Dispatcher {
         for keys in keys.chunks(TOKENS_PER_ROUND) {
             let mut round = Round::new(self, &context, keys);
             round.template = wire::ReadKeys { watch: true, omit_plain_values: true, holds_locks, ..round.template };
-            let found = round.complete(usize::MAX).await?;
+            let found = round.complete(&mut ReadLimit::none()).await?;
             tokens.extend(found.into_iter().map(|found| found.stamp.filter(|_| found.record.is_none())));
         }
         Ok(tokens)
     }
 
-    /// Reads all keys at one moment. `None` if writers kept changing them. Fails if the values exceed `max_bytes`.
-    pub async fn read_atomically(
+    /// Reads all keys at one moment. `None` if writers kept changing them.
+    pub(crate) async fn read_atomically(
         &self,
         keys: &[Bytes],
         omit_plain_values: bool,
-        max_bytes: usize,
+        limit: &mut ReadLimit<'_>,
     ) -> Result<Option<Vec<Option<v1::DetailedRecord>>>> {
-        let (context, mut earlier) = (Context::unrouted(), Vec::new());
+        let (context, mut earlier) = (Context::unrouted(), Vec::<Found>::new());
         for _ in 0..ATOMIC_ROUNDS {
             let mut round = Round::new(self, &context, keys);
             round.template.omit_plain_values = omit_plain_values;
-            let mut found = round.complete(max_bytes).await?;
+            let revisions: Vec<_> = earlier.iter().map(|found| found.revision).collect();
+            round.earlier = earlier;
+            let mut found = round.complete(limit).await?;
             if self.node.require(Feature::RequestCore).is_err() {
                 // A released node sends no stamps and locks no keys for a read, so absence has to count as a version.
                 for missing in found.iter_mut().filter(|found| found.record.is_none()) {
                     missing.revision = Some(Revision::Version(0));
                 }
             }
-            if is_snapshot(&found, &earlier) {
+            if is_snapshot(&found, &revisions) {
                 return Ok(Some(found.into_iter().map(|found| found.record).collect()));
             }
-            earlier = found.iter().map(|found| found.revision).collect();
+            earlier = found;
         }
         Ok(None)
     }
@@ -187,15 +197,17 @@ fn is_snapshot(found: &[Found], earlier: &[Option<Revision>]) -> bool {
 impl<'a> Round<'a> {
     fn new(dispatcher: &'a Dispatcher, context: &'a Context, keys: &'a [Bytes]) -> Self {
         let template = wire::ReadKeys { any_order: true, ..wire::ReadKeys::default() };
-        Self { dispatcher, context, keys, template, marks: None, results: vec![None; keys.len()] }
+        Self { dispatcher, context, keys, template, marks: None, results: vec![None; keys.len()], earlier: Vec::new() }
     }
 
-    async fn complete(mut self, max_bytes: usize) -> Result<Vec<Found>> {
+    async fn complete(mut self, limit: &mut ReadLimit<'_>) -> Result<Vec<Found>> {
         let mut bytes = 0;
         while self.results.iter().any(Option::is_none) && self.results.iter().flatten().all(Result::is_ok) {
             bytes += self.advance().await;
-            if bytes > max_bytes {
-                return Err(ErrorKind::TooLarge.error(format!("the values exceed the limit of {max_bytes} bytes")));
+            if !limit.try_hold(bytes)? {
+                self.results.fill(None);
+                (bytes, self.marks, self.earlier) = (0, None, Vec::new());
+                limit.await_turn().await;
             }
         }
         self.results.into_iter().flatten().collect()
@@ -212,20 +224,25 @@ impl<'a> Round<'a> {
             {
                 if bytes < ROUND_BYTES || part.positions.first().copied() == first {
                     let keys = part.positions.iter().map(|position| self.keys[*position].clone()).collect();
-                    let read = wire::ReadKeys { keys, any_shard: part.node.is_some(), ..self.template.clone() };
+                    let read = wire::ReadKeys {
+                        keys,
+                        any_shard: part.node.is_some(),
+                        changed_since: part.changed_since,
+                        ..self.template.clone()
+                    };
                     running.push(read_part(self.dispatcher, self.context, part, read));
                 }
             }
             match running.next().await {
                 None => return bytes,
-                Some((part, Ok(page))) => bytes += self.accept(&part.positions, page),
-                Some((Part { node: Some(_), positions }, Err(_))) => parts.push(Part { node: None, positions }),
-                Some((Part { positions, .. }, Err(error))) => {
+                Some((part, Ok(page))) => bytes += self.accept(&part, page),
+                Some((part, Err(_))) if part.node.is_some() => parts.push(Part { node: None, ..part }),
+                Some((Part { changed_since, positions, .. }, Err(error))) => {
                     match error.boundary().filter(|_| self.context.is_unrouted()) {
                         Some(boundary) => {
                             let (left, right) =
                                 positions.into_iter().partition(|position| self.keys[*position] < *boundary);
-                            parts.extend([right, left].map(|positions| Part { node: None, positions }));
+                            parts.extend([right, left].map(|positions| Part { node: None, changed_since, positions }));
                         }
                         None => {
                             positions.into_iter().for_each(|position| self.results[position] = Some(Err(error.clone())))
@@ -249,9 +266,10 @@ impl<'a> Round<'a> {
         for position in (0..self.keys.len()).filter(|position| self.results[*position].is_none()).take(PAGE_KEYS) {
             let key = self.keys[position].as_ref();
             let node = (by_node && key < FIRST_OWN_KEY).then(|| router.leader_of(key)).flatten();
-            match parts.iter_mut().find(|part| part.node == node) {
+            let changed_since = self.earlier.get(position).and_then(|found| found.valid_through);
+            match parts.iter_mut().find(|part| part.node == node && part.changed_since == changed_since) {
                 Some(part) => part.positions.push(position),
-                None => parts.push(Part { node, positions: vec![position] }),
+                None => parts.push(Part { node, changed_since, positions: vec![position] }),
             }
         }
         parts
@@ -266,22 +284,33 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the size of the page's values.
-    fn accept(&mut self, positions: &[usize], page: wire::Page) -> usize {
+    fn accept(&mut self, part: &Part, page: wire::Page) -> usize {
         // A page with all keys is a round of its own.
         let is_whole = page.records.len() == self.keys.len();
         let noted =
             |own: WriteMark| self.marks.iter().flatten().copied().find(|mark| mark.incarnation == own.incarnation);
         let mark = if is_whole { page.mark } else { page.mark.and_then(noted) };
+        let since =
+            part.changed_since.filter(|since| page.mark.is_some_and(|own| own.incarnation == since.incarnation));
         let mut bytes = 0;
-        for (index, (position, record)) in positions.iter().zip(page.records).enumerate() {
-            bytes += record.value.len();
+        for (index, (position, record)) in part.positions.iter().zip(page.records).enumerate() {
             let stamp = page.stamps.get(index).copied();
-            let is_stable = mark.zip(stamp).is_some_and(|(mark, stamp)| stamp <= mark.stamp);
-            let revision = Revision::of(&record, page.mark, stamp);
-            let record =
-                (record.version != 0).then(|| v1::DetailedRecord { key: self.keys[*position].clone(), ..record });
-            self.results[*position] =
-                Some(Ok(Found { record, staleness_ms: page.staleness_ms, is_stable, revision, stamp }));
+            let precedes = |mark: Option<WriteMark>| mark.zip(stamp).is_some_and(|(mark, stamp)| stamp <= mark.stamp);
+            let earlier = self.earlier.get_mut(*position).map(|found| Found { record: found.record.take(), ..*found });
+            let found = match earlier.filter(|_| precedes(since)) {
+                Some(unchanged) => Found { is_stable: true, ..unchanged },
+                None => Found {
+                    staleness_ms: page.staleness_ms,
+                    is_stable: precedes(mark),
+                    revision: Revision::of(&record, page.mark, stamp),
+                    stamp,
+                    valid_through: page.mark.filter(|_| record.expires_at_ms == 0),
+                    record: (record.version != 0)
+                        .then(|| v1::DetailedRecord { key: self.keys[*position].clone(), ..record }),
+                },
+            };
+            bytes += found.record.as_ref().map_or(0, |record| record.value.len());
+            self.results[*position] = Some(Ok(found));
         }
         bytes
     }
@@ -320,7 +349,14 @@ mod tests {
 
     fn found(version: u64, is_stable: bool) -> Found {
         let record = Some(v1::DetailedRecord { version, ..v1::DetailedRecord::default() });
-        Found { record, staleness_ms: 0, is_stable, revision: Some(Revision::Version(version)), stamp: None }
+        Found {
+            record,
+            staleness_ms: 0,
+            is_stable,
+            revision: Some(Revision::Version(version)),
+            stamp: None,
+            valid_through: None,
+        }
     }
 
     #[test]
@@ -350,8 +386,7 @@ mod tests {
             Revision::of(&record, Some(WriteMark { incarnation, stamp: 0 }), Some(stamp))
         };
         let held = |before, after| {
-            let again =
-                Found { record: None, staleness_ms: 0, is_stable: false, revision: missing(after), stamp: None };
+            let again = Found { record: None, revision: missing(after), ..found(0, false) };
             is_snapshot(&[found(1, true), again], &[None, missing(before)])
         };
         assert!(held((1, 5, 0), (1, 5, 0)));

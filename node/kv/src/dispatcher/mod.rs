@@ -2,6 +2,7 @@
 
 mod keys;
 mod prefetch;
+mod read_limit;
 mod session;
 mod tracking;
 
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 
 pub use self::keys::Found;
 use self::keys::Marks;
+pub(crate) use self::read_limit::{LARGE_READ_BYTES, ReadLimit};
 use self::session::Session;
 pub(crate) use self::tracking::receipt_key;
 use crate::byte_bound::HeldBytes;

@@ -1,6 +1,8 @@
 //! Reads of local replicas: keys, pages of a range, and read-only programs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +16,7 @@ use thermocline_shard::operation::{self, Kind, Outcome, detailed, is_expired, sp
 use thermocline_shard::program;
 
 use super::{Permit, Replicas, Served};
-use crate::{Call, Context, ErrorKind, ReadPlan, Result};
+use crate::{Call, Context, ErrorKind, ReadPlan, Result, tick};
 
 /// A page of a scan ends once it has read this much.
 const SCAN_PAGE_BYTES: usize = 1 << 20;
@@ -23,6 +25,8 @@ const OVERHEAD_BYTES: usize = 256;
 
 /// A read's outcome, and the latest expiry among the records that it hid.
 type Read = (Outcome, u64);
+/// The positions of consecutive keys in one shard, and the index of their permit.
+type Run = (Range<usize>, usize);
 
 impl Replicas {
     /// Reads by this node's trusted clock. If that hides a record which the shard's clock does not, logs the time and reads again, so
@@ -96,7 +100,7 @@ impl Replicas {
             Call::GetMany(many) => {
                 // Before the read, so that a write which the read misses changes them.
                 let tokens = many.watch.then(|| self.watch_tokens(permit, &many.keys));
-                let mut page = self.read_keys(context, many, mark).await?;
+                let mut page = Box::pin(self.read_keys(context, many, mark)).await?;
                 // Its permit names no key.
                 if many.holds_locks && !permit.resident.descriptor().is_some_and(|shard| shard.range.covers(range)) {
                     return Err(self.router.changed(range.start()));
@@ -160,10 +164,22 @@ impl Replicas {
         // Another replica would wait for the sender's own locks, and would count a peek as heat.
         let reader =
             if read.holds_locks || read.peek { &self.reader } else { self.reader_for(consistency_of(read.read)) };
-        let mut found =
-            reader.get_many(ReadPlan { keys: &read.keys, heats: !read.peek, deadline: context.deadline }).await?;
-        let mut stamps: Vec<u64> =
-            read.keys.iter().take(found.len()).map(|key| self.reader.engine().last_written(key)).collect();
+        let unchanged = self.unchanged_stamps(read);
+        let known = |index: usize| unchanged.get(index).copied().flatten();
+        let keys: Cow<'_, [Bytes]> = if unchanged.is_empty() {
+            Cow::Borrowed(&read.keys[..])
+        } else {
+            read.keys.iter().zip(&unchanged).filter(|(_, stamp)| stamp.is_none()).map(|(key, _)| key.clone()).collect()
+        };
+        let plan = ReadPlan { keys: &keys, heats: !read.peek, deadline: context.deadline };
+        let mut fetched = reader.get_many(plan).await?.into_iter();
+        let length = fetched.len().max(unchanged.len());
+        let (mut found, mut stamps) = (Vec::with_capacity(length), Vec::with_capacity(length));
+        for (index, key) in read.keys.iter().enumerate() {
+            let Some(record) = (if known(index).is_some() { Some(None) } else { fetched.next() }) else { break };
+            found.push(record);
+            stamps.push(known(index).unwrap_or_else(|| self.reader.engine().last_written(key)));
+        }
         if !read.any_order
             && let Some(changed) = stamps.iter().position(|stamp| *stamp > mark.stamp)
         {
@@ -179,62 +195,82 @@ impl Replicas {
         Ok(wire::Page { records, stamps, mark: Some(mark), ..wire::Page::default() })
     }
 
+    /// The stamp of each key whose record the sender has already. Empty if it has none from this node.
+    fn unchanged_stamps(&self, read: &wire::ReadKeys) -> Vec<Option<u64>> {
+        let Some(since) = read.changed_since.filter(|since| since.incarnation == self.node.incarnation()) else {
+            return Vec::new();
+        };
+        let stamps = read.keys.iter().map(|key| self.reader.engine().last_written(key));
+        stamps.map(|stamp| (stamp <= since.stamp).then_some(stamp)).collect()
+    }
+
     /// Reads keys of any shards that this node leads. After an error, the caller reads them shard by shard.
     pub(crate) async fn read_led_keys(&self, context: &Context, read: &wire::ReadKeys) -> Result<Outcome> {
         let _admitted = self.pass_fence(context, |fenced| fenced.contains_any(&read.keys))?;
         let mark = self.mark();
-        let (permits, permit_of_key) = self.permits(context, &read.keys).await?;
-        let withdrawal = async { select_all(permits.iter().map(|permit| Box::pin(permit.withdrawal()))).await.0 };
+        let (permits, runs) = self.permits(context, &read.keys).await?;
+        let withdrawal = async {
+            tick::next().await;
+            select_all(permits.iter().map(|permit| Box::pin(permit.withdrawal()))).await.0
+        };
         let mut page = tokio::select! {
             biased;
             page = self.read_keys(context, read, mark) => page?,
             error = withdrawal, if !permits.is_empty() => return Err(error),
         };
         page.now_ms = self.node.time().earliest_ms;
-        for (index, (key, permit)) in read.keys.iter().zip(permit_of_key).take(page.records.len()).enumerate() {
-            let permit = &permits[permit];
-            self.confirm(permit, key)?;
-            let is_hidden = hide(&mut page, index, permit.reading.clock_ms()).is_some();
-            if !is_hidden && is_expired(page.records[index].expires_at_ms, page.now_ms) {
-                return Err(self
-                    .router
-                    .unavailable("a record has expired, and its shard has not logged the time", key));
+        for (positions, permit) in runs {
+            let (positions, permit) = (positions.start..positions.end.min(page.records.len()), &permits[permit]);
+            let Some(keys @ [first, ..]) = read.keys.get(positions.clone()) else { continue };
+            self.confirm(permit, first)?;
+            for index in positions {
+                let is_hidden = hide(&mut page, index, permit.reading.clock_ms()).is_some();
+                if !is_hidden && is_expired(page.records[index].expires_at_ms, page.now_ms) {
+                    let message = "a record has expired, and its shard has not logged the time";
+                    return Err(self.router.unavailable(message, first));
+                }
             }
             if !read.peek {
-                self.count_read(context, permit, [key.as_ref()]);
+                self.count_read(context, permit, keys.iter().map(Bytes::as_ref));
             }
         }
         Ok(Outcome::Page(page))
     }
 
-    /// Permits for keys of several shards, and the index of each key's permit. The shards without a lease confirm together.
-    async fn permits(&self, context: &Context, keys: &[Bytes]) -> Result<(Vec<Permit>, Vec<usize>)> {
+    /// Permits for keys of several shards. The shards without a lease confirm together.
+    async fn permits(&self, context: &Context, keys: &[Bytes]) -> Result<(Vec<Permit>, Vec<Run>)> {
         let not_led = |key: &[u8]| self.router.unavailable("the node is not the shard's leader", key);
-        let (mut permits, mut permit_of_key) = (Vec::with_capacity(keys.len()), vec![0; keys.len()]);
-        let mut waiting = BTreeMap::<_, Vec<usize>>::new();
+        let (mut permits, mut runs, mut next) = (Vec::new(), Vec::new(), 0);
+        let mut waiting = BTreeMap::<_, Vec<Range<usize>>>::new();
         let may_be_fenced = self.router.topology().may_be_fenced();
-        for (index, key) in keys.iter().enumerate() {
-            let resident = self.router.topology().resident(key).ok_or_else(|| not_led(key))?;
-            if !may_be_fenced && let Some(reading) = resident.try_begin_read(std::iter::once(key.as_ref())) {
-                permit_of_key[index] = permits.len();
+        while let Some((first, rest)) = keys[next..].split_first() {
+            let resident = self.router.topology().resident(first).ok_or_else(|| not_led(first))?;
+            let view = resident.view();
+            let is_owned = |key: &&Bytes| view.descriptor.as_ref().is_some_and(|shard| shard.range.contains(key));
+            let positions = next..next + 1 + rest.iter().take_while(is_owned).count();
+            next = positions.end;
+            if !may_be_fenced
+                && let Some(reading) = resident.try_begin_read(keys[positions.clone()].iter().map(Bytes::as_ref))
+            {
+                runs.push((positions, permits.len()));
                 permits.push(Permit { resident, reading });
             } else {
-                waiting.entry(resident.shard()).or_default().push(index);
+                waiting.entry(resident.shard()).or_default().push(positions);
             }
         }
-        let confirmations = waiting.into_values().map(|indexes| async {
-            let keys: Vec<Bytes> = indexes.iter().map(|index| keys[*index].clone()).collect();
+        let confirmations = waiting.into_values().map(|positions| async {
+            let keys: Vec<Bytes> = positions.iter().cloned().flatten().map(|index| keys[index].clone()).collect();
             let range = operation::hull(keys.iter()).unwrap_or_else(KeyRange::all);
             match self.permit(context, &range, Some(&keys), Consistency::Leader).await? {
-                Served::Here(permit) => Ok((indexes, permit)),
+                Served::Here(permit) => Ok((positions, permit)),
                 Served::Elsewhere(_) => Err(not_led(range.start())),
             }
         });
-        for (indexes, permit) in try_join_all(confirmations).await? {
-            indexes.into_iter().for_each(|index| permit_of_key[index] = permits.len());
+        for (positions, permit) in try_join_all(confirmations).await? {
+            runs.extend(positions.into_iter().map(|positions| (positions, permits.len())));
             permits.push(permit);
         }
-        Ok((permits, permit_of_key))
+        Ok((permits, runs))
     }
 }
 

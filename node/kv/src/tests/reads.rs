@@ -1,0 +1,60 @@
+//! Reads of many keys.
+
+use bytes::Bytes;
+use thermocline_proto::replica::v1::{Page, ReadKeys, WriteMark};
+use thermocline_shard::operation::Outcome;
+
+use super::{Cluster, call};
+use crate::dispatcher::ReadLimit;
+use crate::{Context, PAGE_BYTES, Store};
+
+async fn page(store: &Store, changed_since: Option<WriteMark>) -> Page {
+    let keys = ["a", "b", "z", "c"].map(Bytes::from).to_vec();
+    let read = ReadKeys { keys, any_order: true, any_shard: true, changed_since, ..ReadKeys::default() };
+    match store.dispatcher().replicas().read_led_keys(&Context::unrouted(), &read).await.unwrap() {
+        Outcome::Page(page) => page,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_read_returns_only_the_records_that_have_changed() {
+    let cluster = Cluster::start(&["m"]).await;
+    let store = cluster.store();
+    let values = |page: Page| page.records.into_iter().map(|record| record.value).collect::<Vec<_>>();
+    for key in ["a", "b", "c", "z"] {
+        call(&store, &["SET", key, "old"]).await;
+    }
+    let mark = page(&store, None).await.mark.unwrap();
+    call(&store, &["SET", "z", "new"]).await;
+    assert_eq!(values(page(&store, Some(mark)).await), ["", "", "new", ""]);
+    let foreign = WriteMark { incarnation: !mark.incarnation, ..mark };
+    assert_eq!(values(page(&store, Some(foreign)).await), ["old", "old", "new", "old"]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_atomic_read_of_several_pages_sees_whole_transactions_and_keeps_unchanged_values() {
+    let cluster = Cluster::start(&["m"]).await;
+    let (store, large) = (cluster.store(), "x".repeat(PAGE_BYTES));
+    let keys = ["a", "large", "missing", "z"].map(Bytes::from);
+    call(&store, &["SET", "large", &large]).await;
+    let read = async || {
+        let records = store.dispatcher().read_atomically(&keys, false, &mut ReadLimit::none()).await.unwrap()?;
+        let values: Vec<_> = records.into_iter().map(|record| Some(record?.value)).collect();
+        assert_eq!(values[0], values[3]);
+        assert_eq!((values[1].as_ref().map(Bytes::len), &values[2]), (Some(PAGE_BYTES), &None));
+        values[0].clone()
+    };
+    for round in 0..20 {
+        let value = round.to_string();
+        let write = ["MSET", "a", &value, "z", &value];
+        let await_value = async {
+            while Box::pin(read()).await.is_none_or(|seen| seen != value) {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::join!(Box::pin(call(&store, &write)), await_value);
+    }
+    cluster.stop().await;
+}
