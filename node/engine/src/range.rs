@@ -49,9 +49,7 @@ impl KeyRange {
     /// The one key.
     #[must_use]
     pub fn single(key: &[u8]) -> Self {
-        let mut end = key.to_vec();
-        end.push(0);
-        Self { start: key.to_vec(), end: Some(end) }
+        Self { start: key.to_vec(), end: Some([key, &[0]].concat()) }
     }
 
     /// The first key, inclusive.

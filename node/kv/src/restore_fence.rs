@@ -6,8 +6,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use thermocline_engine::KeyRange;
 use thermocline_proto::FIRST_OWN_KEY;
 use thermocline_proto::v1::RestoredKeys;
@@ -43,10 +44,13 @@ pub fn stored_ranges(restored: &RestoredKeys) -> Vec<KeyRange> {
     bounds.into_iter().filter_map(|(start, end)| KeyRange::new(start, end)).collect()
 }
 
+/// The state of the fence that has admitted a request.
+pub(crate) type Pass = Guard<Arc<FencedKeys>>;
+
 /// The fence of one node.
 #[derive(Debug, Default)]
 pub struct RestoreFence {
-    current: RwLock<Arc<FencedKeys>>,
+    current: ArcSwap<FencedKeys>,
     /// Earlier states, which live as long as a request that they have admitted.
     retired: Mutex<Vec<Weak<FencedKeys>>>,
 }
@@ -60,7 +64,8 @@ impl RestoreFence {
         });
         let (fenced, mut retired) = (Arc::new(FencedKeys(ranges.collect())), self.retired.lock());
         retired.retain(|earlier| earlier.strong_count() > 0);
-        retired.push(Arc::downgrade(&std::mem::replace(&mut *self.current.write(), fenced)));
+        // The swap turns every outstanding pass into a strong reference.
+        retired.push(Arc::downgrade(&self.current.swap(fenced)));
     }
 
     /// Waits for the requests that were admitted before the last [`set`](Self::set).
@@ -77,8 +82,8 @@ impl RestoreFence {
     }
 
     /// A request holds the result until it ends.
-    pub(crate) fn current(&self) -> Arc<FencedKeys> {
-        Arc::clone(&self.current.read())
+    pub(crate) fn current(&self) -> Pass {
+        self.current.load()
     }
 }
 

@@ -27,6 +27,7 @@ mod registry;
 mod session;
 mod signals;
 mod statistics;
+mod striped;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -42,3 +43,4 @@ pub use hub::{Message, Topic};
 #[cfg(fuzzing)]
 pub use parser::fuzz;
 pub use statistics::{Counter, Statistics};
+pub use striped::Striped;

@@ -1,11 +1,12 @@
 //! The counters behind `INFO` and the node's metrics.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::table;
+use crate::{Striped, table};
 
 /// The error codes that the metrics count separately. Any other counts as the first.
 const ERROR_CODES: [&str; 8] = ["ERR", "EXECABORT", "NOAUTH", "NOPERM", "OOM", "TRYAGAIN", "WRONGPASS", "WRONGTYPE"];
@@ -16,7 +17,8 @@ const MAX_CODE_BYTES: usize = 32;
 /// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Counter {
-    total: AtomicU64,
+    /// Allocated on first use, because most commands are never called.
+    total: OnceLock<Striped<AtomicU64>>,
     /// The total at the last `CONFIG RESETSTAT`, which affects `INFO` but not the metrics.
     baseline: AtomicU64,
 }
@@ -24,7 +26,7 @@ pub struct Counter {
 impl Counter {
     /// The current value.
     pub fn get(&self) -> u64 {
-        self.total.load(Ordering::Relaxed)
+        self.total.get().map_or(0, |total| total.all().map(|part| part.load(Ordering::Relaxed)).sum())
     }
 
     pub(crate) fn since_reset(&self) -> u64 {
@@ -33,7 +35,8 @@ impl Counter {
 
     pub(crate) fn add(&self, amount: usize) {
         if amount > 0 {
-            self.total.fetch_add(amount as u64, Ordering::Relaxed);
+            let total = self.total.get_or_init(|| Striped::new(AtomicU64::default));
+            total.local().fetch_add(amount as u64, Ordering::Relaxed);
         }
     }
 }

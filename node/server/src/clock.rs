@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use thermocline_engine::Clock;
 use thermocline_proto::replica::v1 as wire;
@@ -22,13 +23,21 @@ pub(crate) struct TrustedClock {
     host: Arc<dyn Clock>,
     fitness: Fitness,
     comparison: Mutex<Comparison>,
-    verdict: watch::Sender<Verdict>,
+    verdict: ArcSwap<Verdict>,
+    /// Whether the verdict has a time, for those that wait for one.
+    has_time: watch::Sender<bool>,
 }
 
 impl TrustedClock {
     /// The clock of a node that starts. Unless it is the only node, it expires nothing before it has heard from a peer.
     pub(crate) fn new(host: Arc<dyn Clock>, fitness: Fitness, has_peers: bool) -> Self {
-        let clock = Self { host, fitness, comparison: Mutex::default(), verdict: watch::Sender::default() };
+        let clock = Self {
+            host,
+            fitness,
+            comparison: Mutex::default(),
+            verdict: ArcSwap::default(),
+            has_time: watch::Sender::default(),
+        };
         if !has_peers {
             clock.end_round(Peers::None);
         }
@@ -36,11 +45,11 @@ impl TrustedClock {
     }
 
     pub(crate) fn time(&self) -> Time {
-        self.verdict.borrow().time(self.now())
+        self.verdict.load().time(self.now())
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        self.verdict.borrow().standing
+        self.verdict.load().standing
     }
 
     /// The host's own clocks, which may be wrong.
@@ -52,18 +61,18 @@ impl TrustedClock {
 
     /// Whether the node has a time to expire records by.
     pub(crate) fn has_time(&self) -> bool {
-        self.verdict.borrow().has_time()
+        self.verdict.load().has_time()
     }
 
     /// Waits briefly until [`has_time`](Self::has_time).
     pub(crate) async fn await_time(&self) {
-        let mut verdicts = self.verdict.subscribe();
-        drop(tokio::time::timeout(FIRST_COMPARISON, verdicts.wait_for(Verdict::has_time)).await);
+        let mut changes = self.has_time.subscribe();
+        drop(tokio::time::timeout(FIRST_COMPARISON, changes.wait_for(|has_time| *has_time)).await);
     }
 
     /// This node's part of a greeting's response.
     pub(crate) fn report(&self) -> wire::ClockReport {
-        let Report { wall_ms, confirmed_ms } = self.verdict.borrow().report(self.now());
+        let Report { wall_ms, confirmed_ms } = self.verdict.load().report(self.now());
         wire::ClockReport { wall_ms, confirmed_ms }
     }
 
@@ -83,7 +92,8 @@ impl TrustedClock {
         let now = self.now();
         update(&mut comparison, now);
         let verdict = comparison.judge(now);
-        let before = self.verdict.send_replace(verdict);
+        let before = self.verdict.swap(Arc::new(verdict));
+        self.has_time.send_replace(verdict.has_time());
         let offset_seconds = offset_seconds(now, verdict.time(now));
         if verdict.standing == Standing::Outlier {
             self.fitness.report(Cause::Clock, "the wall clock disagrees with the other nodes");

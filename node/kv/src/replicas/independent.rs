@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{Permit, Replicas, Served};
 use crate::byte_bound::HeldBytes;
 use crate::reader::{PAGE_BYTES, RunPlan};
-use crate::restore_fence::FencedKeys;
+use crate::restore_fence::Pass;
 use crate::visibility::Visibility;
 use crate::{Context, Result};
 
@@ -50,7 +50,7 @@ struct Confirmed {
     context: Context,
     consistency: Consistency,
     permit: Permit,
-    _admitted: Arc<FencedKeys>,
+    _admitted: Pass,
 }
 
 struct Get {

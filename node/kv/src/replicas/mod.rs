@@ -16,7 +16,7 @@ pub use self::independent::{IndependentReads, ReadGroup, ReadOutcome};
 pub use self::permit::{Permit, staleness_ms};
 use crate::environment::Node;
 use crate::evaluator::Evaluator;
-use crate::restore_fence::FencedKeys;
+use crate::restore_fence::{FencedKeys, Pass};
 use crate::spill::ReplicaSpill;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Router};
 
@@ -57,7 +57,8 @@ impl Replicas {
             fenced.blocks(context.api, keys, call) || self.may_reach_undeclared(fenced, keys, call)
         })?;
         match call {
-            Call::Operation(operation) => self.write(context, keys, operation).await,
+            // Boxed, so that reads do not carry its large state.
+            Call::Operation(operation) => Box::pin(self.write(context, keys, operation)).await,
             Call::GetMany(read) if read.any_shard => {
                 Box::pin(self.read_led_keys(context, read)).await.map(Served::Here)
             }
@@ -66,11 +67,7 @@ impl Replicas {
     }
 
     /// Refuses a request that a restore's fence `blocks`. A restore that starts later waits until the result is dropped.
-    pub(crate) fn pass_fence(
-        &self,
-        context: &Context,
-        blocks: impl FnOnce(&FencedKeys) -> bool,
-    ) -> Result<Arc<FencedKeys>> {
+    pub(crate) fn pass_fence(&self, context: &Context, blocks: impl FnOnce(&FencedKeys) -> bool) -> Result<Pass> {
         let fenced = self.node.restore_fence().current();
         if fenced.is_empty() || context.bypasses_restore_fence || !blocks(&fenced) {
             return Ok(fenced);

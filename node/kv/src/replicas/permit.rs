@@ -44,15 +44,15 @@ impl Replicas {
         consistency: Consistency,
     ) -> Result<Served<Permit>> {
         let Some((resident, _)) = self.router.place(context, range)? else { return Ok(Served::Elsewhere(None)) };
-        if (consistency == Consistency::Leader || resident.replica().damage().defers_reads())
-            && let Some(leader) = resident.replica().leader_node().filter(|node| *node != self.router.topology().me())
-        {
-            return Ok(Served::Elsewhere(Some(leader)));
-        }
         if consistency == Consistency::Leader
             && let Some(reading) = keys.and_then(|keys| resident.try_begin_read(keys.iter().map(Bytes::as_ref)))
         {
             return Ok(Served::Here(Permit { resident, reading }));
+        }
+        if (consistency == Consistency::Leader || resident.replica().damage().defers_reads())
+            && let Some(leader) = resident.replica().leader_node().filter(|node| *node != self.router.topology().me())
+        {
+            return Ok(Served::Elsewhere(Some(leader)));
         }
         Box::pin(self.await_permit(context, resident, range, keys, consistency)).await
     }

@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
@@ -65,11 +66,18 @@ pub(crate) struct LocalNode {
     cluster: Arc<Cluster>,
     incarnation: u64,
     memory_limit: u64,
+    /// A bit for each feature that is known to be enabled. None is ever disabled, so requests need not lock the book.
+    enabled: AtomicU32,
 }
 
 impl LocalNode {
     pub(crate) fn new(cluster: Arc<Cluster>, memory_limit: u64) -> Self {
-        Self { incarnation: RandomState::new().hash_one(cluster.host.node().0), cluster, memory_limit }
+        Self {
+            incarnation: RandomState::new().hash_one(cluster.host.node().0),
+            cluster,
+            memory_limit,
+            enabled: AtomicU32::new(0),
+        }
     }
 }
 
@@ -87,13 +95,19 @@ impl Node for LocalNode {
     }
 
     fn require(&self, feature: environment::Feature) -> Result<()> {
+        let bit = 1_u32 << (feature as u32);
+        if self.enabled.load(Ordering::Acquire) & bit != 0 {
+            return Ok(());
+        }
         let feature = match feature {
             environment::Feature::Operations => Feature::Operations,
             environment::Feature::RequestCore => Feature::RequestCore,
             environment::Feature::RedisProgramsV2 => Feature::RedisProgramsV2,
             environment::Feature::NodeSessions => Feature::NodeSessions,
         };
-        self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))
+        self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))?;
+        self.enabled.fetch_or(bit, Ordering::Release);
+        Ok(())
     }
 
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
@@ -129,7 +143,6 @@ impl Node for LocalNode {
     }
 
     fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>) {
-        let figures = &self.cluster.figures;
-        figures.used(shard, writes, figures.name(keys, context.client_zone(&self.cluster.zone_bytes)));
+        self.cluster.figures.used(shard, writes, keys, context.client_zone(&self.cluster.zone_bytes));
     }
 }

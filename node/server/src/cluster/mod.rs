@@ -81,7 +81,7 @@ pub(crate) use environment::LocalNode;
 pub use feature_service::FeaturesService;
 pub use features::{Feature, NotEnabled};
 pub(crate) use fence::Fence;
-pub use figures::{Figures, Named, SplitKey};
+pub use figures::{Figures, SplitKey};
 pub(crate) use fitness::FitnessService;
 pub(crate) use journal::open_journal;
 pub use lines::Lines;

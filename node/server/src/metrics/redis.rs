@@ -3,10 +3,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus::core::Collector;
+use prometheus::local::LocalHistogram;
 use prometheus::proto::MetricFamily;
-use prometheus::{Histogram, HistogramOpts, HistogramVec};
-use thermocline_redis::{Frontend, Statistics};
+use prometheus::{HistogramOpts, HistogramVec};
+use thermocline_redis::{Frontend, Statistics, Striped};
 
 use super::snapshot::Families;
 use super::{
@@ -14,11 +16,13 @@ use super::{
     REDIS_SENT_BYTES, REDIS_SERVER_ERRORS, REDIS_SLOW_CLIENTS,
 };
 
+const KINDS: [&str; 3] = ["read", "write", "other"];
+
 #[derive(Debug)]
 pub(crate) struct RedisMetrics {
     duration: HistogramVec,
-    /// The children of `duration`, because looking one up takes a lock.
-    by_kind: [(&'static str, Histogram); 3],
+    /// The observations of each kind since the last scrape.
+    unflushed: Striped<Mutex<[LocalHistogram; KINDS.len()]>>,
     /// Weak, because the front end owns these metrics.
     frontend: OnceLock<Weak<Frontend>>,
 }
@@ -27,8 +31,8 @@ impl RedisMetrics {
     pub(super) fn new() -> Result<Self, prometheus::Error> {
         let options = HistogramOpts::new(REDIS_DURATION.name, REDIS_DURATION.help).buckets(BUCKETS.to_vec());
         let duration = HistogramVec::new(options, REDIS_DURATION.labels)?;
-        let by_kind = ["read", "write", "other"].map(|kind| (kind, duration.with_label_values(&[kind])));
-        Ok(Self { duration, by_kind, frontend: OnceLock::new() })
+        let unflushed = Striped::new(|| Mutex::new(KINDS.map(|kind| duration.with_label_values(&[kind]).local())));
+        Ok(Self { duration, unflushed, frontend: OnceLock::new() })
     }
 
     pub(crate) fn watch(&self, frontend: &Arc<Frontend>) {
@@ -36,16 +40,15 @@ impl RedisMetrics {
     }
 
     pub(crate) fn observe(&self, kind: &str, commands: usize, took: Duration) {
-        let Some((_, duration)) = self.by_kind.iter().find(|(name, _)| *name == kind) else { return };
-        if commands == 1 {
-            return duration.observe(took.as_secs_f64());
-        }
-        let batch = duration.local();
-        (0..commands).for_each(|_| batch.observe(took.as_secs_f64()));
-        batch.flush();
+        let Some(index) = KINDS.iter().position(|name| *name == kind) else { return };
+        let by_kind = self.unflushed.local().lock();
+        (0..commands).for_each(|_| by_kind[index].observe(took.as_secs_f64()));
     }
 
     pub(super) fn collect(&self) -> Vec<MetricFamily> {
+        for by_kind in self.unflushed.all() {
+            by_kind.lock().iter().for_each(LocalHistogram::flush);
+        }
         let (frontend, unused) = (self.frontend.get().and_then(Weak::upgrade), Statistics::default());
         let statistics = frontend.as_deref().map_or(&unused, Frontend::statistics);
         let (used, limit) = frontend.as_deref().map(Frontend::memory).unwrap_or_default();

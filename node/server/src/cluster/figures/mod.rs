@@ -20,7 +20,6 @@ use thermocline_shard::{ReplicaId, Role, ShardId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use self::usage::Named;
 use self::usage::Usage;
 use super::NodeHost;
 use crate::telemetry::chain;
@@ -66,8 +65,6 @@ pub struct SplitKey {
 pub struct Figures {
     /// Looked up for each request, changed for each shard.
     used: ArcSwap<BTreeMap<ShardId, Arc<Usage>>>,
-    /// Keys of all requests.
-    named: AtomicU64,
     /// Keys of the write requests that were answered as leader, without the cluster's own records.
     client_writes: AtomicU64,
     spilled_reads: AtomicU64,
@@ -88,17 +85,15 @@ struct Sized {
 }
 
 impl Figures {
-    /// What is remembered of a request from a zone, while its keys are there.
-    pub fn name<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, zone: &Bytes) -> Named {
-        Named::of(keys, zone, &self.named)
-    }
-
-    /// A request of a shard was answered that read or wrote these keys.
-    pub fn used(&self, shard: ShardId, writes: bool, named: Named) {
+    /// Counts a request from a zone that has read or written these keys of a shard.
+    pub fn used<'a>(&self, shard: ShardId, writes: bool, keys: impl Iterator<Item = &'a [u8]>, zone: &[u8]) {
+        let count = match self.used.load().get(&shard) {
+            Some(usage) => usage.note(keys, zone, writes),
+            None => self.usage(shard).note(keys, zone, writes),
+        };
         if writes && shard != ShardId::META {
-            self.client_writes.fetch_add(named.keys(), Ordering::Relaxed);
+            self.client_writes.fetch_add(count, Ordering::Relaxed);
         }
-        self.usage(shard).note(named, writes);
     }
 
     /// Keys that clients wrote or deleted in the shards that this node led, since the node started.
@@ -277,11 +272,11 @@ mod tests {
     #[test]
     fn client_writes_count_keys_without_reads_and_without_the_meta_shard() {
         let figures = Figures::default();
-        let keys = |count| figures.name(std::iter::repeat_n(&b"key"[..], count), &Bytes::new());
-        figures.used(ShardId(1), true, keys(3));
-        figures.used(ShardId(2), true, keys(1));
-        figures.used(ShardId(1), false, keys(10));
-        figures.used(ShardId::META, true, keys(100));
+        let keys = |count| std::iter::repeat_n(&b"key"[..], count);
+        figures.used(ShardId(1), true, keys(3), b"");
+        figures.used(ShardId(2), true, keys(1), b"");
+        figures.used(ShardId(1), false, keys(10), b"");
+        figures.used(ShardId::META, true, keys(100), b"");
         assert_eq!(figures.client_writes(), 4);
     }
 }

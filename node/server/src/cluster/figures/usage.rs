@@ -37,45 +37,22 @@ struct Samples {
     oldest: usize,
 }
 
-/// The keys of a request: how many, those that are sampled, and from where they were asked for.
-#[derive(Debug, Default)]
-pub struct Named {
-    keys: u64,
-    /// A slice of the request, which is held for no longer than it is answered.
-    zone: Bytes,
-    sampled: Vec<Bytes>,
-}
-
-impl Named {
-    /// Looks at the keys of a request from a zone; `turn` counts those of all requests.
-    pub(super) fn of<'a>(keys: impl Iterator<Item = &'a [u8]>, zone: &Bytes, turn: &AtomicU64) -> Self {
-        let (first, mut named) = (turn.load(Ordering::Relaxed), Self { zone: zone.clone(), ..Self::default() });
-        for key in keys {
-            if (first + named.keys).is_multiple_of(ONE_IN) {
-                // A copy: a slice would hold the whole request.
-                named.sampled.push(Bytes::copy_from_slice(&key[..key.len().min(SAMPLED_BYTES)]));
-            }
-            named.keys += 1;
-        }
-        turn.fetch_add(named.keys, Ordering::Relaxed);
-        named
-    }
-
-    pub(super) const fn keys(&self) -> u64 {
-        self.keys
-    }
-}
-
 impl Usage {
-    /// The keys of a request were read or written.
-    pub(super) fn note(&self, named: Named, writes: bool) {
+    /// Counts and samples the keys of a request from a zone. Returns their number.
+    pub(super) fn note<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, zone: &[u8], writes: bool) -> u64 {
         let counter = if writes { &self.writes } else { &self.reads };
-        counter.fetch_add(named.keys, Ordering::Relaxed);
-        self.zones.note(&named.zone, named.keys);
-        if !named.sampled.is_empty() {
-            let mut samples = self.samples.lock();
-            named.sampled.into_iter().for_each(|key| samples.add(key));
+        let (first, mut count) = (counter.load(Ordering::Relaxed), 0_u64);
+        for key in keys {
+            if (first + count).is_multiple_of(ONE_IN) {
+                // A copy: a slice would hold the whole request.
+                let sample = Bytes::copy_from_slice(&key[..key.len().min(SAMPLED_BYTES)]);
+                self.samples.lock().add(sample);
+            }
+            count += 1;
         }
+        counter.fetch_add(count, Ordering::Relaxed);
+        self.zones.note(zone, count);
+        count
     }
 
     /// The counters are looked at, `since` after the last time.
@@ -146,8 +123,10 @@ mod tests {
     use super::*;
 
     fn noted(keys: impl Iterator<Item = String>) -> Usage {
-        let (usage, turn) = (Usage::default(), AtomicU64::default());
-        keys.for_each(|key| usage.note(Named::of(std::iter::once(key.as_bytes()), &Bytes::new(), &turn), false));
+        let usage = Usage::default();
+        for key in keys {
+            usage.note(std::iter::once(key.as_bytes()), b"", false);
+        }
         usage
     }
 
