@@ -85,6 +85,7 @@ fn write(folder: &Path, groups: u64) -> Outcome {
         folder,
         LogOptions { write_buffer_bytes: 1 << 20, reclaim_bytes: 1 << 20, ..LogOptions::default() },
     )?;
+    store.enable_segments(1 << 20);
     thread::scope(|scope| {
         let writers: Vec<_> = (0..groups)
             .map(|group| {

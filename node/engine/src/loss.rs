@@ -65,6 +65,7 @@ impl Loss {
     pub fn of_log_failure(failure: &StorageFailure) -> Option<Self> {
         match failure {
             StorageFailure::Write(source) => Self::of_rocks(source),
+            StorageFailure::Mark(source) => Self::of_io(source),
             _ => None,
         }
     }

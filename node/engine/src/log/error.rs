@@ -9,8 +9,8 @@ use super::format::FormatError;
 /// Why a request was refused or failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
-    /// The folder could not be made or read.
-    #[error("failed to prepare the log directory {}", path.display())]
+    /// The folder, or a segment in it, could not be made or read.
+    #[error("failed to access the log store at {}", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -180,8 +180,8 @@ pub enum StorageFailure {
     /// An injected fault.
     #[error("failed to write a batch of the log store: injected")]
     Injected(#[source] io::Error),
-    /// The mark of the last synced batch could not be written.
-    #[error("failed to record the last synced batch of the log store")]
+    /// I/O failed on a file outside RocksDB: a segment, or the mark of the last synced batch.
+    #[error("failed to update the segment files or the synced mark of the log store")]
     Mark(#[source] io::Error),
     /// The writer thread ended by a panic, for example in a completion.
     #[error("the log store's writer thread panicked")]

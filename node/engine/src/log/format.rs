@@ -1,4 +1,4 @@
-//! The bytes of the log store on disk, documented byte by byte; nothing else in the module knows an offset.
+//! The keys and values of the log store, documented byte by byte. `segments::frame` wraps them in segment files.
 //!
 //! All integers are big-endian, so that RocksDB's byte order is the order of (group, incarnation, index).
 //!
@@ -15,7 +15,7 @@
 //! # Values
 //! Every value is sealed the same way:
 //! ```text
-//! 0      format version, 1 now
+//! 0      format version: 1, or 2 for the store record of a store with segments
 //! 1..9   xxh3-64 of: the key's bytes, the version byte, the payload
 //! 9..    payload
 //! ```
@@ -23,7 +23,7 @@
 //!
 //! Payloads:
 //! ```text
-//! store   next incarnation 8
+//! store   next incarnation 8 | in version 2: first segment 8 | checksum of the frame before it 8
 //! group   incarnation 8 | purged 1 (0: never, 1: up to the index) | purged index 8 | the caller's mark, the rest
 //! state   the caller's bytes
 //! entry   the caller's bytes
@@ -34,6 +34,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The version byte of every value.
 pub(super) const FORMAT_VERSION: u8 = 1;
+/// That of the store record once the store has segments. A build that would ignore them refuses it.
+const SEGMENTED_VERSION: u8 = 2;
 
 const KIND_STORE: u8 = 0;
 const KIND_GROUP: u8 = 1;
@@ -223,6 +225,34 @@ pub(super) fn unseal<'v>(key: &[u8], value: &'v [u8]) -> Result<&'v [u8], Format
 /// The payload of the store record.
 pub(super) fn parse_store_record(payload: &[u8]) -> Result<u64, FormatError> {
     number(payload, 0).ok_or(FormatError::TooShort { found: payload.len(), needed: size_of::<u64>() })
+}
+
+/// The place of a frame in the sequence of all frames of the segments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub(super) sequence: u64,
+    /// The checksum of the frame before it.
+    pub(super) previous: u64,
+}
+
+/// The sealed store record of a store whose segments start at `first`.
+pub(super) fn segmented_store_value(next_incarnation: u64, first: Cursor) -> Vec<u8> {
+    let payload = [next_incarnation, first.sequence, first.previous].map(u64::to_be_bytes).concat();
+    let checksum = checksum(&STORE_KEY, SEGMENTED_VERSION, &payload).to_be_bytes();
+    [&[SEGMENTED_VERSION][..], &checksum[..], &payload[..]].concat()
+}
+
+/// The next incarnation of a sealed store record, and where the segments start if the store has any.
+pub(super) fn parse_store_value(value: &[u8]) -> Result<(u64, Option<Cursor>), FormatError> {
+    match unseal(&STORE_KEY, value) {
+        // The checksum is verified before the version.
+        Err(FormatError::Version { found: SEGMENTED_VERSION }) => {
+            let short = FormatError::TooShort { found: value.len(), needed: SEAL_BYTES + 24 };
+            let field = |at: usize| number(value, SEAL_BYTES + at).ok_or(short);
+            Ok((field(0)?, Some(Cursor { sequence: field(8)?, previous: field(16)? })))
+        }
+        payload => Ok((parse_store_record(payload?)?, None)),
+    }
 }
 
 impl GroupRecord {

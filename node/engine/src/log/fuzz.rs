@@ -1,6 +1,8 @@
 //! The fuzz target for the log store's keys and values.
 
+use super::batch::Batch;
 use super::format::{self, GroupRecord};
+use super::segments::frame::{self, Change, FrameBuilder};
 
 /// Keys and payloads round-trip, and a changed value fails its checksum. The input is a key's length, the key and a payload.
 pub fn log_store(input: &[u8]) {
@@ -26,6 +28,15 @@ pub fn log_store(input: &[u8]) {
     let changed = usize::from(length) % value.len();
     value[changed] ^= 1;
     assert!(format::unseal(key, &value).is_err());
+
+    let _ = (frame::parse(input, 0), frame::changes(input).count(), format::parse_store_value(payload));
+    let mut builder = FrameBuilder::new(Vec::new(), 0);
+    builder.remove(key, payload);
+    if let Ok((bytes, checksum)) = builder.finish(1) {
+        assert_eq!(frame::parse(&bytes, 1), Some((bytes.as_slice(), checksum)));
+        assert_eq!(frame::parse(&bytes, 2), None);
+        assert_eq!(frame::changes(&bytes).collect::<Vec<_>>(), [Ok(Change::Remove { from: key, end: payload })]);
+    }
 
     if let Ok(incarnation) = format::parse_store_record(payload) {
         assert!(payload.starts_with(&incarnation.to_be_bytes()));

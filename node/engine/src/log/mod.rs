@@ -15,8 +15,10 @@
 //!
 //! # Reading order
 //! `format` (bytes), `group` and `tail` (decisions, in memory), `store` (the handle), `queue` and `writer` (group commit),
+//! `batch` and `segments` (where a batch goes),
 //! `reader` and `recovery` (opening, with the crate's `synced_mark`), `reclaim`, `purge_filter` and `reserve` (space).
 
+mod batch;
 mod completion;
 mod error;
 mod fault;
@@ -34,6 +36,7 @@ mod reclaim;
 mod recovery;
 mod request;
 mod reserve;
+mod segments;
 mod stats;
 mod store;
 mod tail;

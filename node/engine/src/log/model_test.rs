@@ -168,14 +168,19 @@ fn seeds(count: u64) -> Vec<u64> {
 
 #[test]
 fn random_requests_leave_what_a_map_in_memory_has_also_after_opening_again() {
-    for seed in seeds(12) {
+    for seed in seeds(16) {
         println!("THERMOCLINE_SEED={seed}");
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let folder = tempfile::tempdir().unwrap();
         let mut store = LogStore::open(folder.path(), options()).unwrap();
         let mut model = Model::new();
         let mut pending = Vec::new();
-        for _ in 0..400 {
+        // Segments from the start, from the middle, or never.
+        let switch = [0, 0, 150, 400][(seed % 4) as usize];
+        for number in 0..400 {
+            if number >= switch {
+                store.enable_segments(32 << 10);
+            }
             let step = random_step(&mut random, &model);
             let (done, answer) = Completion::channel();
             request(&store, &step, done);
@@ -205,16 +210,20 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A power loss leaves a beginning of the write-ahead log. Whatever its length, the store must show the state after one of the
-/// requests: never half a request, never a later one without an earlier one.
+/// A power loss leaves a beginning of the write-ahead log or the segment. Whatever its length, the store must show the state
+/// after one of the requests: never half a request, never a later one without an earlier one.
 #[test]
 fn a_write_ahead_log_cut_anywhere_shows_the_state_after_one_request_and_a_longer_one_never_an_earlier() {
-    for seed in seeds(2) {
+    for seed in seeds(4) {
         println!("THERMOCLINE_SEED={seed}");
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let folder = tempfile::tempdir().unwrap();
         // One buffer for all: everything is in the write-ahead log.
         let store = LogStore::open(folder.path(), LogOptions::default()).unwrap();
+        let kind = if seed.is_multiple_of(2) { "log" } else { "seg" };
+        if kind == "seg" {
+            store.enable_segments(u64::MAX);
+        }
         let mut model = Model::new();
         let mut states = vec![model.clone()];
         for _ in 0..40 {
@@ -234,7 +243,7 @@ fn a_write_ahead_log_cut_anywhere_shows_the_state_after_one_request_and_a_longer
         let logs: Vec<_> = fs::read_dir(folder.path().join("db"))
             .unwrap()
             .map(|file| file.unwrap().path())
-            .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+            .filter(|path| path.extension().is_some_and(|extension| extension == kind))
             .filter(|path| fs::metadata(path).unwrap().len() > 0)
             .collect();
         let [log] = &logs[..] else { panic!("one write-ahead log was expected: {logs:?}") };

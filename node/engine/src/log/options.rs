@@ -71,14 +71,19 @@ impl LogOptions {
             // Queued entries are pinned in the tail, so the two share their memory. An append that finds the queue full blocks
             // its thread: the queue has room for all requests that a node admits.
             queue_bytes: (memory / 2).clamp(16 * MIB, most.queue_bytes),
-            tail_bytes: (memory / 4).clamp(MIB, most.tail_bytes),
+            tail_bytes: (memory / 2).clamp(MIB, most.tail_bytes),
             batch_bytes: (memory / 16).clamp(MIB, most.batch_bytes),
-            // Up to four are in memory, and in the write-ahead log.
-            write_buffer_bytes: (memory / 7).min(disk / 8).clamp(MIB, most.write_buffer_bytes),
+            // Up to four are in memory, and in the write-ahead log. With segments they fill only while purges are held back.
+            write_buffer_bytes: (memory / 12).min(disk / 8).clamp(MIB, most.write_buffer_bytes),
             block_cache_bytes: (memory / 16).clamp(MIB, most.block_cache_bytes),
             reclaim_bytes: (disk / 4).clamp(2 * MIB, most.reclaim_bytes),
             ..most
         }
+    }
+
+    /// The entries that the index of the segments may hold, at 16 bytes each.
+    pub(super) fn indexed_entries(&self) -> usize {
+        (self.tail_bytes / 64).max(1 << 16)
     }
 }
 

@@ -41,6 +41,7 @@ struct State<T> {
     bytes: usize,
     // Somebody waits for what is there, or for its place.
     due: bool,
+    interrupted: bool,
     closed: bool,
 }
 
@@ -55,7 +56,8 @@ pub(super) struct Place<'q, T> {
 impl<T> Queue<T> {
     /// An empty queue.
     pub(super) fn new(limits: QueueLimits) -> Self {
-        let state = State { items: VecDeque::new(), places: 0, bytes: 0, due: false, closed: false };
+        let state =
+            State { items: VecDeque::new(), places: 0, bytes: 0, due: false, interrupted: false, closed: false };
         Self {
             state: Mutex::new(state),
             filled: Condvar::new(),
@@ -108,6 +110,9 @@ impl<T> Queue<T> {
             if state.closed && state.places == 0 {
                 return None;
             }
+            if std::mem::take(&mut state.interrupted) {
+                return Some(Vec::new());
+            }
             self.filled.wait(&mut state);
         }
         if state.items.len() < expected && !linger.is_zero() && !state.closed {
@@ -139,6 +144,12 @@ impl<T> Queue<T> {
             drop(state);
             self.filled.notify_one();
         }
+    }
+
+    /// Makes [`take`](Self::take) return an empty batch once, instead of waiting.
+    pub(super) fn interrupt(&self) {
+        self.state.lock().interrupted = true;
+        self.filled.notify_one();
     }
 
     /// Lets nothing more in. What is in, and what fills a reserved place, is still taken.

@@ -1,48 +1,106 @@
-//! Reads runs of entries: the durable ones from RocksDB, checked one by one, the recent ones from the tail.
+//! Reads runs of entries: the durable ones from RocksDB and the segments, checked one by one, the recent ones from the tail.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{DB, DBRawIterator, ReadOptions};
 
 use super::error::LogError;
-use super::format::{FormatError, entry_key, parse_index, unseal};
-use super::group::Group;
+use super::format::{FormatError, SEAL_BYTES, entry_key, parse_index, unseal};
+use super::group::{Group, Span};
+use super::segments::files::{self, SegmentReader};
+use super::segments::{Index, Location};
 use super::tail::Tail;
 
 /// Reads what there is of `range`, up to `max_bytes` of payload but at least one entry.
 ///
 /// Ends of the range that the log does not have (purged, or not appended yet) are left out; what is returned has no gap.
 pub(super) fn read(
-    database: &Arc<DB>,
+    database: &DB,
+    index: &Mutex<Index>,
     group: &Group,
     range: Range<u64>,
     max_bytes: usize,
 ) -> Result<Vec<(u64, Bytes)>, LogError> {
-    let mut entries = Run::new(max_bytes);
-    let state = group.state.lock();
-    let Some((start, end)) = state.part_of(&range) else { return Ok(Vec::new()) };
-    let tail_start = state.tail.start();
-    // Everything below the tail is durable, and the iterator is a snapshot taken under the group's lock: whatever is truncated
-    // or purged from now on does not reach it.
-    let below = (start < tail_start).then(|| iterate(database, group, end.min(tail_start)));
-    let recent = in_memory(&state.tail, start.max(tail_start)..end, max_bytes);
-    drop(state);
+    loop {
+        let mut run = Run::new(max_bytes);
+        let state = group.state.lock();
+        let Some((start, end)) = state.part_of(&range).filter(|_| !state.removed) else { return Ok(Vec::new()) };
+        let tail_start = state.tail.start().clamp(start, end);
+        // Everything below the tail is durable. The locations and the iterator are snapshots taken under the group's lock, so
+        // later truncations and purges do not reach them. The iterator comes second: RocksDB gets an entry before the index
+        // forgets it.
+        let (indexed, locations) = locate(&index.lock(), group, Span { from: start, end: tail_start }, max_bytes);
+        let stored = (start < indexed).then(|| iterate(database, group, indexed));
+        let recent = in_memory(&state.tail, tail_start..end, max_bytes);
+        drop(state);
 
-    if let Some(iterator) = below {
-        let complete = read_durable(iterator, group, start..end.min(tail_start), &mut entries)?;
-        if !complete {
-            return Ok(entries.entries);
+        if let Some(iterator) = stored
+            && !read_durable(iterator, group, start..indexed, &mut run)?
+        {
+            return Ok(run.entries);
         }
-    }
-    for (index, payload) in recent {
-        let bytes = payload.len();
-        if !entries.push(index, || payload, bytes) {
-            break;
+        let is_complete = read_segments(database.path(), group, indexed..tail_start, &locations, &mut run);
+        if locations.first().is_some_and(|oldest| index.lock().is_retired(oldest.segment)) {
+            // The file may have been recycled during the read. Its live entries are in RocksDB now.
+            continue;
         }
+        if is_complete? {
+            for (number, payload) in recent {
+                let bytes = payload.len();
+                if !run.push(number, || payload, bytes) {
+                    break;
+                }
+            }
+        }
+        return Ok(run.entries);
     }
-    Ok(entries.entries)
+}
+
+fn payload_bytes(location: Location) -> usize {
+    (location.bytes as usize).saturating_sub(SEAL_BYTES)
+}
+
+/// The index from which `span` is in segments, and the locations from there up to the first that exceeds `max_bytes`.
+fn locate(index: &Index, group: &Group, span: Span, max_bytes: usize) -> (u64, Vec<Location>) {
+    let id = (group.id, group.incarnation);
+    let mut spent = 0_usize;
+    let locations = index.locations(id, span).take_while(|&location| {
+        let has_room = spent <= max_bytes;
+        spent = spent.saturating_add(payload_bytes(location));
+        has_room
+    });
+    (index.in_database(id, span).map_or(span.from, |stored| stored.end), locations.collect())
+}
+
+/// Adds the entries of `range`, which lie at `locations`; `false` when the limit was reached.
+fn read_segments(
+    directory: &Path,
+    group: &Group,
+    range: Range<u64>,
+    locations: &[Location],
+    run: &mut Run,
+) -> Result<bool, LogError> {
+    let mut reader = SegmentReader::new(directory);
+    let mut locations = locations.iter().copied();
+    for index in range {
+        let location = locations.next();
+        if !run.fits(location.map_or(0, payload_bytes)) {
+            return Ok(false);
+        }
+        let Some(location) = location else { return Err(LogError::MissingEntry { group: group.id, index }) };
+        let value = reader.read(location, locations.clone()).map_err(|source| LogError::Folder {
+            path: files::path(directory, location.segment),
+            source: Arc::new(source),
+        })?;
+        let payload = unseal(&entry_key(group.id, group.incarnation, index), value)
+            .map_err(|source| LogError::CorruptEntry { group: group.id, index, source })?;
+        run.push(index, || Bytes::copy_from_slice(payload), payload.len());
+    }
+    Ok(true)
 }
 
 /// As [`read`], where that needs no device; `None` where it does.
@@ -74,13 +132,17 @@ impl Run {
         Self { entries: Vec::new(), spent: 0, limit }
     }
 
-    /// Adds an entry unless it exceeds what is left; the first one always fits, so that a reader gets on.
+    /// The first entry always fits, so that a reader gets on.
+    fn fits(&self, bytes: usize) -> bool {
+        self.entries.is_empty() || self.spent.saturating_add(bytes) <= self.limit
+    }
+
+    /// Adds an entry if it fits.
     fn push(&mut self, index: u64, payload: impl FnOnce() -> Bytes, bytes: usize) -> bool {
-        let spent = self.spent.saturating_add(bytes);
-        if spent > self.limit && !self.entries.is_empty() {
+        if !self.fits(bytes) {
             return false;
         }
-        self.spent = spent;
+        self.spent = self.spent.saturating_add(bytes);
         self.entries.push((index, payload()));
         true
     }

@@ -1,4 +1,4 @@
-//! Gives the space of purged and removed entries back, on a thread of its own.
+//! Gives the space of purged and removed entries in RocksDB back, on a thread of its own.
 //!
 //! A purge writes a range tombstone, which hides entries at once and frees nothing. After every `reclaim_bytes` appended or
 //! purged, and after a removal, the ranges purged since then go through three steps, each of which may be cut short by a crash:
@@ -101,6 +101,14 @@ impl Garbage {
         let (entries, bytes) = self.sizes.entry((group, incarnation)).or_default();
         *entries += payloads.len() as u64;
         *bytes += payloads.iter().map(|payload| payload.len() as u64).sum::<u64>();
+    }
+
+    /// An entry was copied from a segment.
+    pub(super) fn copied(&mut self, log: (u64, u64), entry_bytes: usize) {
+        let (entries, bytes) = self.sizes.entry(log).or_default();
+        *entries += 1;
+        *bytes += entry_bytes as u64;
+        self.appended(entry_bytes);
     }
 
     /// A group's log lost the entries of `span`. Returns their estimated size.

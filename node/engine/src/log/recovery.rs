@@ -1,6 +1,6 @@
 //! What opening finds: the groups, their bounds and states, and what is left of groups that are gone.
 //!
-//! It reads one record and two entry keys per group and one key per dead incarnation, never the whole log.
+//! Of RocksDB it reads one record and two entry keys per group and one key per dead incarnation, never the whole log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,13 +8,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rocksdb::{DB, DBRawIterator, ReadOptions};
 
+use super::batch::Committer;
 use super::error::LogError;
 use super::format::{
-    ENTRIES, FormatError, GROUP_RECORDS, GroupRecord, STATE_RECORDS, STORE_KEY, StateKey, entry_key, parse_group_key,
-    parse_index, parse_owner, parse_store_record, state_key, unseal,
+    Cursor, ENTRIES, FormatError, GROUP_RECORDS, GroupRecord, STATE_RECORDS, STORE_KEY, StateKey, entry_key,
+    parse_group_key, parse_index, parse_owner, parse_store_value, state_key, unseal,
 };
 use super::group::Group;
 use super::request::KeyRange;
+use super::segments::{Index, Segments, check_unused, replay};
 
 /// What was found.
 #[derive(Debug)]
@@ -26,22 +28,41 @@ pub(super) struct Recovered {
     pub(super) dead: Vec<KeyRange>,
 }
 
-/// Reads what is there.
-pub(super) fn recover(database: &DB) -> Result<Recovered, LogError> {
-    let next_incarnation = match database.get_pinned(STORE_KEY).map_err(LogError::ReadRecords)? {
-        None => None,
-        Some(value) => {
-            let payload = unseal(&STORE_KEY, &value).and_then(parse_store_record);
-            Some(payload.map_err(|source| corrupt("the store", source))?)
-        }
+/// The next incarnation and the start of the segments, `None` in a new store.
+fn store_record(database: &DB) -> Result<Option<(u64, Option<Cursor>)>, LogError> {
+    let value = database.get_pinned(STORE_KEY).map_err(LogError::ReadRecords)?;
+    value.map(|value| parse_store_value(&value)).transpose().map_err(|source| corrupt("the store", source))
+}
+
+/// Replays the segments, if the store has any. Afterwards RocksDB lacks only the entries of the index.
+pub(super) fn recover_segments(database: &DB, committer: &Committer) -> Result<(Option<Segments>, Index), LogError> {
+    let mut index = Index::default();
+    let Some((next_incarnation, Some(first))) = store_record(database)? else {
+        check_unused(database.path())?;
+        return Ok((None, index));
     };
+    let mut segments = replay(database.path(), first, next_incarnation, &mut index)?;
+    segments.write_checkpoint(committer).map_err(|failure| LogError::Failed(Arc::new(failure)))?;
+    Ok((Some(segments), index))
+}
+
+/// Reads what is there.
+pub(super) fn recover(database: &DB, index: &Index) -> Result<Recovered, LogError> {
+    let next_incarnation = store_record(database)?.map(|(next, _)| next);
     let mut groups = BTreeMap::new();
     for (id, record) in group_records(database)? {
         if next_incarnation.is_none_or(|next| record.incarnation >= next) {
             return Err(corrupt("the store, which is behind its groups,", FormatError::Unknown));
         }
         let states = states(database, id, record.incarnation)?;
-        let entries = bounds(database, id, &record)?;
+        let mut entries = bounds(database, id, &record)?;
+        if let Some(span) = index.span((id, record.incarnation)) {
+            let before = entries.map(|(_, last)| last).or_else(|| record.purged.as_ref().map(|purged| purged.index));
+            if let Some(before) = before.filter(|before| before + 1 != span.from) {
+                return Err(LogError::MissingEntry { group: id, index: before + 1 });
+            }
+            entries = Some((entries.map_or(span.from, |(first, _)| first), span.end - 1));
+        }
         groups.insert(id, Arc::new(Group::recovered(id, record, states, entries)));
     }
     let alive: BTreeSet<(u64, u64)> = groups.values().map(|group| (group.id, group.incarnation)).collect();

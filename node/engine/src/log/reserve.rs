@@ -81,6 +81,11 @@ impl Reserve {
         self.available().is_ok_and(|available| available.saturating_sub(bytes) > self.bytes.load(Ordering::SeqCst))
     }
 
+    /// Whether `bytes` are free, counting the reserve.
+    pub(super) fn has_free(&self, bytes: u64) -> bool {
+        self.available().is_ok_and(|available| available >= bytes)
+    }
+
     fn available(&self) -> io::Result<u64> {
         let facts = rustix::fs::statvfs(&self.folder)?;
         let measured = facts.f_bavail.saturating_mul(facts.f_frsize);

@@ -19,7 +19,7 @@ pub struct LogStats {
     pub queued_requests: usize,
     /// Bytes that wait for the writer.
     pub queued_bytes: usize,
-    /// Bytes of the write-ahead log on disk.
+    /// Bytes of the segments and the write-ahead log on disk.
     pub wal_bytes: u64,
     /// Bytes of table files on disk.
     pub table_bytes: u64,
@@ -31,7 +31,7 @@ pub struct LogStats {
     pub appended_bytes: u64,
     /// Batches written since opening.
     pub batches: u64,
-    /// Syncs of the write-ahead log since opening, as RocksDB counts them.
+    /// Syncs of the segments and the write-ahead log since opening.
     pub fsyncs: u64,
     /// How many entries a synced batch had.
     pub entries_per_fsync: EntriesPerSync,
@@ -61,6 +61,7 @@ pub(super) struct Counters {
     pub(super) entries: u64,
     pub(super) bytes: u64,
     pub(super) batches: u64,
+    pub(super) segment_syncs: u64,
     per_sync: Option<Histogram<u64>>,
 }
 
@@ -68,7 +69,7 @@ impl Default for Counters {
     fn default() -> Self {
         // Two digits over 1 to 1 Mi entries take 40 KiB; larger batches count as 1 Mi. The bounds are valid, so this is `Some`.
         let per_sync = Histogram::new_with_bounds(1, 1 << 20, 2).ok();
-        Self { requests: 0, entries: 0, bytes: 0, batches: 0, per_sync }
+        Self { requests: 0, entries: 0, bytes: 0, batches: 0, segment_syncs: 0, per_sync }
     }
 }
 

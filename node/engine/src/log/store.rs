@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use rocksdb::statistics::Ticker;
 use rocksdb::{DB, Options, WriteBatch};
 
+use super::batch::Committer;
 use super::completion::Completion;
 use super::error::{LogError, StorageFailure};
 use super::format::{GroupRecord, Purged, STORE_KEY, StateKey, seal};
@@ -25,9 +26,10 @@ use super::purge_filter::PurgeFilter;
 use super::queue::{Queue, QueueLimits};
 use super::reader;
 use super::reclaim::{self, Garbage, Round};
-use super::recovery::{Recovered, recover};
+use super::recovery::{Recovered, recover, recover_segments};
 use super::request::{Operation, Request};
 use super::reserve::Reserve;
+use super::segments::{Index, files};
 use super::stats::{Counters, LogStats};
 use super::tail::TailBudget;
 use super::writer::Writer;
@@ -56,8 +58,11 @@ pub struct LogStore {
 /// What the handle and the threads share.
 pub(super) struct Shared {
     pub(super) queue: Queue<Request>,
-    /// Lock order: `groups`, then a group's state, then the queue's.
+    /// Lock order: `groups`, then a group's state, then the queue's or `index`.
     pub(super) groups: RwLock<BTreeMap<u64, Arc<Group>>>,
+    pub(super) index: Mutex<Index>,
+    /// The disk space for segments, once they are enabled.
+    pub(super) segment_space: OnceLock<u64>,
     pub(super) tails: TailBudget,
     pub(super) reserve: Reserve,
     pub(super) counters: Mutex<Counters>,
@@ -114,7 +119,9 @@ impl LogStore {
         }
         sync_folder(&folder).map_err(in_folder)?;
 
-        let Recovered { groups, next_incarnation, dead } = recover(&handle)?;
+        let committer = Committer::new(Arc::clone(&handle), mark);
+        let (segments, index) = recover_segments(&handle, &committer)?;
+        let Recovered { groups, next_incarnation, dead } = recover(&handle, &index)?;
         let next_incarnation = match next_incarnation {
             Some(next) => next,
             None => begin(&handle, &folder)?,
@@ -127,6 +134,8 @@ impl LogStore {
         let shared = Arc::new(Shared {
             queue: Queue::new(limits),
             groups: RwLock::new(groups),
+            index: Mutex::new(index),
+            segment_space: OnceLock::new(),
             tails: TailBudget::new(options.tail_bytes),
             reserve: Reserve::new(folder.clone(), options.reserve_bytes, options.fault.clone()),
             counters: Mutex::new(Counters::default()),
@@ -141,7 +150,7 @@ impl LogStore {
             drop(reclaimer.try_send(Round { ranges: dead, skips_recent: false }));
         }
         let garbage = Garbage::new(options.reclaim_bytes, reclaimer);
-        let writer = Writer::new(Arc::clone(&handle), mark, garbage, next_incarnation, options.linger, options.fault);
+        let writer = Writer::new(folder.join("db"), committer, segments, garbage, next_incarnation, options);
         // From here on dropping the store ends what was started.
         let store = Self {
             shared: Arc::clone(&shared),
@@ -162,6 +171,15 @@ impl LogStore {
     /// When the folder cannot be read.
     pub fn exists(folder: impl AsRef<Path>) -> io::Result<bool> {
         folder.as_ref().join("db/CURRENT").try_exists()
+    }
+
+    /// Writes all further batches to segment files, which take up to about `disk_bytes`. This is permanent: builds without
+    /// segments then refuse the store. Only the first call after opening has an effect.
+    #[doc(hidden)]
+    pub fn enable_segments(&self, disk_bytes: u64) {
+        if self.shared.segment_space.set(disk_bytes).is_ok() {
+            self.shared.queue.interrupt();
+        }
     }
 
     fn start(&self, name: &'static str, body: impl FnOnce() + Send + 'static) -> Result<(), LogError> {
@@ -193,6 +211,8 @@ impl LogStore {
             return done.complete(Err(LogError::TooLarge { group, bytes, limit: MAX_REQUEST_BYTES }));
         }
         if let Err(refusal) = self.shared.reserve.admit(bytes) {
+            // The writer may have segments to delete.
+            self.shared.queue.interrupt();
             return done.complete(Err(refusal));
         }
         let tails = &self.shared.tails;
@@ -212,6 +232,9 @@ impl LogStore {
     #[doc(hidden)]
     pub fn set_reserve_open(&self, is_open: bool) {
         self.shared.reserve.set_open(is_open);
+        if is_open {
+            self.shared.queue.interrupt();
+        }
     }
 
     /// Whether an append of so many bytes would be admitted, with a margin for concurrent ones.
@@ -357,7 +380,7 @@ impl LogStore {
         }
         let database = self.database.load_full().ok_or(LogError::Closed)?;
         let Some(group) = self.group(group) else { return Ok(Vec::new()) };
-        reader::read(&database.handle, &group, range, max_bytes).inspect_err(|error| {
+        reader::read(&database.handle, &self.shared.index, &group, range, max_bytes).inspect_err(|error| {
             if Loss::of_log(error).is_some() {
                 self.damage.get_or_init(|| error.clone());
             }
@@ -448,7 +471,8 @@ impl LogStore {
             appended_entries: counters.entries,
             appended_bytes: counters.bytes,
             batches: counters.batches,
-            fsyncs: database.map_or(0, |database| database.options.get_ticker_count(Ticker::WalFileSynced)),
+            fsyncs: counters.segment_syncs
+                + database.map_or(0, |database| database.options.get_ticker_count(Ticker::WalFileSynced)),
             entries_per_fsync: counters.entries_per_sync(),
             failure: self.shared.failure(),
         }
@@ -537,7 +561,9 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 fn wal_bytes(folder: &Path) -> u64 {
     // A file that goes away between listing and looking is no longer there to be counted.
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+    let logs = files.filter(|file| {
+        file.path().extension().is_some_and(|extension| extension == "log" || extension == files::EXTENSION)
+    });
     logs.filter_map(|file| file.metadata().ok()).map(|facts| facts.len()).sum()
 }
 

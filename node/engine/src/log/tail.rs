@@ -1,7 +1,7 @@
 //! The recent entries of one group, in memory: what replicating reads, and what is not durable yet.
 //!
 //! The tail always reaches up to the last entry of the group. An entry that is not durable is *pinned*: it stays until its batch
-//! is synced, so that everything below the tail can be read from RocksDB. Durable entries are evicted by size, oldest first; how
+//! is synced, so that everything below the tail can be read from disk. Durable entries are evicted by size, oldest first; how
 //! far is decided for all groups together by [`fair_level`].
 
 use std::collections::VecDeque;

@@ -2,6 +2,7 @@
 
 mod commit_test;
 mod damage_test;
+mod segments_test;
 mod space_test;
 
 use std::io;
@@ -19,12 +20,23 @@ use super::*;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn open(folder: &Path) -> LogStore {
-    LogStore::open(folder, LogOptions::default()).unwrap()
+    with_segments(LogStore::open(folder, LogOptions::default()).unwrap(), u64::MAX)
 }
 
 fn open_with(folder: &Path, fault: &Arc<Device>) -> LogStore {
-    LogStore::open(folder, LogOptions { fault: Some(Arc::clone(fault) as Arc<dyn Fault>), ..LogOptions::default() })
-        .unwrap()
+    let options = LogOptions { fault: Some(Arc::clone(fault) as Arc<dyn Fault>), ..LogOptions::default() };
+    with_segments(LogStore::open(folder, options).unwrap(), u64::MAX)
+}
+
+fn with_segments(store: LogStore, disk_bytes: u64) -> LogStore {
+    store.enable_segments(disk_bytes);
+    settle(&store);
+    store
+}
+
+/// Waits for the work that the writer does after it has answered a batch. Writes nothing.
+fn settle(store: &LogStore) {
+    ask(|done| store.remove_group(u64::MAX, done)).unwrap();
 }
 
 fn payload(group: u64, index: u64) -> Bytes {

@@ -4,54 +4,55 @@
 //! failure is remembered for good (see [`StorageFailure`]): its batch and everything after it is answered with it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use rocksdb::WriteBatch;
 
+use super::batch::{Committer, fill};
 use super::error::{LogError, StorageFailure};
-use super::fault::{BatchFacts, Fault};
-use super::format::{STORE_KEY, entry_key, group_key, seal, state_key};
-use super::group::Group;
-use super::options::synced_writes;
+use super::fault::BatchFacts;
+use super::group::{Group, Span};
+use super::options::LogOptions;
 use super::reclaim::{Garbage, SPARE_BYTES};
 use super::request::{Operation, Request};
+use super::segments::{Limits, Segments};
 use super::store::Shared;
 use super::tail::fair_level;
-use crate::synced_mark::SyncedMark;
+
+/// About what a record adds to a batch beside its payload.
+const RECORD_OVERHEAD: usize = 64;
+/// With less free space above the reserve, segments give back what they can.
+const SHORT_SPACE_BYTES: u64 = 32 << 20;
 
 /// The writer and what only it touches.
 pub(super) struct Writer {
-    database: Arc<DB>,
-    synced: WriteOptions,
-    mark: SyncedMark,
+    directory: PathBuf,
+    database: Committer,
+    // Until they are enabled, batches go to RocksDB, where older builds find them.
+    segments: Option<Segments>,
+    // Whether segments may have become due for retirement.
+    needs_upkeep: bool,
     garbage: Garbage,
-    fault: Option<Arc<dyn Fault>>,
-    linger: Duration,
+    options: LogOptions,
     // The next incarnation as it is on disk. Groups are numbered when they are made and written when their turn comes, so a
     // smaller number may come after a larger one.
     next_incarnation: u64,
     batches: u64,
 }
 
-/// What a batch holds.
-#[derive(Debug, Default)]
-struct Load {
-    entries: usize,
-    bytes: usize,
-}
-
 impl Writer {
-    /// A writer for a database whose store record says `next_incarnation`.
+    /// A writer for a store whose record says `next_incarnation`.
     pub(super) fn new(
-        database: Arc<DB>,
-        mark: SyncedMark,
+        directory: PathBuf,
+        database: Committer,
+        segments: Option<Segments>,
         garbage: Garbage,
         next_incarnation: u64,
-        linger: Duration,
-        fault: Option<Arc<dyn Fault>>,
+        options: LogOptions,
     ) -> Self {
-        Self { database, synced: synced_writes(), mark, garbage, fault, linger, next_incarnation, batches: 0 }
+        Self { directory, database, segments, needs_upkeep: false, garbage, options, next_incarnation, batches: 0 }
     }
 
     /// Runs until the queue is closed and drained.
@@ -68,138 +69,137 @@ impl Writer {
 
     fn serve(&mut self, shared: &Shared) {
         let mut expected = 0;
-        while let Some(requests) = shared.queue.take(expected, self.linger) {
+        while let Some(requests) = shared.queue.take(expected, self.options.linger) {
             expected = requests.len() / 2;
             if shared.failure().is_some() {
                 refuse(shared, requests);
                 continue;
             }
-            match self.write(shared, &requests) {
-                Ok(()) => self.answer(shared, requests),
-                Err(failure) => {
-                    shared.fail(failure);
-                    refuse(shared, requests);
-                }
+            self.needs_upkeep |= requests.is_empty();
+            if let Err(failure) = self.start_segments(shared).and_then(|()| self.write(shared, &requests)) {
+                shared.fail(failure);
+                refuse(shared, requests);
+                continue;
+            }
+            answer(shared, requests);
+            match self.retire_segments(shared) {
+                Ok(()) => self.garbage.hand_over(|| shared.reserve.has_room(SPARE_BYTES)),
+                Err(failure) => shared.fail(failure),
             }
         }
+    }
+
+    fn limits(&self, shared: &Shared) -> Limits {
+        Limits::new(shared.segment_space.get().copied(), self.options.indexed_entries())
+    }
+
+    fn start_segments(&mut self, shared: &Shared) -> Result<(), StorageFailure> {
+        if self.segments.is_none() && shared.segment_space.get().is_some() && shared.reserve.has_room(0) {
+            self.segments = Some(Segments::create(&self.directory, self.next_incarnation, &self.database)?);
+        }
+        Ok(())
     }
 
     /// Writes and syncs one batch; nothing where nobody has anything to write, since what came before is synced already.
     fn write(&mut self, shared: &Shared, requests: &[Request]) -> Result<(), StorageFailure> {
-        let mut batch = WriteBatch::with_capacity_bytes(requests.iter().map(batch_bytes).sum());
-        let mut load = Load::default();
-        let mut next_incarnation = self.next_incarnation;
-        for request in requests {
-            if let (Some(group), Some(record)) = (&request.group, &request.record) {
-                let key = group_key(group.id);
-                put(&mut batch, &key, &record.encode())?;
-                next_incarnation = next_incarnation.max(record.incarnation + 1);
-            }
-            add(&mut batch, &mut load, request)?;
-        }
-        if next_incarnation != self.next_incarnation {
-            put(&mut batch, &STORE_KEY, &next_incarnation.to_be_bytes())?;
-        }
-        if batch.is_empty() {
+        if requests.iter().all(|request| matches!(request.operation, Operation::Nothing)) {
             return Ok(());
         }
-        if let Some(fault) = &self.fault {
-            let facts = BatchFacts { number: self.batches, requests: requests.len(), entries: load.entries };
+        let (mut entries, mut bytes) = (0, 0);
+        for request in requests {
+            if let Operation::Append { payloads, .. } = &request.operation {
+                entries += payloads.len();
+                bytes += payloads.iter().map(|payload| payload.len()).sum::<usize>();
+            }
+            self.count_garbage(shared, request);
+        }
+        if let Some(fault) = &self.options.fault {
+            let facts = BatchFacts { number: self.batches, requests: requests.len(), entries };
             fault.before_write(facts).map_err(StorageFailure::Injected)?;
         }
-        self.database.write_opt(&batch, &self.synced).map_err(StorageFailure::Write)?;
-        self.next_incarnation = next_incarnation;
+        let (capacity, limits) = (bytes + (entries + requests.len()) * RECORD_OVERHEAD, self.limits(shared));
+        if let Some(segments) = &mut self.segments {
+            let mut frame = segments.frame(capacity);
+            fill(&mut frame, requests, &mut self.next_incarnation)?;
+            self.needs_upkeep |= segments.append(frame, &shared.index, limits).map_err(StorageFailure::Mark)?;
+            // The reclaimer compacts as soon as its sweep is answered, and needs the tombstones for that.
+            let has_sweep = requests.iter().any(|request| matches!(request.operation, Operation::Sweep(_)));
+            if has_sweep || segments.is_checkpoint_due() {
+                segments.write_checkpoint(&self.database)?;
+            }
+        } else {
+            let mut batch = WriteBatch::with_capacity_bytes(capacity);
+            fill(&mut batch, requests, &mut self.next_incarnation)?;
+            self.database.commit(&batch)?;
+            self.garbage.appended(bytes);
+        }
         self.batches += 1;
-        // Only this thread writes, so the latest sequence number is this batch's, and synced.
-        self.mark.write(self.database.latest_sequence_number()).map_err(StorageFailure::Mark)?;
-        shared.counters.lock().batch(requests.len() as u64, load.entries as u64, load.bytes as u64);
-        self.garbage.appended(load.bytes);
+        let mut counters = shared.counters.lock();
+        counters.batch(requests.len() as u64, entries as u64, bytes as u64);
+        counters.segment_syncs += u64::from(self.segments.is_some());
         Ok(())
     }
 
-    fn answer(&mut self, shared: &Shared, requests: Vec<Request>) {
-        for Request { group, operation, done, .. } in requests {
-            if let Some(group) = &group {
-                self.settle(group, &operation);
+    /// Counts what a request is about to change in RocksDB. The reclaimer learns of it only once the request is durable.
+    fn count_garbage(&mut self, shared: &Shared, request: &Request) {
+        let Some(group) = &request.group else { return };
+        let (id, incarnation) = (group.id, group.incarnation);
+        let stored = |span: &Span| shared.index.lock().in_database((id, incarnation), *span);
+        match &request.operation {
+            Operation::Append { payloads, .. } if self.segments.is_none() => {
+                self.garbage.grew(id, incarnation, payloads)
             }
-            done.complete(Ok(()));
-        }
-        self.garbage.hand_over(|| shared.reserve.has_room(SPARE_BYTES));
-        if let Some(target) = shared.tails.target() {
-            evict(shared, target);
-        }
-    }
-
-    /// Takes note that an operation is durable.
-    fn settle(&mut self, group: &Group, operation: &Operation) {
-        match operation {
-            Operation::Append { payloads, .. } => {
-                group.state.lock().tail.synced();
-                self.garbage.grew(group.id, group.incarnation, payloads);
+            Operation::Purge(Some(span)) => {
+                self.needs_upkeep = true;
+                if let Some(span) = stored(span) {
+                    self.garbage.purged(id, incarnation, span);
+                }
             }
-            Operation::Purge(Some(span)) => self.garbage.purged(group.id, group.incarnation, *span),
             Operation::Truncate(span) => {
-                self.garbage.shrank(group.id, group.incarnation, *span);
+                self.needs_upkeep = true;
+                if let Some(span) = stored(span) {
+                    self.garbage.shrank(id, incarnation, span);
+                }
             }
-            Operation::Remove => self.garbage.removed(group.id, group.incarnation),
-            Operation::Nothing
-            | Operation::Purge(None)
-            | Operation::SaveState { .. }
-            | Operation::NoteState { .. }
-            | Operation::Sweep(_) => {}
-        }
-    }
-}
-
-/// About what a request adds to a batch.
-fn batch_bytes(request: &Request) -> usize {
-    const RECORD_OVERHEAD: usize = 64;
-    match &request.operation {
-        Operation::Append { payloads, .. } => payloads.iter().map(|payload| payload.len() + RECORD_OVERHEAD).sum(),
-        _ => RECORD_OVERHEAD,
-    }
-}
-
-fn put(batch: &mut WriteBatch, key: &[u8], payload: &[u8]) -> Result<(), StorageFailure> {
-    use std::io::IoSlice;
-    // The parts are copied once, into the batch.
-    let head = seal(key, payload);
-    batch
-        .put_vectored(&[IoSlice::new(key)], &[IoSlice::new(&head), IoSlice::new(payload)])
-        .map_err(StorageFailure::Build)
-}
-
-fn add(batch: &mut WriteBatch, load: &mut Load, request: &Request) -> Result<(), StorageFailure> {
-    if let Operation::Sweep(ranges) = &request.operation {
-        for range in ranges {
-            batch.delete_range(&range.from, &range.end);
-        }
-        return Ok(());
-    }
-    let Some(group) = &request.group else { return Ok(()) };
-    let (id, incarnation) = (group.id, group.incarnation);
-    match &request.operation {
-        Operation::Append { first, payloads } => {
-            for (index, payload) in (*first..).zip(payloads) {
-                put(batch, &entry_key(id, incarnation, index), payload)?;
-                load.bytes += payload.len();
+            Operation::Remove => {
+                self.needs_upkeep = true;
+                self.garbage.removed(id, incarnation);
             }
-            load.entries += payloads.len();
+            _ => {}
         }
-        Operation::Truncate(span) | Operation::Purge(Some(span)) => {
-            batch.delete_range(entry_key(id, incarnation, span.from), entry_key(id, incarnation, span.end));
-        }
-        Operation::SaveState { key, value } | Operation::NoteState { key, value } => {
-            put(batch, &state_key(id, incarnation, *key as u8), value)?;
-        }
-        Operation::Remove => {
-            batch.delete(group_key(id));
-            batch.delete_range(state_key(id, incarnation, 0), state_key(id, incarnation + 1, 0));
-            batch.delete_range(entry_key(id, incarnation, 0), entry_key(id, incarnation + 1, 0));
-        }
-        Operation::Nothing | Operation::Purge(None) | Operation::Sweep(_) => {}
     }
-    Ok(())
+
+    /// Retires the segments that are due, and deletes surplus files.
+    fn retire_segments(&mut self, shared: &Shared) -> Result<(), StorageFailure> {
+        if !std::mem::take(&mut self.needs_upkeep) {
+            return Ok(());
+        }
+        let limits = self.limits(shared);
+        let Some(segments) = &mut self.segments else { return Ok(()) };
+        loop {
+            let is_space_short = !shared.reserve.has_room(SHORT_SPACE_BYTES);
+            segments.trim_spares(limits, is_space_short).map_err(StorageFailure::Mark)?;
+            let (count, live_bytes) = segments.due(&shared.index.lock(), limits, is_space_short);
+            // RocksDB holds a copy in its write-ahead log and in a table file, and votes must still fit.
+            if count == 0 || !shared.reserve.has_free(4 * live_bytes) {
+                return Ok(());
+            }
+            segments.retire(count, &shared.index, &self.database, |log, bytes| self.garbage.copied(log, bytes))?;
+        }
+    }
+}
+
+/// Answers requests that are durable.
+fn answer(shared: &Shared, requests: Vec<Request>) {
+    for Request { group, operation, done, .. } in requests {
+        if let (Some(group), Operation::Append { .. }) = (&group, &operation) {
+            group.state.lock().tail.synced();
+        }
+        done.complete(Ok(()));
+    }
+    if let Some(target) = shared.tails.target() {
+        evict(shared, target);
+    }
 }
 
 /// Answers requests of a store that has stopped.

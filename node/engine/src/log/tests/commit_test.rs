@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use super::*;
-use rocksdb::statistics::Ticker;
 
 /// The syncs since opening without those that RocksDB does at opening.
 fn syncs_since(store: &LogStore, before: u64) -> u64 {
@@ -68,7 +67,7 @@ fn everything_that_waits_during_a_sync_shares_the_next_one() {
     }
     let batches: Vec<_> = device.batches().iter().map(|batch| (batch.requests, batch.entries)).collect();
     assert_eq!(batches, [(1, 1), (160, 160)]);
-    assert_eq!(syncs_since(&store, before), 2, "as RocksDB counts them");
+    assert_eq!(syncs_since(&store, before), 2);
     let stats = store.stats();
     assert_eq!((stats.batches, stats.requests, stats.appended_entries), (2, 161, 161));
     assert_eq!((stats.entries_per_fsync.count, stats.entries_per_fsync.max / 2), (2, 80));
@@ -94,7 +93,7 @@ fn many_threads_and_groups_cost_fewer_syncs_than_appends() {
     });
     let syncs = syncs_since(&store, before);
     assert!(syncs * 2 < 16 * 20, "{syncs} syncs for {} appends that each waited for theirs", 16 * 20);
-    assert_eq!(syncs, store.ticker(Ticker::WalFileSynced) - before);
+    assert_eq!(syncs, device.batches().len() as u64);
     for group in 0..16 {
         assert_eq!(store.read(group, 0..100, usize::MAX).unwrap(), entries(group, 1..21));
     }

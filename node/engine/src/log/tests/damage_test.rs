@@ -8,6 +8,11 @@ use rocksdb::{DB, Options};
 use super::*;
 use crate::log::format::{entry_key, group_key, seal, state_key};
 
+/// A store without segments, so that everything is in RocksDB.
+fn open(folder: &Path) -> LogStore {
+    LogStore::open(folder, LogOptions::default()).unwrap()
+}
+
 /// RocksDB under a closed store.
 fn raw(folder: &Path) -> DB {
     DB::open(&Options::default(), folder.join("db")).unwrap()
