@@ -119,17 +119,14 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         cluster.exchange(right)?;
         cluster.on_both_replicas(|| expected.check_records(&cluster))?;
         cluster.finish()?;
-    } else if released_features.is_empty() {
-        // This release predates the negotiation, so only the leaders can refuse.
-        cluster.replace_node(&witness, &released)?;
-        let refused = cluster.exchange(right).err().map(|error| format!("{error:#}")).unwrap_or_default();
-        ensure!(names_a_feature(&refused), "an old node was not refused a new replica: {refused}");
-        cluster.finish()?;
     } else {
         let node = cluster.site().node(&witness);
         cluster.finish()?;
         let refused = released.refusal_to_start(&node)?;
-        ensure!(names_a_feature(&refused), "an old node did not name the feature that it lacks: {refused}");
+        // A release that predates the negotiation stops at the format of the Raft log.
+        let has_reason =
+            if released_features.is_empty() { refused.contains("format version 2") } else { names_a_feature(&refused) };
+        ensure!(has_reason, "an old node did not name what it lacks: {refused}");
     }
     Ok(fs::remove_dir_all(directory)?)
 }

@@ -226,6 +226,7 @@ impl Cluster {
             let opened = tokio::task::spawn_blocking(move || LogStore::open(folder, options));
             Arc::new(opened.await.map_err(|_| LogError::Closed)??)
         };
+        enable_log_segments(&book, &logs, log_room);
         logs.wait_with(|wait| thermocline_shard::offload::blocking(wait));
         let trusted = Arc::new(TrustedClock::new(Arc::clone(&clock), fitness, book.nodes().len() > 1));
         let pause = pause::PauseGuard::new(Arc::clone(&clock));
@@ -387,6 +388,14 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+}
+
+/// Switches the Raft log to segments once the node can no longer be rolled back to a build without them.
+fn enable_log_segments(book: &Book, logs: &LogStore, log_room: u64) {
+    if book.require(features::Feature::LogSegments).is_ok() {
+        // Purges start when the logs take a quarter of their room, so few entries outlive three quarters.
+        logs.enable_segments((log_room / 4 * 3).max(4 << 20));
     }
 }
 

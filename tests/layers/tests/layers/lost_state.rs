@@ -152,7 +152,7 @@ fn move_fast_disk(from: &Path, to: &Path) -> Result<()> {
 #[test]
 fn a_leader_with_a_flipped_byte_in_its_raft_log_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
-    scene.damage_leader(|root| flip_one(&largest(&root.join("raft-log/db"), ".log")?))?;
+    scene.damage_leader(|root| flip_one(&largest(&root.join("raft-log/db"), ".seg")?))?;
     scene.cluster.finish()
 }
 
@@ -203,7 +203,7 @@ fn a_follower_that_is_restored_from_a_volume_snapshot_is_replaced() -> Result<()
 #[ignore = "replaces three nodes: make test-faults"]
 fn a_node_whose_raft_log_is_truncated_or_deleted_is_replaced() -> Result<()> {
     let mut scene = Scene::start("10s")?;
-    scene.damage_leader(|root| truncate(&largest(&root.join("raft-log/db"), ".log")?))?;
+    scene.damage_leader(|root| truncate(&largest(&root.join("raft-log/db"), ".seg")?))?;
     scene.damage_leader(|root| truncate(&largest(&root.join("raft-log/db"), "MANIFEST-")?))?;
     scene.damage_leader(|root| Ok(fs::remove_dir_all(root.join("raft-log"))?))?;
     scene.cluster.finish()
@@ -232,10 +232,10 @@ fn a_leader_that_reads_a_corrupt_entry_while_it_runs_is_replaced() -> Result<()>
     scene.write(200 << 10)?;
     scene.restart(&leader)?;
     scene.check_values()?;
-    flip(&largest(&scene.cluster.node_directory(&leader).join("root/raft-log/db"), ".sst")?, 30..90, 50_000)?;
+    flip(&largest(&scene.cluster.node_directory(&leader).join("root/raft-log/db"), ".seg")?, 30..90, 50_000)?;
 
     scene.cluster.resume(&follower)?;
-    scene.wait_for_supervisor("the node's state is damaged: failed to read log entry")?;
+    scene.wait_for_supervisor("the node's state is damaged: log entry")?;
     scene.expect_replacement(&leader)?;
     scene.cluster.finish()
 }
@@ -248,7 +248,7 @@ fn a_damaged_node_is_kept_while_a_second_one_is_down() -> Result<()> {
     let (leader, follower) = (shard.leader.clone(), shard.follower()?.to_owned());
     scene.cluster.pause(&follower)?;
     scene.write(100)?;
-    scene.crash(&leader, |directory| flip_one(&largest(&directory.join("root/raft-log/db"), ".log")?))?;
+    scene.crash(&leader, |directory| flip_one(&largest(&directory.join("root/raft-log/db"), ".seg")?))?;
     scene.wait_for_supervisor("the node cannot be replaced")?;
     ensure!(scene.cluster.node_directory(&leader).join("root/db/CURRENT").exists());
     ensure!(!scene.cluster.node_directory("main-3").exists(), "a replacement was started");

@@ -31,6 +31,8 @@ pub enum Feature {
     Cuts,
     /// Shards keep the outcomes of the nodes' writes, so that a node can ask for one after a failover.
     NodeSessions,
+    /// Nodes write their Raft logs to segment files, which older builds cannot read.
+    LogSegments,
 }
 
 impl Feature {
@@ -46,6 +48,7 @@ impl Feature {
         Self::RedisProgramsV2,
         Self::Cuts,
         Self::NodeSessions,
+        Self::LogSegments,
     ];
 
     /// The feature's name on the wire, on disk and in metrics.
@@ -62,6 +65,7 @@ impl Feature {
             Self::RedisProgramsV2 => "redis-programs-v2",
             Self::Cuts => "cuts",
             Self::NodeSessions => "node-sessions",
+            Self::LogSegments => "log-segments",
         }
     }
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use thermocline_shard::{NodeId, ShardId};
+use thermocline_shard::{NodeId, ShardId, offload};
 use tokio_util::sync::CancellationToken;
 
 use super::feature_service::supported_by;
 use super::features::{FeatureNames, supported};
-use crate::cluster::{Cluster, DirectoryError};
+use crate::cluster::{Cluster, DirectoryError, enable_log_segments, log_room};
 use crate::telemetry::chain;
 
 /// Between two rounds while a supported feature is not enabled.
@@ -32,6 +32,8 @@ pub async fn negotiate(cluster: Arc<Cluster>, stop: CancellationToken) {
                 tracing::debug!(error = chain(error), "cannot negotiate features");
             }
             let is_settled = cluster.book.features().is_superset(&supported()) && (outcome.is_ok() || generation == 0);
+            let room = offload::blocking(|| log_room(cluster.host.store()));
+            enable_log_segments(&cluster.book, &cluster.logs, room);
             let recovery = async {
                 while cluster.book.meta_generation() == generation {
                     tokio::time::sleep(PENDING).await;

@@ -433,8 +433,10 @@ impl TestCluster {
         let said = std::fs::File::create(folder.path().join("node.log")).unwrap();
         let process = NodeProcess::start_command(folder, faults.command(&mut command()).stderr(said));
         self.nodes[node].process = Some(process);
+        // The node may not have switched to segments yet.
+        faults.unsyncable(&logs.join(format!("{:020}.seg", 1)), true).unwrap();
         let files = std::fs::read_dir(logs).unwrap().map(|file| file.unwrap().path());
-        for file in files.filter(|file| file.extension().is_some_and(|kind| kind == "log")) {
+        for file in files.filter(|file| file.extension().is_some_and(|kind| kind == "log" || kind == "seg")) {
             faults.unsyncable(&file, true).unwrap();
         }
     }
