@@ -95,3 +95,16 @@ fn what_reads_a_whole_range_reads_far_ahead_in_it() {
     assert!(bytes > 6_000_000 && bytes < 12_000_000, "{bytes} bytes for 6 MB");
     assert!(ahead > 1 << 20, "{ahead} bytes ahead");
 }
+
+#[test]
+fn only_a_short_scan_is_repeated_from_the_cache() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path());
+    let is_cached = [100, 500].map(|limit| {
+        let options = ScanOptions { limit: Some(limit), ..ScanOptions::default() };
+        let scan = || assert_eq!(engine.snapshot().unwrap().scan(&KeyRange::all(), options).count() as u64, limit);
+        scan();
+        reads(&engine, scan).0 == 0
+    });
+    assert_eq!(is_cached, [true, false]);
+}

@@ -45,8 +45,8 @@ impl Default for ScanOptions {
     }
 }
 
-/// A scan of so few records brings no more blocks into the cache than as many reads.
-const SHORT: u64 = 10;
+/// A scan of at most so many records is likely to be repeated, like a point read.
+const SHORT: u64 = 128;
 /// A read of reach 0 runs on an async worker, so it gives up after this many records or deletes.
 const STEPS_IN_MEMORY: u64 = 1024;
 /// The readahead of a whole range above the slowest tier. Each of the many files of level 0 has a buffer of this size.

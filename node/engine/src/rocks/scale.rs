@@ -13,8 +13,8 @@ const LARGEST_FILE: u64 = 256 << 20;
 const LARGEST_EVICTING_FILE: u64 = 64 << 20;
 /// No profile has smaller files.
 const SMALLEST_FILE: u64 = 512 << 10;
-/// A shortened key, a block handle and a restart offset.
-const INDEX_ENTRY_BYTES: u64 = 24;
+/// A shortened key and a block handle, both delta-encoded.
+const INDEX_ENTRY_BYTES: u64 = 12;
 /// A tier with less metadata has small files, whose indexes are no larger than a few partitions.
 const LEAST_PARTITIONED_BYTES: u64 = 8 << 20;
 

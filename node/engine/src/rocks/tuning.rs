@@ -148,6 +148,8 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
 /// Records between two whole keys in a block; RocksDB's default is 16. A block with more than 253 restart points has no hash
 /// index: at 8 KiB that takes records of 8 bytes.
 pub(super) const RESTART_INTERVAL: i32 = 4;
+/// Index entries between two restart points are delta-encoded, which more than halves an index.
+const INDEX_RESTART_INTERVAL: i32 = 8;
 
 fn table(profile: &Profile, shape: &Shape, cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
@@ -158,6 +160,7 @@ fn table(profile: &Profile, shape: &Shape, cache: &Cache) -> BlockBasedOptions {
         table.set_max_auto_readahead_size(READAHEAD_BYTES);
     }
     table.set_format_version(6);
+    table.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);

@@ -262,7 +262,8 @@ fn partitioned_files_are_exported_scrubbed_and_repaired() {
         let directory = tempfile::tempdir().unwrap();
         let (engine, export) = (open(directory.path()), directory.path().join("export"));
         engine.storage().database.grow(0, Scale { file_bytes: 0, is_partitioned: true }).unwrap();
-        let profile = Profile { filter_bits: 30, ..Profile::for_medium(Medium::Nvme) };
+        // The filter and the index each need several partitions.
+        let profile = Profile { filter_bits: 30, block_bytes: 1024, ..Profile::for_medium(Medium::Nvme) };
         engine.set_tier_profile_with("hot", profile, &Codecs::new(Codec::None)).unwrap();
         let flushed = write(&engine, 1, 0);
         let data_end = |file: &SstFile| {

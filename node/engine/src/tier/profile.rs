@@ -7,6 +7,8 @@ const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
 /// One false positive in 1,000 files.
 const SHORT_LIVED_FILTER_BITS: u32 = 16;
+/// An SSD transfers about this much in the time of one random read.
+const SHORT_LIVED_BLOCK_BYTES: u64 = 32 * KIB;
 
 /// A compression and its level. [`Codec`](super::Codec) also has Snappy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +61,7 @@ impl Profile {
                 compression: Compression::Lz4,
                 dictionary_bytes: 0,
                 compression_per_level: Vec::new(),
-                block_bytes: 8 * KIB,
+                block_bytes: 4 * KIB,
                 open_files: 10_000,
             },
             Medium::Ssd => Self {
@@ -70,7 +72,7 @@ impl Profile {
                 compression: Compression::Zstd(1),
                 dictionary_bytes: 0,
                 compression_per_level: Vec::new(),
-                block_bytes: 16 * KIB,
+                block_bytes: 8 * KIB,
                 open_files: 5_000,
             },
             Medium::Hdd => Self {
@@ -93,10 +95,12 @@ impl Profile {
     }
 
     /// For files that wait in level 0 for a compaction: their filters are fast to build and make up for their number.
+    /// Their blocks are larger, so that a scan or the compaction needs fewer reads, and their pinned indexes less memory.
     pub(crate) fn short_lived(&self) -> Self {
         Self {
             filter_bits: if self.filter_bits == 0 { 0 } else { self.filter_bits.max(SHORT_LIVED_FILTER_BITS) },
             ribbon: false,
+            block_bytes: self.block_bytes.saturating_mul(4).min(SHORT_LIVED_BLOCK_BYTES).max(self.block_bytes),
             ..self.clone()
         }
     }
