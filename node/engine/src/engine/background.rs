@@ -16,6 +16,7 @@ use crate::options::EngineOptions;
 use crate::prefetch::run_prefetch;
 use crate::read::held::run_spiller;
 use crate::read::part_readers::run_part_reader;
+use crate::rocks::perf;
 use crate::storage::Storage;
 use crate::write::buffered::MAX_AGE;
 
@@ -112,7 +113,10 @@ fn spawn<T: Send + Sync + 'static>(
     body: impl FnOnce(&T) + Send + 'static,
 ) -> Option<JoinHandle<()>> {
     let component = Arc::clone(component);
-    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || body(&component));
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        perf::disable();
+        body(&component);
+    });
     spawned.inspect_err(|error| tracing::error!(name, %error, "a background thread could not be started")).ok()
 }
 

@@ -23,7 +23,7 @@ use super::listener::{BackgroundEvents, Listener, is_out_of_space};
 use super::scale::Scale;
 use super::shape::Shape;
 use super::synced::{Lost, Synced};
-use super::{retuning, tuning};
+use super::{perf, retuning, tuning};
 use crate::descriptors::TableFileLimits;
 use crate::error::{EngineError, Result, RocksContext};
 use crate::format::record::{self, RecordKind};
@@ -335,6 +335,7 @@ impl Database {
 
     /// Writes a batch; an I/O error other than a full disk is sticky.
     pub(crate) fn write(&self, batch: &WriteBatch, options: &WriteOptions, attempt: &'static str) -> Result<()> {
+        perf::disable();
         let written = self.raw().write_opt(batch, options);
         self.judge(written, attempt)
     }

@@ -13,6 +13,7 @@ use rocksdb::event_listener::{
 
 use super::damage::{Damage, is_unreadable};
 use super::obsolete::Replaced;
+use super::perf;
 use crate::stats::JobCounters;
 
 /// More flushed files than level 0 holds.
@@ -89,6 +90,8 @@ impl EventListener for Listener {
     }
 
     fn on_flush_completed(&self, info: &FlushJobInfo) {
+        // A callback is the only way onto RocksDB's own threads.
+        perf::disable();
         self.0.jobs.flushed(&String::from_utf8_lossy(&info.cf_name().unwrap_or_default()));
         let mut flushed = self.0.flushed.lock();
         flushed.insert(info.file_number(), (info.smallest_seqno(), info.largest_seqno()));
@@ -98,6 +101,7 @@ impl EventListener for Listener {
     }
 
     fn on_compaction_completed(&self, info: &CompactionJobInfo) {
+        perf::disable();
         let family = info.cf_name().unwrap_or_default();
         let family = String::from_utf8_lossy(&family);
         match info.status() {

@@ -16,6 +16,7 @@ mod file_options;
 mod files;
 mod listener;
 mod obsolete;
+pub(crate) mod perf;
 mod range_bytes;
 mod record_set;
 mod retuning;

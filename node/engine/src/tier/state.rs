@@ -1,20 +1,16 @@
 //! A tier of an open store.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use rocksdb::perf::PerfMetric;
 
 use super::{TierId, TierIdentity, TierLayout, TierSettings};
 use crate::environment::Clock;
 use crate::mover::Bucket;
+use crate::rocks::perf;
 use crate::stats::TierStats;
-
-thread_local! {
-    static PERFORMANCE: RefCell<PerfContext> = RefCell::new(PerfContext::default());
-}
 
 /// What the engine keeps of an open tier.
 pub(crate) struct TierState {
@@ -67,16 +63,10 @@ impl TierState {
     /// Reads from the tier; with a throttle, waits as the emulated medium would for the blocks that RocksDB fetched.
     pub(crate) fn medium_read<T>(&self, clock: &dyn Clock, read: impl FnOnce() -> T) -> T {
         let Some(rate) = self.settings.load().throttle_bytes_per_second else {
+            perf::disable();
             return read();
         };
-        let (value, bytes) = PERFORMANCE.with_borrow_mut(|context| {
-            set_perf_stats(PerfStatsLevel::EnableCount);
-            context.reset();
-            let value = read();
-            let bytes = context.metric(PerfMetric::BlockReadByte);
-            set_perf_stats(PerfStatsLevel::Disable);
-            (value, bytes)
-        });
+        let (value, bytes) = perf::measure(PerfMetric::BlockReadByte, read);
         if bytes > 0 {
             // A device answers when it has read: wait for what was queued before and for these bytes.
             self.medium.pass(clock, bytes, Some(rate));
