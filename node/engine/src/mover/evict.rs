@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
 use super::levels::{self, SlowerTier};
+use super::mix::Mix;
 use super::segment::{Outcome, demote_segment};
 use super::stream::FILE_BYTES;
 use super::{Cancel, MoveReason, Moved, Mover};
@@ -45,6 +46,8 @@ const EMPTY_BUFFER: u64 = 256 << 10;
 const COMPACTION_STEPS: u32 = 5;
 /// The base level of a large fastest tier is this many times its usual size.
 const BASE_LEVEL_STRETCH: u64 = 4;
+/// A flood leaves many files in level 0. While few reads pay for that, it begins at this part of the usual write rate.
+const UNREAD_FLOOD_SHARE: u64 = 4;
 
 /// Keeps one tier between its watermarks.
 #[derive(Debug, Default)]
@@ -80,6 +83,7 @@ pub(crate) struct Evictor {
     /// Since when other operations have held every segment.
     locked_out_at: Option<Duration>,
     inflow: Inflow,
+    mix: Mix,
     /// The seeks that scans have spent on the batch in level 0 of the next tier.
     extra_seeks: u64,
     imported: ImportedFiles,
@@ -219,7 +223,9 @@ impl Evictor {
             self.inflow.observe(now, mover.capacity.backpressure.written.sum());
         }
         self.has_filled |= self.is_over || mover.capacity.backpressure.is_flooded(now);
-        if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark()) {
+        self.mix.observe(mover.storage.stats.changes(), mover.reads_reaching(0) + mover.row_cache.hits());
+        let share = if self.mix.is_mostly_writes() { UNREAD_FLOOD_SHARE } else { 1 };
+        if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark() / share) {
             mover.capacity.backpressure.note_flood(now);
         }
     }

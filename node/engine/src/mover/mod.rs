@@ -25,6 +25,7 @@ mod evict;
 mod follow;
 pub(crate) mod journal;
 mod levels;
+mod mix;
 #[cfg(test)]
 mod order_test;
 mod progress;
@@ -117,6 +118,11 @@ impl Mover {
             has_bypassed: AtomicBool::new(false),
             chunk_bytes: chunk::chunk_bytes(memory_bytes),
         }
+    }
+
+    /// The point reads that have searched a tier: those that it or a slower one answered.
+    fn reads_reaching(&self, tier: usize) -> u64 {
+        self.storage.tiers[tier..].iter().map(|tier| tier.stats.reads.sum()).sum()
     }
 
     fn note_classified(&self) {

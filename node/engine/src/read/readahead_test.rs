@@ -108,3 +108,17 @@ fn only_a_short_scan_is_repeated_from_the_cache() {
     });
     assert_eq!(is_cached, [true, false]);
 }
+
+#[test]
+fn an_incoming_record_counts_as_an_overwrite_only_if_a_cached_filter_says_so() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path());
+    let database = &engine.storage().database;
+    let percent_after = |key: &[u8]| {
+        database.sample_incoming(1, &crate::format::keys::encode(key));
+        (database.overwrite_share(1) * 100.0) as u32
+    };
+    assert_eq!([percent_after(b"outside all files"), percent_after(b"key03000 is new")], [0, 0]);
+    engine.get(&key(3000)).unwrap().unwrap();
+    assert!(percent_after(&key(3000)) > 0);
+}

@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use rocksdb::perf::PerfMetric;
 
 use super::database::Database;
+use super::perf;
 use crate::error::{Result, RocksContext};
 
 /// One incoming record is sampled for so many bytes.
@@ -99,9 +101,13 @@ impl Database {
         self.batching[tier].seeks.swap(0, Ordering::Relaxed)
     }
 
-    /// Samples a record that is about to enter a tier. Does no I/O: without a cached filter, it counts as an overwrite.
+    /// Samples a record that is about to enter a tier. Does no I/O, so it skips a record whose filter is not cached.
     pub(crate) fn sample_incoming(&self, tier: usize, data_key: &[u8]) {
-        let is_insert = !self.raw().key_may_exist_cf(self.tier(tier), data_key);
+        let (is_insert, matched_filters) =
+            perf::measure(PerfMetric::BloomSstHitCount, || !self.raw().key_may_exist_cf(self.tier(tier), data_key));
+        if !is_insert && matched_filters == 0 && self.tuned[tier].lock().0.profile.filter_bits > 0 {
+            return;
+        }
         let batching = &self.batching[tier];
         let batch = if let Compactions::Batched(levels) = *batching.current.lock() { levels.base_bytes } else { 0 };
         let samples =
