@@ -11,7 +11,7 @@ use rocksdb::statistics::Ticker;
 
 use super::Components;
 use crate::error::{EngineError, chain};
-use crate::mover::{run_evictor, run_mover, run_promoter, run_reclaimer, run_sweep};
+use crate::mover::{run_evictor, run_merger, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
 use crate::prefetch::run_prefetch;
 use crate::read::held::run_spiller;
@@ -53,6 +53,9 @@ impl Background {
             for tier in 0..components.storage.tiers.len() - 1 {
                 threads
                     .push(spawn(&format!("evictor-{tier}"), &components.mover, move |mover| run_evictor(mover, tier)));
+            }
+            for tier in 0..components.storage.tiers.len() {
+                threads.push(spawn(&format!("merger-{tier}"), &components.mover, move |mover| run_merger(mover, tier)));
             }
             if components.storage.tiers.len() > 1 {
                 threads.push(spawn("promoter", &components.mover, run_promoter));

@@ -84,7 +84,7 @@ pub(crate) struct Evictor {
     locked_out_at: Option<Duration>,
     inflow: Inflow,
     mix: Mix,
-    /// The seeks that scans have spent on the batch in level 0 of the next tier.
+    /// The seeks that false positives have cost on the imported files in level 0 of the next tier.
     extra_seeks: u64,
     imported: ImportedFiles,
 }
@@ -273,7 +273,7 @@ impl Evictor {
     fn pace_compactions_below(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
         let (database, next) = (&mover.storage.database, self.tier + 1);
         let (below, is_slowest) = (mover.capacity.occupancy(next), next + 1 == mover.storage.tiers.len());
-        let seeks = database.take_seeks(next) + if is_slowest { self.imported.observe(mover)? } else { 0 };
+        let seeks = if is_slowest { self.imported.observe(mover)? } else { 0 };
         let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
         self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
         if !self.has_filled && below.used < FILE_BYTES && !self.imported.are_unmerged() && !database.is_batching(next) {

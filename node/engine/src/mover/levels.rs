@@ -31,7 +31,7 @@ pub(super) struct SlowerTier {
     /// The size of a file that an import flushes, until its files are merged.
     pub(super) imported_file_bytes: Option<u64>,
     pub(super) overwrite_share: f64,
-    /// The seeks that scans would have been spared since level 0 was last small.
+    /// The seeks that the false positives of imported files have cost since level 0 was last small.
     pub(super) extra_seeks: u64,
 }
 
@@ -53,8 +53,8 @@ impl SlowerTier {
         };
         // Level 0 itself, and the output of its merge with the base level, must fit.
         let base_bytes = collected.min(self.room_bytes / 3);
-        let scans_have_paid = self.extra_seeks.saturating_mul(SEEK_BYTES) > 2 * base_bytes;
-        let level0_files = if scans_have_paid { Levels::USUAL.level0_files } else { files };
+        let reads_have_paid = self.extra_seeks.saturating_mul(SEEK_BYTES) > 2 * base_bytes;
+        let level0_files = if reads_have_paid { Levels::USUAL.level0_files } else { files };
         Levels { level0_files, base_bytes, fanout: SLOWER_FANOUT }
     }
 }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn level_0_is_merged_once_scans_have_cost_as_much_as_the_merge() {
+    fn level_0_is_merged_once_false_positives_have_cost_as_much_as_the_merge() {
         let trigger = |extra_seeks| SlowerTier { extra_seeks, ..TIER }.levels().level0_files;
         assert_eq!([3200, 3201].map(trigger), [32, 4]);
     }

@@ -25,6 +25,7 @@ mod evict;
 mod follow;
 pub(crate) mod journal;
 mod levels;
+mod merger;
 mod mix;
 #[cfg(test)]
 mod order_test;
@@ -39,11 +40,13 @@ pub(crate) mod race_test;
 mod reclaim;
 #[cfg(test)]
 mod round_test;
+mod runs;
 mod segment;
 mod stream;
 mod survey;
 mod sweep;
 mod throttle;
+mod traffic;
 mod worker;
 
 pub(crate) use chunk::Candidate;
@@ -51,6 +54,7 @@ pub(crate) use copy::CopyAs;
 pub(crate) use demote::{Demotion, Lookups};
 pub(crate) use evict::{Step, run_evictor};
 pub use follow::{HintCursor, HintDeltas};
+pub(crate) use merger::run_merger;
 pub use progress::MoveStep;
 pub(crate) use progress::{Course, Part};
 pub(crate) use promote::Promotion;

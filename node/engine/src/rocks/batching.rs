@@ -58,6 +58,8 @@ impl Compactions {
 #[derive(Debug, Default)]
 pub(super) struct Batching {
     current: Mutex<Compactions>,
+    /// Whether level 0 is compacted from its first file on. Changed under the lock of `current`.
+    drains_level0: AtomicBool,
     /// Whether the last ingested file landed in level 0.
     pub(super) ingests_into_level0: AtomicBool,
     seeks: AtomicU64,
@@ -91,14 +93,14 @@ impl Database {
         wanted.min(TIER_READAHEAD_BYTES / self.level0_files(tier).max(1) as usize)
     }
 
-    /// Counts a short scan, which seeks in every file of level 0.
+    /// Counts a short scan, which seeks in every sorted run.
     pub(crate) fn count_seek(&self, tier: usize) {
         self.batching[tier].seeks.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The seeks since the last call.
-    pub(crate) fn take_seeks(&self, tier: usize) -> u64 {
-        self.batching[tier].seeks.swap(0, Ordering::Relaxed)
+    /// The seeks since the store opened.
+    pub(crate) fn seeks(&self, tier: usize) -> u64 {
+        self.batching[tier].seeks.load(Ordering::Relaxed)
     }
 
     /// Samples a record that is about to enter a tier. Does no I/O, so it skips a record whose filter is not cached.
@@ -130,6 +132,16 @@ impl Database {
         Ok(())
     }
 
+    /// Has RocksDB compact level 0 however few files it has. Unlike a compaction of chosen files, this one ends when the store closes.
+    pub(crate) fn drain_level0(&self, tier: usize, drains: bool) -> Result<()> {
+        let Batching { current, drains_level0, .. } = &self.batching[tier];
+        let current = current.lock();
+        if drains_level0.swap(drains, Ordering::Relaxed) == drains {
+            return Ok(());
+        }
+        self.set_triggers(tier, *current, &[]).inspect_err(|_| drains_level0.store(!drains, Ordering::Relaxed))
+    }
+
     /// Sets the options of a profile, and keeps the compaction triggers that override some of them.
     pub(super) fn set_profile_options(&self, tier: usize, options: &[(&str, &str)]) -> Result<()> {
         match *self.batching[tier].current.lock() {
@@ -140,8 +152,10 @@ impl Database {
 
     fn set_triggers(&self, tier: usize, compactions: Compactions, others: &[(&str, &str)]) -> Result<()> {
         let levels = if let Compactions::Batched(levels) = compactions { levels } else { Levels::USUAL };
+        let level0_files =
+            if self.batching[tier].drains_level0.load(Ordering::Relaxed) { 1 } else { levels.level0_files };
         let triggers = [
-            ("level0_file_num_compaction_trigger", levels.level0_files.to_string()),
+            ("level0_file_num_compaction_trigger", level0_files.to_string()),
             ("max_bytes_for_level_base", levels.base_bytes.max(self.shape(tier).base_level_bytes).to_string()),
             ("max_bytes_for_level_multiplier", levels.fanout.to_string()),
             ("disable_auto_compactions", (compactions == Compactions::Manual).to_string()),

@@ -41,6 +41,35 @@ pub(crate) struct FileCompactions<'a> {
     compresses: bool,
 }
 
+impl Database {
+    /// Merges the first few files of the sorted level `from` into `to`, and returns the bytes that it read.
+    /// `None` if that takes more than `room` bytes, or a purge is running.
+    pub(crate) fn merge_first_files(&self, tier: usize, from: i32, to: i32, room: u64) -> Result<Option<u64>> {
+        let Some(_shared) = self.manual[tier].try_share() else { return Ok(None) };
+        let compactions = FileCompactions { database: self, tier, compresses: true };
+        let (start, end) = keys::bounds(&KeyRange::all());
+        let files = compactions.files(&start, &end);
+        let of_level = |level: i32| files.iter().filter(move |file| file.level == level);
+        let (mut step, mut bytes) = (Vec::<&File>::new(), 0);
+        // The files of a sorted level are listed in key order.
+        for file in of_level(from) {
+            let first = &step.first().copied().unwrap_or(file).first;
+            let overlapped = of_level(to).filter(|lower| lower.last >= *first && lower.first <= file.last);
+            let total = file.bytes + overlapped.chain(step.iter().copied()).map(|input| input.bytes).sum::<u64>();
+            if total > room || (!step.is_empty() && total > self.shape(tier).compaction_bytes()) {
+                break;
+            }
+            step.push(file);
+            bytes = total;
+        }
+        if step.is_empty() {
+            return Ok(None);
+        }
+        compactions.compact(step.iter().map(|file| file.name.clone()), to, compactions.dense_bytes())?;
+        Ok(Some(bytes))
+    }
+}
+
 impl<'a> FileCompactions<'a> {
     pub(super) fn of(database: &'a Database, tier: usize) -> Self {
         Self { database, tier, compresses: database.compression_ratio(tier) >= INCOMPRESSIBLE }

@@ -1,0 +1,68 @@
+//! Merges of real files, on a clock that the test advances.
+#![allow(clippy::unwrap_used)]
+
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::*;
+use crate::mover::race_test::open;
+use crate::rocks::{Compactions, Levels};
+use crate::{Cancel, Durability, Engine, KeyRange, MoveRequest, ScanOptions};
+
+/// Moves 24 MB to the slow tier, as overlapping runs that RocksDB itself would not merge.
+fn load(engine: &Engine) {
+    let levels = Levels { level0_files: 32, base_bytes: 16 << 20, fanout: 10 };
+    engine.storage().database.set_compactions(1, Compactions::Batched(levels)).unwrap();
+    let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(1), vec![0; 10_000]);
+    for step in [1, 15, 16, 17] {
+        for key in (0..2000_u32).step_by(step) {
+            random.fill_bytes(&mut value);
+            engine.put(&key.to_be_bytes(), &value, Durability::Wal).unwrap();
+        }
+        let (range, to) = (KeyRange::all(), "cold".to_owned());
+        let request = MoveRequest { range, to, bytes_per_second: None, cancel: &Cancel::default(), progress: &|_| {} };
+        engine.move_range(&request).unwrap();
+    }
+}
+
+/// Takes a step in each of these seconds. Returns whether the tier became one run.
+fn is_merged_within(merger: &mut Merger<'_>, mut seconds: std::ops::Range<u64>, load: impl Fn()) -> bool {
+    seconds.any(|second| {
+        load();
+        merger.step(Duration::from_secs(second)).unwrap();
+        merger.mover.storage.environment.clock.sleep(Duration::from_millis(10));
+        merger.merges().unwrap().is_empty()
+    })
+}
+
+#[test]
+fn a_bulk_load_ends_as_one_run_with_the_same_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let mut merger = Merger::new(engine.mover(), 1);
+    load(&engine);
+    let before = engine.logical_hash(&KeyRange::all()).unwrap();
+    assert!(!merger.merges().unwrap().is_empty());
+    assert!(is_merged_within(&mut merger, 1..6000, || ()));
+    assert_eq!(engine.logical_hash(&KeyRange::all()).unwrap(), before);
+}
+
+#[test]
+fn other_runs_are_merged_only_while_they_are_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    load(&engine);
+    let mut merger = Merger::new(engine.mover(), 1);
+    let runs = merger.merges().unwrap();
+    for cost in [0, 1 << 30] {
+        merger.costs.charge(&runs, cost);
+    }
+    assert!(!is_merged_within(&mut merger, 1..30, || ()));
+    assert_eq!(merger.merges().unwrap(), runs);
+
+    merger.forget();
+    let options = ScanOptions { limit: Some(1), ..ScanOptions::default() };
+    let scans =
+        || (0..20).for_each(|_| assert_eq!(engine.snapshot().unwrap().scan(&KeyRange::all(), options).count(), 1));
+    assert!(is_merged_within(&mut merger, 30..6000, scans));
+}
