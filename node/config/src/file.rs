@@ -51,7 +51,7 @@ pub struct RedisClusterConfig {
 pub struct NodeFile {
     /// The fields that every build knows.
     pub config: NodeConfig,
-    /// The most flushes and compactions that run at once, 2 to 64. Default: two for each tier, plus three.
+    /// The most flushes and compactions that run at once, 2 to 64. Default: two for each tier, plus three, and more from eight cores on.
     pub background_jobs: Option<u32>,
     /// The directory with `ca.crt`, `tls.crt`, `tls.key` and `access.json`. Without it, the node has no TLS or authentication.
     pub security_directory: Option<PathBuf>,

@@ -9,7 +9,7 @@ use crate::tier::{Codecs, TierSpec};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tuning {
-    /// The limit of concurrent flushes and compactions. Default: two for each tier, plus three.
+    /// The limit of concurrent flushes and compactions. Default: two for each tier, plus three, and more from eight cores on.
     pub background_jobs: Option<BackgroundJobs>,
     /// Codecs by tier name. A tier without an entry compresses as its profile says.
     pub codecs: BTreeMap<String, Codecs>,
@@ -58,6 +58,17 @@ impl JobLimits {
         let flushes = families.min(total / 2);
         Self { flushes, compactions: total - flushes }
     }
+
+    /// With two more compactions for each further evicting thread.
+    pub(crate) const fn scaled(self, parallelism: u32) -> Self {
+        Self { compactions: self.compactions + 2 * (parallelism.cast_signed() - 1), ..self }
+    }
+}
+
+/// The threads that share one large eviction: one for each four cores and 256 MiB, up to eight.
+pub(crate) fn parallelism(memory_bytes: u64) -> u32 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    (cores / 4).min(memory_bytes / (256 << 20)).clamp(1, 8) as u32
 }
 
 #[cfg(test)]

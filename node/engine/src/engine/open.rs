@@ -34,7 +34,7 @@ use crate::storage::{Storage, StoreFormat, copy_identity};
 use crate::tier::identity::{self, EXTENDED_FORMAT};
 use crate::tier::lock::FolderLock;
 use crate::tier::{Codecs, Profile, RootLayout, StoreIdentity, TierIdentity, TierLayout, TierSpec, TierState};
-use crate::tuning::{JobLimits, Tuning};
+use crate::tuning::{JobLimits, Tuning, parallelism};
 use crate::write::Writer;
 use crate::write::versions::Versions;
 
@@ -109,6 +109,7 @@ fn open_components(
     }
     let configured = Configured::of(tiers.iter().map(|(_, spec)| spec), tuning, options.memory_bytes);
     let jobs = JobLimits::of(tuning.background_jobs, tiers.len());
+    let jobs = if tuning.background_jobs.is_some() { jobs } else { jobs.scaled(parallelism(options.memory_bytes)) };
     let handle = |identity: &TierIdentity, (profile, codecs): (Profile, Codecs), size_bytes| TierHandle {
         size_bytes,
         column_family: identity.column_family(),

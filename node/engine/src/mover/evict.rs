@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
+use super::hand::segments;
 use super::levels::{self, SlowerTier};
 use super::mix::Mix;
-use super::segment::{Outcome, demote_segment};
+use super::segment::{Outcome, demote_parts, demote_segment};
 use super::stream::FILE_BYTES;
 use super::{Cancel, MoveReason, Moved, Mover};
 use crate::error::{EngineError, Result, chain};
@@ -20,7 +21,7 @@ use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
 use crate::placement::{Eviction, Inflow, MAX_COUNT, Occupancy, Pressure};
 use crate::range::KeyRange;
-use crate::rocks::{Compactions, FileFacts, Levels, last_level};
+use crate::rocks::{Compactions, Levels, last_level};
 
 /// How often an evictor looks at its tier.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -32,7 +33,7 @@ const RETRY_STUCK: Duration = Duration::from_secs(60);
 const RETRY_STUCK_BYTES: u64 = 1 << 30;
 /// When other moves have kept an eviction from stalled writers for this long, it revokes their leases.
 const REVOKE_AFTER: Duration = Duration::from_secs(5);
-/// The most bytes of files that one eviction passes.
+/// The most bytes of files that one thread of an eviction passes.
 const LARGEST_SEGMENT: u64 = 512 << 20;
 /// The sample of a tier's records is renewed when the tier's size has changed by this part of its capacity.
 const RESAMPLE_SHARE: u64 = 32;
@@ -96,6 +97,8 @@ type Stuck = (u64, Option<usize>, u64);
 struct Plan {
     eviction: Eviction,
     segment: KeyRange,
+    /// The segment, divided among threads.
+    parts: Vec<KeyRange>,
     /// `None`: every slower tier is full.
     to: Option<usize>,
     /// Bytes of keys and values after which the eviction ends.
@@ -320,14 +323,19 @@ impl Evictor {
             // Evicting hotter records frees nothing while a snapshot holds them.
             eviction.cutoff = eviction.cutoff.min(before);
         }
+        let ratio = mover.storage.database.compression_ratio(self.tier);
         let (enough, passed) = if eviction.takes_all {
             (u64::MAX, u64::MAX)
         } else {
             let bytes = eviction.bytes as f64;
-            let ratio = mover.storage.database.compression_ratio(self.tier);
             ((bytes * ratio) as u64, (bytes / residents.share_below(eviction.cutoff)) as u64)
         };
-        let segment = segment(&files, &self.hand, passed.min(LARGEST_SEGMENT));
+        // Threads pass their parts to the end, so all records in them must be free to leave.
+        let movable = target.map_or(0, |(_, room)| eviction.bytes.min((room as f64 / ratio) as u64 / 2));
+        let threads = (movable / LARGEST_SEGMENT).clamp(1, mover.storage.database.parallelism.into());
+        let parts: Vec<_> = segments(&files, &self.hand, passed.min(LARGEST_SEGMENT)).take(threads as usize).collect();
+        let Some(segment) = parts.iter().cloned().reduce(|all, part| all.hull(&part)) else { return Ok(None) };
+        let segment = mover.locks.leases.free_part(&segment).unwrap_or(segment);
         let has_surplus = sorted_bytes > occupancy.kept_bytes();
         let has_unsorted =
             occupancy.used.saturating_sub(sorted_bytes) > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER);
@@ -335,7 +343,8 @@ impl Evictor {
         let has_few_cold = self.found_little && !is_bursty && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
         Ok(Some(Plan {
             eviction,
-            segment: mover.locks.leases.free_part(&segment).unwrap_or(segment),
+            parts: parts.iter().filter_map(|part| part.intersection(&segment)).collect(),
+            segment,
             to: target.map(|(to, _)| to),
             enough: target.map_or(enough, |(_, room)| enough.min(room)),
             has_surplus,
@@ -396,8 +405,13 @@ impl Evictor {
             enough: plan.enough,
         };
         let streams = plan.to == Some(from + 1);
-        let outcome =
-            (!plan.only_compacts).then(|| demote_segment(mover, &lease, &demotion, streams, plan.eviction.takes_all));
+        let outcome = (!plan.only_compacts).then(|| {
+            if streams && plan.parts.len() > 1 {
+                demote_parts(mover, &lease, &plan.parts, &demotion, &keep, plan.eviction.takes_all)
+            } else {
+                demote_segment(mover, &lease, &demotion, streams, plan.eviction.takes_all)
+            }
+        });
         let Outcome { moved, bytes, rest, is_compacted, error } = outcome.unwrap_or_default();
         drop(lease);
         let mut passed = plan.segment.clone();
@@ -452,40 +466,10 @@ impl Evictor {
     }
 }
 
-/// The range from `hand` on in which files of about so many bytes begin. `files` are in the order of their first keys.
-fn segment(files: &[FileFacts], hand: &[u8], bytes: u64) -> KeyRange {
-    let rest = KeyRange::all().from_key(hand);
-    let all: u64 = files.iter().map(|file| file.bytes).sum();
-    if bytes >= all {
-        return rest;
-    }
-    // The levels above spread over the key space like the last one.
-    let sorted: u64 = last_level(files).map(|file| file.bytes).sum();
-    let mut left = (bytes as f64 * sorted as f64 / all as f64) as u64;
-    for file in last_level(files).filter(|file| file.first.as_slice() >= hand) {
-        if left == 0 && file.first != hand {
-            return rest.until_key(&file.first);
-        }
-        left = left.saturating_sub(file.bytes);
-    }
-    rest
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_segment_ends_at_a_file_once_it_is_large_enough_and_is_never_empty() {
-        let file = |first: &str| FileFacts { level: 6, first: first.into(), last: first.into(), bytes: 10 };
-        let files = ["a", "c", "e", "g"].map(file);
-        let range = |start: &str, end: &str| KeyRange::new(start, end).unwrap();
-        assert_eq!(segment(&files, b"", 20), range("", "e"));
-        assert_eq!(segment(&files, b"c", 0), range("c", "e"));
-        assert_eq!(segment(&files, b"d", 30), range("d", ""));
-        assert_eq!(segment(&[], b"", 5), KeyRange::all());
-    }
 
     #[test]
     fn automatic_compactions_stay_on_in_a_flood_while_tiering_is_paused() {

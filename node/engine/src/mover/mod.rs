@@ -23,6 +23,7 @@ mod demote;
 mod empty;
 mod evict;
 mod follow;
+mod hand;
 pub(crate) mod journal;
 mod levels;
 mod merger;

@@ -6,30 +6,39 @@ use std::sync::Arc;
 use super::demote::{Demotion, Lookups};
 use super::purge::Source;
 use super::race_test::open;
+use super::segment::demote_parts;
 use super::stream::Streamed;
 use super::{Cancel, MoveReason};
+use crate::format::record::RecordKind;
 use crate::lease::RangeLease;
 use crate::rocks::Compactions;
 use crate::{Durability, Engine, KeyRange};
 
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];
 
+fn is_kept(key: &[u8], _: RecordKind) -> bool {
+    key.starts_with(b"kept")
+}
+
+fn demotion(cancel: &Cancel) -> Demotion<'_> {
+    Demotion {
+        from: 0,
+        to: 1,
+        reason: MoveReason::Watermark,
+        keep: &is_kept,
+        lookups: Lookups::Avoided,
+        pace: None,
+        cancel,
+        progress: &|_| (),
+        enough: u64::MAX,
+    }
+}
+
 /// Copies all keys without the prefix `kept` to the cold tier.
 fn streamed(engine: &Engine) -> (RangeLease, Streamed) {
     let mut streamed = Streamed::default();
     let lease = engine.mover().lease_into(1, &KeyRange::all()).unwrap();
-    let demotion = Demotion {
-        from: 0,
-        to: 1,
-        reason: MoveReason::Watermark,
-        keep: &|key, _| key.starts_with(b"kept"),
-        lookups: Lookups::Avoided,
-        pace: None,
-        cancel: &Cancel::default(),
-        progress: &|_| (),
-        enough: u64::MAX,
-    };
-    engine.mover().stream_down(&lease, &demotion, &mut streamed).unwrap();
+    engine.mover().stream_down(&lease, &demotion(&Cancel::default()), &mut streamed).unwrap();
     (lease, streamed)
 }
 
@@ -134,4 +143,15 @@ fn a_purge_of_new_records_does_not_rewrite_the_hot_ones_between_them() {
     let (lease, streamed) = streamed(&engine);
     assert_eq!(purge(&engine, &lease, streamed), 2);
     assert_eq!(hot_files(), before);
+}
+
+#[test]
+fn threads_evict_the_parts_of_a_segment() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path());
+    let lease = engine.mover().lease_into(1, &KeyRange::all()).unwrap();
+    let parts = [("", "b"), ("b", "c"), ("c", "")].map(|(start, end)| KeyRange::new(start, end).unwrap());
+    let outcome = demote_parts(engine.mover(), &lease, &parts, &demotion(&Cancel::default()), &is_kept, true);
+    assert!(outcome.error.is_none() && outcome.is_compacted && outcome.moved.records == 3, "{outcome:?}");
+    assert_eq!(first_tiers(&engine), ["cold", "cold", "cold", "hot"]);
 }

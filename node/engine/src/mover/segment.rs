@@ -1,12 +1,16 @@
 //! Demoting the segment of one eviction: streamed where it is large, and in chunks otherwise.
 
 use std::cell::RefCell;
+use std::thread;
+
+use parking_lot::Mutex;
 
 use super::demote::Demotion;
 use super::purge::Source;
 use super::stream::Streamed;
 use super::{Moved, Mover, Part};
 use crate::error::EngineError;
+use crate::format::record::RecordKind;
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
 
@@ -26,6 +30,53 @@ pub(super) struct Outcome {
     pub(super) error: Option<EngineError>,
 }
 
+impl Outcome {
+    /// The outcome of nothing, to which those of parts are added.
+    fn empty() -> Self {
+        Self { is_compacted: true, ..Self::default() }
+    }
+
+    fn absorb(&mut self, part: Self) {
+        self.moved += part.moved;
+        self.bytes += part.bytes;
+        self.is_compacted &= part.is_compacted || part.bytes == 0;
+        self.error = self.error.take().or(part.error);
+    }
+}
+
+/// Streams disjoint parts of the leased range to their ends, each on its own thread. `keep` is that of `demotion`.
+pub(super) fn demote_parts(
+    mover: &Mover,
+    lease: &RangeLease,
+    parts: &[KeyRange],
+    demotion: &Demotion<'_>,
+    keep: &(dyn Fn(&[u8], RecordKind) -> bool + Sync),
+    takes_all: bool,
+) -> Outcome {
+    let Demotion { from, to, reason, lookups, pace, cancel, .. } = *demotion;
+    let (queue, purging, total) = (Mutex::new(parts.to_vec()), Mutex::new(()), Mutex::new(Outcome::empty()));
+    let next = || queue.lock().pop();
+    let work = || {
+        let demotion = Demotion { from, to, reason, keep, lookups, pace, cancel, progress: &|_| (), enough: u64::MAX };
+        while let Some(part) = next() {
+            let mut outcome = demote_streamed(mover, lease, &part, &demotion, takes_all, &purging);
+            if outcome.error.is_none() {
+                queue.lock().extend(outcome.rest.take());
+            }
+            total.lock().absorb(outcome);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 1..parts.len() {
+            // If a thread cannot start, the others take its part.
+            drop(thread::Builder::new().name(format!("evictor-{from}")).spawn_scoped(scope, work));
+        }
+        work();
+    });
+    let total = total.into_inner();
+    Outcome { is_compacted: total.is_compacted && total.bytes > 0, ..total }
+}
+
 /// Only a move into the very next tier `streams`: the tiers that a move skips need the values too.
 pub(super) fn demote_segment(
     mover: &Mover,
@@ -35,7 +86,7 @@ pub(super) fn demote_segment(
     takes_all: bool,
 ) -> Outcome {
     if streams && demotion.enough >= STREAMED_BYTES {
-        demote_streamed(mover, lease, demotion, takes_all)
+        demote_streamed(mover, lease, lease.range(), demotion, takes_all, &Mutex::new(()))
     } else {
         demote_in_chunks(mover, lease, demotion)
     }
@@ -48,15 +99,24 @@ fn demote_in_chunks(mover: &Mover, lease: &RangeLease, demotion: &Demotion<'_>) 
     Outcome { moved, bytes, rest: rest.into_inner(), is_compacted: false, error: ended.err() }
 }
 
-/// Records whose copies are durable are dropped even if the stream ends with an error.
-fn demote_streamed(mover: &Mover, lease: &RangeLease, demotion: &Demotion<'_>, takes_all: bool) -> Outcome {
-    let mut streamed = Streamed::default();
+/// Records whose copies are durable are dropped even if the stream ends with an error. A tier runs one purge at a time, so
+/// concurrent callers share `purging`.
+fn demote_streamed(
+    mover: &Mover,
+    lease: &RangeLease,
+    part: &KeyRange,
+    demotion: &Demotion<'_>,
+    takes_all: bool,
+    purging: &Mutex<()>,
+) -> Outcome {
+    let mut streamed = Streamed { rest: Some(part.clone()), ..Streamed::default() };
     let mut ended = mover.stream_down(lease, demotion, &mut streamed);
     let (bytes, rest) = (streamed.bytes, streamed.rest.clone());
-    let range = rest.as_ref().map_or_else(|| lease.range().clone(), |rest| lease.range().until_key(rest.start()));
+    let range = rest.as_ref().map_or_else(|| part.clone(), |rest| part.until_key(rest.start()));
     let source = Source { tier: demotion.from, range: &range, takes_all };
     let (mut moved, mut is_compacted) = (streamed.moved(0), false);
     if !streamed.records.is_empty() && mover.storage.check_open().is_ok() {
+        let _alone = purging.lock();
         match mover.purge(lease, source, streamed) {
             Ok(purged) => (moved, is_compacted) = purged,
             Err(error) => ended = ended.and(Err(error)),

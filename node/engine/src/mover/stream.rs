@@ -53,14 +53,14 @@ impl Streamed {
 
 impl Mover {
     /// Copies the records that are to leave the leased range into the next tier. `streamed` holds those whose copies are durable,
-    /// also after an error.
+    /// also after an error. The caller may narrow the range by setting its `rest`.
     pub(super) fn stream_down(
         &self,
         lease: &RangeLease,
         demotion: &Demotion<'_>,
         streamed: &mut Streamed,
     ) -> Result<()> {
-        streamed.rest = Some(lease.range().clone());
+        streamed.rest.get_or_insert_with(|| lease.range().clone());
         while let Some(range) = streamed.rest.clone()
             && streamed.bytes < demotion.enough
             && streamed.records.memory_bytes() < self.chunk_bytes

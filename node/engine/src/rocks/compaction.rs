@@ -133,13 +133,17 @@ impl Database {
         self.judge(self.raw().flush_cf_opt(self.tier(tier), &options), "start a flush before an eviction")
     }
 
+    pub(super) const fn subcompactions(&self, tier: usize) -> u32 {
+        self.parallelism * if tier == 0 { FASTEST_SUBCOMPACTIONS } else { 1 }
+    }
+
     fn flush_and_compact(&self, tier: usize, range: &KeyRange, bottom: BottommostLevelCompaction) -> Result<()> {
         self.flush(tier)?;
         let (start, end) = keys::bounds(range);
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(bottom);
-        options.set_max_subcompactions(subcompactions(tier) as i32);
+        options.set_max_subcompactions(self.subcompactions(tier) as i32);
         self.raw().compact_range_cf_opt(self.tier(tier), Some(start), Some(end), &options);
         Ok(())
     }
@@ -171,8 +175,4 @@ impl Drop for Purge<'_> {
     fn drop(&mut self) {
         self.database.manual[self.tier].purged.store(None);
     }
-}
-
-pub(super) const fn subcompactions(tier: usize) -> u32 {
-    if tier == 0 { FASTEST_SUBCOMPACTIONS } else { 1 }
 }

@@ -30,7 +30,7 @@ use crate::format::record::{self, RecordKind};
 use crate::manifest_mark::ManifestMark;
 use crate::options::EngineOptions;
 use crate::tier::{Codecs, Profile};
-use crate::tuning::JobLimits;
+use crate::tuning::{JobLimits, parallelism};
 
 pub(super) const META: &str = "meta";
 /// RocksDB's reply to a sync of a WAL whose last write failed. That write's error decides whether the store has failed:
@@ -86,6 +86,8 @@ pub(crate) struct Database {
     unsorted_bytes: Mutex<Memo<u64>>,
     pub(super) memos: Vec<Memos>,
     max_wal_bytes: u64,
+    /// The threads that share one large eviction or manual compaction.
+    pub(crate) parallelism: u32,
     options: Options,
     pub(crate) caches: BlockCaches,
     pub(super) synced: Synced,
@@ -176,6 +178,7 @@ impl Database {
             tuned: tiers.into_iter().map(|tier| Mutex::new((tier, Scale::default()))).collect(),
             shapes,
             max_wal_bytes: options.max_wal_bytes,
+            parallelism: parallelism(options.memory_bytes),
             options: rocks,
             caches,
             synced,

@@ -5,7 +5,6 @@
 
 use rocksdb::{ColumnFamilyMetaDataOptions, CompactionOptions, DBCompressionType};
 
-use super::compaction::subcompactions;
 use super::damage::file_number_in;
 use super::database::Database;
 use crate::error::{Result, RocksContext};
@@ -189,7 +188,7 @@ impl<'a> FileCompactions<'a> {
             options.set_compression(DBCompressionType::None);
         }
         options.set_output_file_size_limit(file_bytes);
-        options.set_max_subcompactions(subcompactions(tier));
+        options.set_max_subcompactions(database.subcompactions(tier));
         let names = names.iter().map(String::as_str);
         let compacted = database.raw().compact_files_cf(database.tier(tier), &options, names, level);
         // RocksDB tells its listeners nothing of this compaction.

@@ -14,7 +14,7 @@ use crate::error::{Result, RocksContext};
 use crate::limits::READAHEAD_BYTES;
 use crate::options::EngineOptions;
 use crate::tier::{Codec, Codecs, Profile};
-use crate::tuning::JobLimits;
+use crate::tuning::{JobLimits, parallelism};
 
 /// Files in level 0 of the fastest tier from which RocksDB slows writers down ...
 const LEVEL0_SLOWDOWN: u16 = 20;
@@ -47,6 +47,7 @@ pub(super) fn affordable(wanted: u32, limits: TableFileLimits) -> u32 {
 }
 
 const FEW_CORES: usize = 4;
+const FLASH_SUBCOMPACTIONS: u32 = 4;
 
 /// Blocks of this size and over are those of spinning disks.
 pub(super) const SPINNING_BLOCK: u64 = 64 << 10;
@@ -68,7 +69,9 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32, job
     rocks.set_compaction_readahead_size(((options.memory_bytes / 512) as usize).clamp(256 << 10, READAHEAD_BYTES));
     // Preallocated blocks would count against a tier's size, several MiB for each open file.
     rocks.set_allow_fallocate(false);
-    rocks.set_max_subcompactions(1);
+    // Only one compaction of level 0 runs at a time. Parallel reads get it a share of busy flash, but make a hard disk seek.
+    let spins = options.tiers.iter().any(|tier| tier.profile.block_bytes >= SPINNING_BLOCK);
+    rocks.set_max_subcompactions(parallelism(options.memory_bytes).max(if spins { 1 } else { FLASH_SUBCOMPACTIONS }));
     // Inserting in parallel wakes each writer of a group twice, which costs more than it saves on few cores.
     rocks.set_allow_concurrent_memtable_write(
         std::thread::available_parallelism().is_ok_and(|cores| cores.get() > FEW_CORES),
