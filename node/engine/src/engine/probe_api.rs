@@ -84,7 +84,7 @@ impl Engine {
         self.components.reader.outer_key(range, last)
     }
 
-    /// Gives tier placement the number of live records in the store. 0 if it is unknown.
+    /// Gives tier placement the number of live records that this store serves reads of. 0 if it is unknown.
     pub fn set_live_records(&self, records: u64) {
         self.components.placer.live_records.store(records, Ordering::Relaxed);
     }

@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn the_early_threshold_is_the_lowest_count_that_beats_every_alternative() {
-        let rate = |hits| Rate { hits, exposure: 1000.0 };
+        let rate = |hits| Rate { hits, exposure: 1000.0, shortfall: 0.0 };
         let missed = std::array::from_fn(|count| rate(100.0 * count as f64));
         let reuse = Reuse { missed, victims: Some(rate(10.0)), chance: 0.01, turnover: 0.1, least_count: 1 };
         let policy = evidence(Histogram::default(), 0.0, 0.0);

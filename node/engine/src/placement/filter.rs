@@ -13,6 +13,7 @@ use super::histogram::Histogram;
 use super::reuse::{HORIZON, ReuseMonitor, Traffic};
 use super::rule::Rule;
 use super::sketch::{MAX_COUNT, Sketch};
+use crate::spread::{SPREAD, thread_number};
 
 /// The counts halve when slower tiers have served this many times the tier's capacity ...
 const CAPACITIES_PER_HALVING: u64 = 2;
@@ -29,6 +30,8 @@ const HALVINGS_TO_ZERO: u32 = 4;
 const BONUS_SHARE: u64 = 4;
 /// A read adds half of the range of counts to its key's priority. That halves with each [`HORIZON`], and is gone after a turnover.
 pub(super) const BONUS: u8 = 8;
+/// Victims with a lower expected count are as good as unread.
+const COLD_VICTIMS: f64 = 1.0;
 
 /// The state of a tier that its threshold depends on.
 #[derive(Debug, Clone, Copy)]
@@ -69,21 +72,29 @@ struct Window {
     bonus_age: f64,
 }
 
+/// The misses of some threads, on cache lines of their own.
+#[derive(Default)]
+#[repr(align(128))]
+struct Tally {
+    /// Since the last tuning.
+    bytes: AtomicU64,
+    /// Until the evictor takes them.
+    admitted_bytes: AtomicU64,
+    /// Since the last tuning, by the key's count before the read.
+    misses: [AtomicU64; MAX_COUNT as usize + 1],
+}
+
 pub(super) struct Filter {
     pub(super) sketch: Sketch,
     /// The recency bonuses, which reads earn while the load `is_bursty`.
     bonuses: Sketch,
     is_bursty: AtomicBool,
-    /// The bytes of the admitted misses, until the evictor takes them.
-    pub(super) admitted_bytes: AtomicU64,
     reuse: ReuseMonitor,
     threshold: AtomicU8,
     promotes_cached: AtomicBool,
     /// The count at which a record stays when its range is demoted by age.
     retained_from: AtomicU8,
-    /// Since the last tuning.
-    misses: [AtomicU64; MAX_COUNT as usize + 1],
-    missed_bytes: AtomicU64,
+    tallies: [Tally; SPREAD],
     /// How often the counts have halved.
     pub(super) halvings: AtomicU64,
     window: Mutex<Window>,
@@ -96,13 +107,11 @@ impl Filter {
             sketch: Sketch::new(sketch_bytes - sketch_bytes / BONUS_SHARE),
             bonuses: Sketch::new(sketch_bytes / BONUS_SHARE),
             is_bursty: AtomicBool::new(false),
-            admitted_bytes: AtomicU64::new(0),
             reuse: ReuseMonitor::new(),
             threshold: AtomicU8::new(NEVER),
             promotes_cached: AtomicBool::new(false),
             retained_from: AtomicU8::new(NEVER),
-            misses: Default::default(),
-            missed_bytes: AtomicU64::new(0),
+            tallies: Default::default(),
             halvings: AtomicU64::new(0),
             window: Mutex::new(Window { halved_at: now, ..Window::default() }),
             residents: Mutex::default(),
@@ -111,6 +120,19 @@ impl Filter {
 
     pub(super) fn memory_bytes(&self) -> u64 {
         (self.sketch.words() + self.bonuses.words()) * 8
+    }
+
+    fn tally(&self) -> &Tally {
+        &self.tallies[thread_number() % SPREAD]
+    }
+
+    /// Sums a counter over the tallies, and resets it.
+    fn take(&self, counter: impl Fn(&Tally) -> &AtomicU64) -> u64 {
+        self.tallies.iter().map(|tally| counter(tally).swap(0, Ordering::Relaxed)).sum()
+    }
+
+    pub(super) fn take_admitted_bytes(&self) -> u64 {
+        self.take(|tally| &tally.admitted_bytes)
     }
 
     /// Counts a read that this tier served. Returns the count before it.
@@ -142,13 +164,13 @@ impl Filter {
     /// Counts a read that a slower tier served. Returns whether the record belongs in this tier.
     pub(super) fn miss(&self, hash: u64, bytes: u64) -> bool {
         let before = self.sketch.increment(hash);
-        self.misses[usize::from(before)].fetch_add(1, Ordering::Relaxed);
+        self.tally().misses[usize::from(before)].fetch_add(1, Ordering::Relaxed);
         self.age_by(bytes);
         let count = (before + 1).min(MAX_COUNT);
         self.reuse.miss(hash, count);
         let is_admitted = self.admits(count);
         if is_admitted {
-            self.admitted_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.tally().admitted_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.protect(hash);
         }
         is_admitted
@@ -156,17 +178,23 @@ impl Filter {
 
     /// Counts a read that the row cache served. A record that `is_below` is admitted at the threshold. Any record is admitted when
     /// its count saturates, because it may have been evicted since it was cached.
-    pub(super) fn cached(&self, hash: u64, is_below: bool) -> bool {
-        let count = self.sketch.increment(hash) + 1;
-        let is_due = count == MAX_COUNT || (is_below && self.admits(count));
+    ///
+    /// Returns the count before the read, and whether the record is admitted.
+    pub(super) fn cached(&self, hash: u64, is_below: bool) -> (u8, bool) {
+        let before = self.sketch.increment(hash);
+        // The hottest keys cost one load.
+        if before < MAX_COUNT {
+            self.reuse.read(hash);
+        }
+        let is_due = before + 1 == MAX_COUNT || (is_below && self.admits(before + 1));
         if is_due {
             self.protect(hash);
         }
-        is_due && self.promotes_cached.load(Ordering::Relaxed)
+        (before, is_due && self.promotes_cached.load(Ordering::Relaxed))
     }
 
     pub(super) fn age_by(&self, bytes: u64) {
-        self.missed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.tally().bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub(super) fn retains(&self, hash: u64) -> bool {
@@ -207,7 +235,9 @@ impl Filter {
         self.is_bursty.store(early < proven, Ordering::Relaxed);
         let stands_out = admission::saturation_is_rare(window.reads / around.records.max(1) as f64);
         self.threshold.store(threshold, Ordering::Relaxed);
-        self.promotes_cached.store(threshold < NEVER && (stands_out || around.everything_fits), Ordering::Relaxed);
+        // A copy of a cached record pays only after a failover or restart, so it must not displace an equally hot one.
+        let is_free = around.everything_fits || evidence.victims < COLD_VICTIMS;
+        self.promotes_cached.store(threshold < NEVER && (stands_out || is_free), Ordering::Relaxed);
         let retained_from = (floor / around.rule.hysteresis).floor() + 1.0;
         self.retained_from.store(retained_from.clamp(2.0, f64::from(NEVER)) as u8, Ordering::Relaxed);
     }
@@ -228,8 +258,8 @@ impl Filter {
     }
 
     fn absorb(&self, window: &mut Window, around: &Surroundings) -> Traffic {
-        let (reads, bytes) = (around.reads, self.missed_bytes.swap(0, Ordering::Relaxed));
-        let new = Histogram(self.misses.each_ref().map(|misses| misses.swap(0, Ordering::Relaxed)));
+        let (reads, bytes) = (around.reads, self.take(|tally| &tally.bytes));
+        let new = Histogram(std::array::from_fn(|count| self.take(|tally| &tally.misses[count])));
         if window.recent.total() + new.total() > RECENT_MISSES {
             window.recent.0 = window.recent.0.map(|misses| misses / 2);
             window.recent_reads /= 2;
@@ -244,7 +274,7 @@ impl Filter {
         window.reads_before = reads;
         let misses = new.total() as f64;
         let turnovers = (bytes as f64 / around.capacity_bytes.max(1) as f64).max(misses / self.sketch.words() as f64);
-        Traffic { reads: new_reads as f64, misses, turnovers }
+        Traffic { misses, turnovers }
     }
 
     fn age(&self, window: &mut Window, around: &Surroundings, now: Duration) {
@@ -322,6 +352,29 @@ mod tests {
         assert_eq!(filter.priority(key), 1 + BONUS);
         assert!(!admits_after(&filter, 2000..6000, false, AROUND));
         assert_eq!(filter.priority(key), filter.sketch.count(key));
+    }
+
+    #[test]
+    fn uniform_misses_after_a_burst_are_not_promoted() {
+        let filter = Filter::new(1 << 20, Duration::ZERO);
+        let around = Surroundings { capacity_bytes: 16 << 20, records_below: 200_000, ..AROUND };
+        assert!(admits_after(&filter, 0..4000, true, around));
+        let mut admitted = 0;
+        for step in 0..20_000_u64 {
+            let key = xxh3_64(&step.to_le_bytes()) % around.records_below;
+            admitted += u32::from(filter.miss(xxh3_64(&key.to_be_bytes()), 256));
+            if step.is_multiple_of(100) {
+                filter.tune(&Surroundings { reads: 8000 + step, ..around }, Duration::ZERO);
+            }
+        }
+        assert!(admitted < 1000, "{admitted}");
+    }
+
+    #[test]
+    fn a_cached_record_is_promoted_however_often_other_records_were_read() {
+        let filter = Filter::new(1 << 16, Duration::ZERO);
+        filter.tune(&Surroundings { reads: 100 * AROUND.records, ..AROUND }, Duration::ZERO);
+        assert!((0..4).any(|_| filter.cached(xxh3_64(b"key"), true).1));
     }
 
     #[test]

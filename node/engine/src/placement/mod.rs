@@ -90,13 +90,12 @@ impl Placement {
     /// The row cache served a read, of a record that `is_below` the fastest tier as far as it knows. Returns whether to promote it.
     pub(crate) fn read_cached(&self, key: &[u8], is_below: bool) -> bool {
         let Some(fastest) = self.filters.first() else { return false };
-        let hash = hash(key);
-        let before = fastest.sketch.count(hash);
+        let (before, is_admitted) = fastest.cached(hash(key), is_below);
         // A record at the threshold may have been promoted since it was cached.
         if !is_below || fastest.admits(before + 1) {
             self.incremented(0, key, before);
         }
-        fastest.cached(hash, is_below)
+        is_admitted
     }
 
     /// The count of a record in `tier` grew from `before`.
@@ -186,7 +185,7 @@ impl Placement {
 
     /// The bytes of the misses that a tier has admitted since the last call.
     pub(crate) fn take_admitted_bytes(&self, tier: usize) -> u64 {
-        self.filters[tier].admitted_bytes.swap(0, Ordering::Relaxed)
+        self.filters[tier].take_admitted_bytes()
     }
 
     /// Whether a key is read often enough to stay in `tier` when its range is demoted by age.

@@ -33,7 +33,7 @@ pub(crate) struct Placer {
     pub(crate) policy: Arc<ArcSwap<ValidPolicy>>,
     pub(crate) heat: Heat,
     pub(crate) forecaster: Forecaster,
-    /// The live records of the store, as its owner has counted them. 0 if unknown.
+    /// The live records that reads can reach, as the store's owner has counted them. 0 if unknown.
     pub(crate) live_records: AtomicU64,
 }
 

@@ -108,8 +108,15 @@ impl Counter {
         }
         let counts = self.replicas.iter().map(|(id, replica)| (*id, replica.message())).collect();
         *cluster.counts.0.lock() = counts;
-        let sections = self.replicas.values().flat_map(|replica| &replica.sections);
-        cluster.host.store().set_live_records(sections.map(|section| section.records).sum::<f64>().round() as u64);
+        cluster.host.store().set_live_records(self.served_records());
+    }
+
+    /// The records that a uniform load spreads over here: those of leaders, and of followers that serve a comparable load.
+    fn served_records(&self) -> u64 {
+        let rate = |replica: &Tracked| self.cluster.figures.rates(replica.resident.shard()).0;
+        let busiest = self.replicas.values().map(rate).fold(0.0, f64::max);
+        let served = self.replicas.values().filter(|one| one.resident.replica().leads() || rate(one) > busiest / 4.0);
+        served.flat_map(|replica| &replica.sections).map(|section| section.records).sum::<f64>().round() as u64
     }
 
     /// Until its turn comes, a new range has the estimate of its metadata.
