@@ -85,7 +85,9 @@ pub use limits::{
     MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_QUEUED_BYTES, MAX_QUEUED_ENTRIES, MAX_TIERS, MAX_VALUE_BYTES, MAX_VERSION,
 };
 pub use loss::Loss;
-pub use mover::{Backlog, Cancel, HintCursor, HintDeltas, MoveReason, MoveStep, Moved};
+pub use mover::{
+    Backlog, Cancel, HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, MoveReason, MoveStep, Moved,
+};
 pub use options::{Durability, EngineOptions};
 pub use quarantine::LostRange;
 pub use range::KeyRange;

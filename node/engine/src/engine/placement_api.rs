@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Components, Engine};
 use crate::error::Result;
-use crate::mover::{HintCursor, HintDeltas, Moved, Reclaimer, Step};
+use crate::mover::{HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, Moved, Reclaimer, Step};
 use crate::range::KeyRange;
 
 impl Engine {
@@ -59,13 +59,20 @@ impl Engine {
     /// # Errors
     /// When the message is damaged, a tier cannot be read, or storage fails.
     pub fn follow_placement(&self, hints: &[u8]) -> Result<()> {
-        self.follow_placement_within(hints, Duration::MAX).map(drop)
+        self.follow_hints(hints, HintSource::Local, Duration::MAX).map(drop)
     }
 
-    /// As [`follow_placement`](Self::follow_placement), but starts no promotion after `budget`. Returns the hints that it skipped.
+    /// As [`follow_placement`](Self::follow_placement), but starts no promotion after `budget`.
     #[doc(hidden)]
-    pub fn follow_placement_within(&self, hints: &[u8], budget: Duration) -> Result<Vec<u8>> {
-        self.components.mover.follow_placement(hints, budget)
+    pub fn follow_hints(&self, hints: &[u8], source: HintSource<'_>, budget: Duration) -> Result<HintsLeft> {
+        self.components.mover.follow_hints(hints, source, budget)
+    }
+
+    /// The first page of the values that a follower wants. Call it after a read barrier of the range. Reads no slower tier than
+    /// the hinted one.
+    #[doc(hidden)]
+    pub fn hint_values(&self, wanted: &[u8], range: &KeyRange) -> Result<HintValues> {
+        self.components.mover.hint_values(wanted, range)
     }
 
     /// As [`placement_hints`](Self::placement_hints), but never wraps around: after the last page the cursor equals a new one.

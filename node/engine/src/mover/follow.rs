@@ -1,7 +1,8 @@
 //! Followers place records as their leader does, so that a new leader does not start cold.
 //!
 //! Reads go to the leader. It names the keys that became hot in deltas, and all hot keys in a walk of its faster tiers. A
-//! follower takes over their counts, promotes those that it lacks, and returns those that it had to skip.
+//! follower takes over their counts, promotes those that it lacks, and returns those that it had to skip. It gets their
+//! [values](super::hint_values) from the leader where it can.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use super::Mover;
 use crate::error::Result;
 use crate::format::keys;
-use crate::placement::{Admitted, HOT_FROM, Hints, HotKey};
+use crate::placement::{Admitted, HOT_FROM, Hints, HotKey, MAX_COUNT};
 use crate::range::KeyRange;
 
 /// A page passes at most so many bytes of records, and names at most so many bytes of keys.
@@ -39,6 +40,49 @@ pub struct HintDeltas {
     pub messages: Vec<Vec<Bytes>>,
     /// False if keys were dropped, which only a walk finds.
     pub is_complete: bool,
+}
+
+/// Where a follower gets the values of the hinted records that it lacks.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum HintSource<'a> {
+    /// Its own slower tiers.
+    Local,
+    /// The leader, in a later message.
+    Offered,
+    /// This message, or its own slower tiers for a value that may be stale.
+    Sent {
+        /// One encoded record for each hint.
+        values: &'a [Bytes],
+        /// A write stamp of the follower from before the leader's read barrier.
+        stamp: u64,
+        /// The keys for which the follower has passed a read barrier since the leader's read.
+        range: &'a KeyRange,
+    },
+}
+
+/// The encoded hints that a follower has not finished.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct HintsLeft {
+    /// Skipped for lack of time or room, or beside a write.
+    pub skipped: Vec<u8>,
+    /// Waiting for the offered values.
+    pub wanted: Vec<u8>,
+}
+
+/// A hint, with its position in the message.
+#[derive(Clone, Copy)]
+struct Hinted<'a> {
+    key: &'a [u8],
+    count: u8,
+    position: usize,
+}
+
+fn encode(tier: usize, hinted: &[Hinted<'_>]) -> Vec<u8> {
+    Hints { tier, keys: hinted.iter().map(|hint| (hint.key, hint.count)).collect() }.encode()
 }
 
 /// The start of a range in one tier.
@@ -130,44 +174,80 @@ impl Mover {
         Ok(Page { hot, next: None })
     }
 
-    /// The hinted keys that a tier lacks. It has nearly all of them, so they are looked up together and past the block cache.
-    fn missing_from(&self, tier: usize, hinted: &[(&[u8], u8)]) -> Result<Vec<Admitted>> {
-        let mut hinted: Vec<_> = hinted.iter().map(|(key, _)| (keys::encode(key), *key)).collect();
-        hinted.sort_unstable();
+    /// The hinted keys that a tier lacks. They are looked up together and past the block cache.
+    fn missing_from<'a>(&self, tier: usize, hinted: &[Hinted<'a>]) -> Result<Vec<Hinted<'a>>> {
+        if hinted.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut hinted: Vec<_> = hinted.iter().map(|hint| (keys::encode(hint.key), *hint)).collect();
+        hinted.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         let data_keys: Vec<&[u8]> = hinted.iter().map(|(data_key, _)| &data_key[..]).collect();
-        let missing =
-            hinted.iter().zip(self.storage.headers_in_tier(tier, &data_keys)?).filter(|(_, header)| header.is_none());
-        Ok(missing.map(|((_, key), _)| Admitted { key: Bytes::copy_from_slice(key), to: tier, read: None }).collect())
+        let headers = self.storage.headers_in_tier(tier, &data_keys)?;
+        Ok(hinted.iter().zip(headers).filter(|(_, header)| header.is_none()).map(|((_, hint), _)| *hint).collect())
     }
 
-    /// Promotes the keys that a leader named. Returns the hints that it skipped for lack of time or room, or beside a write.
-    pub(crate) fn follow_placement(&self, hints: &[u8], budget: Duration) -> Result<Vec<u8>> {
+    /// Takes over a hint's count. Returns whether the key needs a lookup.
+    ///
+    /// A key that merely got hotter was promoted at its first hint, so the Bloom filters are trusted, which costs no I/O. A false
+    /// positive is corrected when the count saturates.
+    fn adopt_count(&self, tier: usize, Hinted { key, count, .. }: Hinted<'_>) -> bool {
+        let (placement, database) = (&self.placer.heat.placement, &self.storage.database);
+        let is_refresh = count < MAX_COUNT && (HOT_FROM..count).contains(&placement.count(tier, key));
+        placement.follow(tier, key, count);
+        !(is_refresh
+            && database.raw().key_may_exist_cf_opt(database.tier(tier), keys::encode(key), &database.point_read))
+    }
+
+    fn admitted(&self, tier: usize, Hinted { key, position, .. }: Hinted<'_>, source: HintSource<'_>) -> Admitted {
+        let read = match source {
+            HintSource::Sent { values, stamp, range } if range.contains(key) => {
+                values.get(position).and_then(|value| self.proven_read(key, value, stamp))
+            }
+            _ => None,
+        };
+        Admitted { key: Bytes::copy_from_slice(key), to: tier, read }
+    }
+
+    /// Promotes the keys that a leader named, or asks for their values.
+    pub(crate) fn follow_hints(&self, hints: &[u8], source: HintSource<'_>, budget: Duration) -> Result<HintsLeft> {
         let Hints { tier, keys } = Hints::decode(hints)?;
         self.control.gets_hints.store(true, Ordering::Relaxed);
         // The leader may have more tiers.
         if tier + 1 >= self.storage.tiers.len() {
-            return Ok(Vec::new());
+            return Ok(HintsLeft::default());
         }
-        keys.iter().for_each(|(key, count)| self.placer.heat.placement.follow(tier, key, *count));
         let clock = &self.storage.environment.clock;
         let deadline = clock.monotonic().saturating_add(budget);
-        let (mut skipped, mut is_saturated) = (Vec::new(), false);
-        for batch in keys.chunks(BATCH) {
+        let hinted: Vec<Hinted<'_>> =
+            keys.into_iter().enumerate().map(|(position, (key, count))| Hinted { key, count, position }).collect();
+        let (mut skipped, mut wanted, mut is_saturated) = (Vec::new(), Vec::new(), false);
+        for batch in hinted.chunks(BATCH) {
             if is_saturated || clock.monotonic() >= deadline || !self.takes_promotions(tier) {
+                batch.iter().for_each(|hint| self.placer.heat.placement.follow(tier, hint.key, hint.count));
                 skipped.extend_from_slice(batch);
                 continue;
             }
-            let (missing, started) = (self.missing_from(tier, batch)?, clock.monotonic());
-            let lookups = missing.len() as u32;
-            let moved = self.promote_admitted(missing)?;
+            let mut missing = batch.to_vec();
+            // Values are sent only for keys that were found missing.
+            if !matches!(source, HintSource::Sent { .. }) {
+                missing.retain(|hint| self.adopt_count(tier, *hint));
+                missing = self.missing_from(tier, &missing)?;
+            }
+            if matches!(source, HintSource::Offered) {
+                wanted.append(&mut missing);
+                continue;
+            }
+            let records: Vec<Admitted> = missing.iter().map(|hint| self.admitted(tier, *hint, source)).collect();
+            let lookups = records.iter().filter(|record| record.read.is_none()).count() as u32;
+            let started = clock.monotonic();
+            let moved = self.promote_admitted(records)?;
             self.placer.heat.placement.followed(tier, moved.bytes);
             is_saturated = lookups > 0 && clock.monotonic().saturating_sub(started) > QUEUED_LOOKUP * lookups;
             // A write to its stripe cancels a promotion. A deleted key stays missing, so only progress earns a retry.
-            if (1..u64::from(lookups)).contains(&moved.records) {
-                let left = self.missing_from(tier, batch)?;
-                skipped.extend(batch.iter().copied().filter(|(key, _)| left.iter().any(|record| record.key == *key)));
+            if (1..missing.len() as u64).contains(&moved.records) {
+                skipped.extend(self.missing_from(tier, &missing)?);
             }
         }
-        Ok(Hints { tier, keys: skipped }.encode())
+        Ok(HintsLeft { skipped: encode(tier, &skipped), wanted: encode(tier, &wanted) })
     }
 }

@@ -2,6 +2,7 @@
 //! per tier and assert no time.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -148,7 +149,7 @@ fn deltas_alone_warm_a_follower_that_skips_each_of_them_once() {
         for _ in 0..HOT * reads_each / 2000 {
             leader.read(hot.clone(), 2000);
             for hints in deltas(&leader) {
-                let skipped = follower.engine.follow_placement_within(&hints, std::time::Duration::ZERO).unwrap();
+                let skipped = follower.engine.follow_hints(&hints, HintSource::Local, Duration::ZERO).unwrap().skipped;
                 assert_eq!(hints, skipped);
                 leader.engine.requeue_hints(&skipped).unwrap();
             }
@@ -160,6 +161,34 @@ fn deltas_alone_warm_a_follower_that_skips_each_of_them_once() {
         let shares = follower.read(hot, 1000);
         assert!(shares[0] > 0.85, "{shares:?}");
     }
+}
+
+#[test]
+fn a_follower_is_warmed_by_values_and_stays_warm_through_a_long_write_load() {
+    let (sizes, range) = ([FAST_MIB, 1024], &KeyRange::all());
+    let (mut leader, mut follower) = (Store::new("leader", &sizes, hashed), Store::new("follower", &sizes, hashed));
+    for _ in 0..HOT * 12 / 2000 {
+        for hints in leader.engine.take_hint_deltas(std::slice::from_ref(range)).messages.concat() {
+            let mut wanted = follower.engine.follow_hints(&hints, HintSource::Offered, Duration::MAX).unwrap().wanted;
+            let stamp = follower.engine.write_stamp();
+            while !wanted.is_empty() {
+                let page = leader.engine.hint_values(&wanted, range).unwrap();
+                let source = HintSource::Sent { values: &page.values, stamp, range };
+                follower.engine.follow_hints(&page.hints, source, Duration::MAX).unwrap();
+                wanted = page.rest.to_vec();
+            }
+        }
+        follower.engine.place().unwrap();
+        leader.read(0..HOT, 2000);
+    }
+    // Four times the fast tier.
+    for start in (RECORDS..RECORDS + 64_000).step_by(1000) {
+        fill(&follower.engine, hashed, start..start + 1000);
+        follower.engine.place().unwrap();
+    }
+    let shares = follower.read(0..HOT, 1000);
+    assert!(shares[0] > 0.85, "{shares:?}");
+    audit(&follower.engine);
 }
 
 #[test]

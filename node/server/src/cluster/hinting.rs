@@ -2,6 +2,7 @@
 //! new leader would start with its hot records in a slow tier.
 //!
 //! Deltas name the keys that became hot, and cost the leader no I/O. A shard is walked, once, when a follower may lack earlier hints.
+//! A follower responds with the keys that it lacks, and is then sent their values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thermocline_engine::{Engine, HintCursor, KeyRange};
+use thermocline_engine::{Engine, HintCursor, HintValues, KeyRange};
 use thermocline_proto::replica::v1 as wire;
-use thermocline_shard::host::Resident;
+use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::{NodeId, ReplicaId, Role};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::following::PROMOTION_BUDGET;
 use super::{Cluster, Feature};
 use crate::telemetry::chain;
 
@@ -25,8 +29,8 @@ const PROBE_ROUNDS: u64 = 8;
 /// Hints that are not answered so soon are lost.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A follower returns the keys that it has not promoted so soon after their arrival.
-pub(super) const PROMOTION_BUDGET: Duration = Duration::from_secs(2);
+/// Pages of values that a node has in flight.
+const VALUE_PAGES: usize = 4;
 /// A walk waits while followers return more bytes of hints than this in a round.
 const BACKLOG_BYTES: usize = 16 << 10;
 /// A shard with fewer reads a second has no hot keys to speak of.
@@ -142,9 +146,10 @@ async fn send_round(
         progress.paged_in = round;
         messages.extend(next_page(cluster, shard, progress).await);
     }
+    let pages = Semaphore::new(VALUE_PAGES);
     let mut sent = Vec::new();
     for (shard, progress, messages) in shards {
-        sent.push(send_shard(cluster, shard, progress, messages, round));
+        sent.push(send_shard(cluster, shard, progress, messages, round, &pages));
     }
     join_all(sent).await.into_iter().collect()
 }
@@ -171,6 +176,7 @@ async fn send_shard(
     mut progress: Progress,
     messages: Vec<Bytes>,
     round: u64,
+    pages: &Semaphore,
 ) -> (ReplicaId, Progress) {
     let engine = cluster.host.store();
     progress.skipped_bytes = 0;
@@ -181,26 +187,80 @@ async fn send_shard(
             due.push(Bytes::new());
         }
         for hints in due {
-            let Some(answer) = send(cluster, *replica, *node, hints).await else {
+            let request =
+                wire::FollowPlacementRequest { to: replica.0, hints, offers_values: true, ..Default::default() };
+            let Some(answer) = send(cluster, *node, request).await else {
                 progress.followers.remove(replica);
                 break;
             };
+            let mut skipped = send_values(cluster, &shard, (*replica, *node), &answer, pages).await;
+            skipped.push(answer.skipped);
             let halvings = engine.count_halvings().into_iter().zip(answer.halvings).collect();
             progress.answered(*replica, Follower { incarnation: answer.incarnation, halvings });
-            if !answer.skipped.is_empty() {
-                progress.skipped_bytes += answer.skipped.len();
+            for hints in skipped.iter().filter(|hints| !hints.is_empty()) {
+                progress.skipped_bytes += hints.len();
                 // Retries end with the reads. A walk makes up for them when the reads resume.
-                progress.needs_walk |= !shard.is_read || engine.requeue_hints(&answer.skipped).is_err();
+                progress.needs_walk |= !shard.is_read || engine.requeue_hints(hints).is_err();
             }
         }
     }
     (shard.replica, progress)
 }
 
-async fn send(cluster: &Cluster, to: ReplicaId, node: NodeId, hints: Bytes) -> Option<wire::FollowPlacementResponse> {
+/// Sends the values that a follower has `asked` for, page by page. Returns the hints that are left for a later round.
+async fn send_values(
+    cluster: &Cluster,
+    shard: &Led,
+    (to, node): (ReplicaId, NodeId),
+    asked: &wire::FollowPlacementResponse,
+    pages: &Semaphore,
+) -> Vec<Bytes> {
+    let (mut wanted, mut left, deadline) = (asked.wanted.clone(), Vec::new(), Instant::now() + PROMOTION_BUDGET);
+    while !wanted.is_empty() && Instant::now() < deadline {
+        let Ok(_permit) = timeout_at(deadline, pages.acquire()).await else { break };
+        let Ok(Some(page)) = tokio::time::timeout(TIMEOUT, read_values(cluster, shard, wanted.clone())).await else {
+            // The follower has the records too.
+            let request = wire::FollowPlacementRequest { to: to.0, hints: wanted.clone(), ..Default::default() };
+            wanted = send(cluster, node, request).await.map_or(wanted, |answer| answer.skipped);
+            break;
+        };
+        let request = wire::FollowPlacementRequest {
+            to: to.0,
+            hints: page.hints,
+            offers_values: false,
+            values: page.values,
+            incarnation: asked.incarnation,
+            stamp: asked.stamp,
+        };
+        let Some(answer) = send(cluster, node, request).await else { break };
+        left.push(answer.skipped);
+        wanted = page.rest;
+    }
+    left.push(wanted);
+    left
+}
+
+/// A linearizable read, so no follower has applied a later write before it began.
+async fn read_values(cluster: &Cluster, shard: &Led, wanted: Bytes) -> Option<HintValues> {
+    let resident = cluster.host.resident(shard.replica)?;
+    let reading = resident.begin_read_keys(&[], Consistency::Leader).await.ok()?;
+    let (host, range) = (Arc::clone(&cluster.host), shard.range.clone());
+    let page = tokio::task::spawn_blocking(move || host.store().hint_values(&wanted, &range)).await.ok()?;
+    if let Err(error) = &page {
+        tracing::debug!(replica = shard.replica.0, error = %chain(error), "hinted values were not read");
+    }
+    // The barrier does not cover a part that has split off.
+    let holds = resident.descriptor()?.range == shard.range && reading.confirm().is_ok();
+    page.ok().filter(|_| holds)
+}
+
+async fn send(
+    cluster: &Cluster,
+    node: NodeId,
+    request: wire::FollowPlacementRequest,
+) -> Option<wire::FollowPlacementResponse> {
     let mut peer = cluster.lines.peer(node).ok()?;
-    let timeout = if hints.is_empty() { PROBE_TIMEOUT } else { TIMEOUT };
-    let request = wire::FollowPlacementRequest { to: to.0, hints };
+    let (to, timeout) = (ReplicaId(request.to), if request.hints.is_empty() { PROBE_TIMEOUT } else { TIMEOUT });
     match tokio::time::timeout(timeout, peer.follow_placement(request)).await {
         Ok(Ok(answer)) => return Some(answer.into_inner()),
         Ok(Err(status)) => tracing::debug!(replica = to.0, %status, "a follower did not take placement hints"),

@@ -4,7 +4,7 @@
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `links`, `tunnel`, `relay`, `isolation` (broken links),
-//! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming` and `hinting` (heat and placement hints for followers),
+//! `features` and `negotiation` (upgrades), `sweeping` (removed replicas), `warming`, `hinting` and `following` (heat and placement hints for followers),
 //! `figures` and `counts` (shard statistics), `freshness` (staleness bounds), `fitness` (which nodes are unfit to lead), `integrity` (lost or damaged state),
 //! `repair` and `salvage` (damaged replicas), `fence` and `pause` (nodes that a recovery has banned).
 
@@ -22,6 +22,7 @@ mod features;
 mod fence;
 mod figures;
 mod fitness;
+mod following;
 mod freshness;
 mod greeting;
 mod hinting;

@@ -1,6 +1,5 @@
 //! `thermocline.replica.v1.Replicas`: what other nodes say to the replicas here.
 
-use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use super::arriving;
 use super::book::{Book, entry};
 use super::features::Feature;
 use super::fence::SENDER_METADATA;
-use super::hinting::PROMOTION_BUDGET;
+use super::following::Following;
 use crate::clock::TrustedClock;
 use crate::telemetry::chain;
 
@@ -38,10 +37,7 @@ pub struct ReplicasService {
     clock: Option<Arc<TrustedClock>>,
     arriving: arriving::Directories,
     installed: arriving::Installed,
-    /// Held while placement hints are followed: they read from slow tiers, so one page at a time.
-    following: Arc<tokio::sync::Mutex<()>>,
-    /// Tells leaders that the node has restarted and lost their hints.
-    incarnation: u64,
+    following: Following,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -51,14 +47,13 @@ impl ReplicasService {
     pub fn new(host: Arc<NodeHost>, engine: Engine, book: Arc<Book>) -> Self {
         let arriving = arriving::Directories { slowest: engine.arriving_directory(), fallback: host.arriving() };
         Self {
-            incarnation: RandomState::new().hash_one(host.node().0),
+            following: Following::new(engine.clone(), host.node()),
             host,
             engine,
             book,
             clock: None,
             arriving,
             installed: arriving::Installed::default(),
-            following: Arc::default(),
         }
     }
 
@@ -368,27 +363,10 @@ impl Replicas for ReplicasService {
         &self,
         request: Request<wire::FollowPlacementRequest>,
     ) -> Answer<wire::FollowPlacementResponse> {
-        let wire::FollowPlacementRequest { to, hints } = request.into_inner();
+        let request = request.into_inner();
         self.book.require(Feature::PlacementHints)?;
-        self.resident(to)?;
-        let answer = wire::FollowPlacementResponse {
-            incarnation: self.incarnation,
-            halvings: self.engine.count_halvings(),
-            ..Default::default()
-        };
-        if hints.is_empty() {
-            return Ok(Response::new(answer));
-        }
-        let arrived = tokio::time::Instant::now();
-        let (engine, turn) = (self.engine.clone(), Arc::clone(&self.following).lock_owned().await);
-        // The turn lasts as long as the work, also where the leader stops waiting.
-        let follow = move || {
-            let _turn = turn;
-            engine.follow_placement_within(&hints, PROMOTION_BUDGET.saturating_sub(arrived.elapsed()))
-        };
-        let followed = tokio::task::spawn_blocking(follow).await.map_err(stopped)?;
-        let skipped = followed.map_err(|error| Status::from(thermocline_kv::KvError::of_engine(&error)))?;
-        Ok(Response::new(wire::FollowPlacementResponse { skipped: skipped.into(), ..answer }))
+        let resident = self.resident(request.to)?;
+        self.following.follow(&resident, request).await.map(Response::new)
     }
 
     async fn greet(&self, request: Request<wire::GreetRequest>) -> Answer<wire::GreetResponse> {
