@@ -7,6 +7,8 @@ use layers::{Cluster, NODES, Spec, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use crate::sick_disk::fixture::move_seeds;
+
 /// Several memtables, and several pages of a walk.
 const RECORDS: usize = 1500;
 const VALUE_BYTES: usize = 16 << 10;
@@ -57,4 +59,51 @@ fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
         })?;
     }
     cluster.finish()
+}
+
+#[test]
+fn followers_promote_cached_records_without_reading_their_slow_tier() -> Result<()> {
+    const SHARDS: [&str; 2] = ["a", "p"];
+    const HOT: usize = 60;
+    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    cluster.split(SHARDS[1])?;
+    let mut clients = Vec::new();
+    for node in NODES {
+        clients.push(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?);
+    }
+    let (mut random, mut records) = (ChaCha8Rng::seed_from_u64(1), Vec::new());
+    for prefix in SHARDS.repeat(4 * HOT) {
+        let (key, mut value) = (format!("{prefix}/seed/{:016x}", random.random::<u64>()), vec![0_u8; 4 * VALUE_BYTES]);
+        random.fill(&mut value[..]);
+        until("a write succeeds", || Ok(redis::cmd("SET").arg(&key).arg(&value[..]).exec(&mut clients[0])?))?;
+        records.push((key, value));
+    }
+    let runtime = tokio::runtime::Runtime::new()?;
+    SHARDS.iter().try_for_each(|prefix| runtime.block_on(move_seeds(&cluster, prefix, "cold")))?;
+
+    let series = ["warm", "cold"]
+        .map(|from| format!(r#"thermocline_moved_records_total{{from="{from}",to="hot",reason="promote"}}"#));
+    let promoted_on = |node: &str| series.iter().map(|one| cluster.metric(node, one).unwrap_or(0.0)).sum::<f64>();
+    let promoted = || NODES.into_iter().map(promoted_on).sum::<f64>() as usize;
+    let mut reads_per_record = Vec::new();
+    // A compaction or a walk may spoil an attempt, but only by adding reads.
+    for hot in records.chunks(HOT) {
+        let (promoted_before, read_before) = (promoted(), bytes_read(&cluster)?);
+        until("both replicas promote the records", || {
+            for (key, value) in hot {
+                for client in &mut clients {
+                    ensure!(redis::cmd("GET").arg(key).query::<Vec<u8>>(client)? == *value, "{key} is wrong");
+                }
+            }
+            let copies = promoted().saturating_sub(promoted_before);
+            ensure!(copies >= 2 * HOT - HOT / 10, "only {copies} copies");
+            Ok(())
+        })?;
+        let reads = (bytes_read(&cluster)? - read_before) as f64 / (HOT * hot[0].1.len()) as f64;
+        if reads < 1.5 {
+            return cluster.finish();
+        }
+        reads_per_record.push(reads);
+    }
+    anyhow::bail!("each record was read from files {reads_per_record:.1?} times")
 }
