@@ -14,6 +14,7 @@ mod readahead_test;
 pub(crate) mod readers;
 mod row;
 pub(crate) mod row_cache;
+mod row_log;
 mod row_table;
 pub(crate) mod scan;
 mod slab;

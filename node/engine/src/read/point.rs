@@ -32,7 +32,7 @@ impl Record {
     }
 
     pub(crate) fn of_row(row: Row) -> Self {
-        Self { version: row.version(), value: Value::of_row(row) }
+        Self { version: row.version, value: Value::with_attributes(row.value, row.attributes) }
     }
 }
 
@@ -151,10 +151,10 @@ impl Reader {
     fn serve_cached(&self, key: &[u8]) -> Option<Record> {
         let row = self.row_cache.get(key)?;
         self.row_cache.count_hit();
-        if self.placer.heat.record_cached_read(key, row.value().len(), row.slower_source().is_some()) {
+        if self.placer.heat.record_cached_read(key, row.value.len(), row.slower_source().is_some()) {
             self.offer_cached(key);
         }
-        let is_prefetched = row.take_prefetched();
+        let is_prefetched = self.row_cache.take_prefetched(key, &row);
         self.prefetch.read_cached(key, is_prefetched, || self.storage.environment.clock.monotonic());
         let mut record = Record::of_row(row);
         record.value.is_cold = is_prefetched;
@@ -167,11 +167,11 @@ impl Reader {
         // A writer removes the row first, so a row that is found after this point is as current as a read of the tiers.
         let before = self.row_cache.before_read(&self.locks.stripes, key).sequence();
         let read = self.row_cache.get(key).and_then(|row| {
-            let (tier, attributes) = (row.slower_source()?, row.attributes());
-            row.set_source(0);
+            let (tier, attributes) = (row.slower_source()?, row.attributes);
+            self.row_cache.clear_source(key);
             // A copy needs the stored version, and a row keeps only the visible one.
-            let version = (attributes.visible_version == 0).then(|| row.version())?;
-            Some(TierRead { tier, version, attributes, value: Bytes::copy_from_slice(row.value()), before })
+            let version = (attributes.visible_version == 0).then_some(row.version)?;
+            Some(TierRead { tier, version, attributes, value: row.value, before })
         });
         self.placer.heat.placement.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to: 0, read });
     }

@@ -1,37 +1,13 @@
-//! A cached record: generation, key, version and value in one allocation, shared by cache and readers.
-//!
-//! One allocation because a hit costs what it misses in the processor's caches: the line that holds the count of owners
-//! holds the key that is compared and the mark of use too, where the key is short.
+//! A cached record and its encoding in the row cache's log.
 
-use std::fmt;
-use std::mem::size_of;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-
-use triomphe::ThinArc;
+use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::format::attributes::Attributes;
 
-/// What a row takes beside header, key and value: owners and length (16), the allocator's own (16), its slot of a table
-/// that is between 7/16 and 7/8 full (9 to 21).
-const OVERHEAD: u64 = 52;
-
-struct Header {
-    generation: u64,
-    version: u64,
-    key_length: u16,
-    value_start: u16,
-    attribute_tag: u8,
-    used: AtomicBool,
-    /// Set from its prefetch until its first read.
-    prefetched: AtomicBool,
-    /// The tier that served it; 0 once it was offered for promotion.
-    source: AtomicU8,
-}
-
-/// A cached record; a clone shares it. Its slice is the key, the fields of the attributes, and the value.
-#[derive(Clone)]
-pub(crate) struct Row(ThinArc<Header, u8>);
+/// Generation (8), version (8), value length (4), key length (2) and attribute tag (1). The key, the attributes' fields and the
+/// value follow.
+const HEADER_BYTES: usize = 23;
 
 /// What a row is looked up by.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,88 +22,71 @@ impl RowKey<'_> {
     }
 }
 
-impl Row {
-    pub(super) fn new(at: RowKey<'_>, version: u64, attributes: Attributes, value: &[u8]) -> Self {
-        let mut slice = Vec::with_capacity(at.key.len() + size_of::<Attributes>() + value.len());
-        slice.extend_from_slice(at.key);
-        attributes.fields().for_each(|field| slice.extend_from_slice(&field));
-        // Keys are at most 4 KiB.
-        let header = Header {
-            generation: at.generation,
-            version,
-            key_length: at.key.len() as u16,
-            value_start: slice.len() as u16,
-            attribute_tag: attributes.tag(),
-            used: AtomicBool::new(false),
-            prefetched: AtomicBool::new(false),
-            source: AtomicU8::new(0),
-        };
-        slice.extend_from_slice(value);
-        Self(ThinArc::from_header_and_slice(header, &slice))
+/// A row that borrows its key and value.
+#[derive(Clone, Copy)]
+pub(super) struct RowRef<'a> {
+    pub(super) at: RowKey<'a>,
+    pub(super) version: u64,
+    pub(super) attributes: Attributes,
+    pub(super) value: &'a [u8],
+}
+
+impl<'a> RowRef<'a> {
+    pub(super) fn encoded_len(&self) -> usize {
+        HEADER_BYTES + self.at.key.len() + 8 * self.attributes.fields().count() + self.value.len()
     }
 
-    fn header(&self) -> &Header {
-        &self.0.header.header
+    pub(super) fn encode(&self, mut out: impl BufMut) {
+        out.put_u64_le(self.at.generation);
+        out.put_u64_le(self.version);
+        // The engine's limits on keys and values keep both lengths in range.
+        out.put_u32_le(self.value.len() as u32);
+        out.put_u16_le(self.at.key.len() as u16);
+        out.put_u8(self.attributes.tag());
+        out.put_slice(self.at.key);
+        self.attributes.fields().for_each(|field| out.put_slice(&field));
+        out.put_slice(self.value);
     }
 
-    pub(crate) fn version(&self) -> u64 {
-        self.header().version
-    }
-
-    pub(crate) fn value(&self) -> &[u8] {
-        &self.0.slice[self.header().value_start as usize..]
-    }
-
-    pub(super) fn attributes(&self) -> Attributes {
-        let fields = &self.0.slice[self.header().key_length as usize..];
-        Attributes::decode(self.header().attribute_tag, fields).map_or(Attributes::NONE, |(attributes, _)| attributes)
-    }
-
-    pub(super) fn at(&self) -> RowKey<'_> {
-        let Header { generation, key_length, .. } = *self.header();
-        RowKey { generation, key: &self.0.slice[..key_length as usize] }
-    }
-
-    /// Notes that it was asked for. Stored only where it is news: a store would take the line from other readers.
-    pub(super) fn mark_used(&self) {
-        if !self.header().used.load(Ordering::Relaxed) {
-            self.header().used.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Whether it was asked for since this was last called.
-    pub(super) fn take_used(&self) -> bool {
-        self.header().used.swap(false, Ordering::Relaxed)
-    }
-
-    /// The slower tier that served it, until it is offered for promotion.
-    pub(super) fn slower_source(&self) -> Option<usize> {
-        Some(usize::from(self.header().source.load(Ordering::Relaxed))).filter(|tier| *tier > 0)
-    }
-
-    pub(super) fn set_source(&self, tier: usize) {
-        self.header().source.store(tier as u8, Ordering::Relaxed);
-    }
-
-    pub(super) fn set_prefetched(&self, is_prefetched: bool) {
-        self.header().prefetched.store(is_prefetched, Ordering::Relaxed);
-    }
-
-    /// Whether this is the first read after a prefetch. Other reads do not write to the row.
-    pub(super) fn take_prefetched(&self) -> bool {
-        let prefetched = &self.header().prefetched;
-        prefetched.load(Ordering::Relaxed) && prefetched.swap(false, Ordering::Relaxed)
-    }
-
-    /// What it costs a cache, in bytes.
-    pub(super) fn cost(&self) -> u64 {
-        (size_of::<Header>() + self.0.slice.len()) as u64 + OVERHEAD
+    /// The row at the start of `bytes`.
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (generation, rest) = bytes.split_first_chunk()?;
+        let (version, rest) = rest.split_first_chunk()?;
+        let (value_len, rest) = rest.split_first_chunk()?;
+        let (key_len, rest) = rest.split_first_chunk()?;
+        let (tag, rest) = rest.split_first()?;
+        let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes(*key_len)))?;
+        let (attributes, rest) = Attributes::decode(*tag, rest)?;
+        Some(Self {
+            at: RowKey { generation: u64::from_le_bytes(*generation), key },
+            version: u64::from_le_bytes(*version),
+            attributes,
+            value: rest.get(..u32::from_le_bytes(*value_len) as usize)?,
+        })
     }
 }
 
-impl fmt::Debug for Row {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RowKey { generation, key } = self.at();
-        write!(formatter, "row of b\"{}\", generation {generation}, version {}", key.escape_ascii(), self.version())
+/// How a row came into the cache.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Origin {
+    /// The tier that served it; 0 once it was offered for promotion.
+    pub(super) tier: u8,
+    /// Set from its prefetch until its first read.
+    pub(super) is_prefetched: bool,
+}
+
+/// The result of a cache hit. It keeps no other row in memory.
+#[derive(Debug)]
+pub(crate) struct Row {
+    pub(super) version: u64,
+    pub(super) attributes: Attributes,
+    pub(super) value: Bytes,
+    pub(super) origin: Origin,
+}
+
+impl Row {
+    /// The slower tier that served it, until it is offered for promotion.
+    pub(super) fn slower_source(&self) -> Option<usize> {
+        Some(usize::from(self.origin.tier)).filter(|tier| *tier > 0)
     }
 }

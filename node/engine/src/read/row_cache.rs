@@ -13,8 +13,8 @@ use arc_swap::ArcSwap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::point::Record;
-use super::row::{Row, RowKey};
-use super::row_table::RowTable;
+use super::row::{Origin, Row, RowKey, RowRef};
+use super::row_table::{RowTable, Vacancy};
 use crate::format::attributes::Attributes;
 use crate::guard::Guard;
 use crate::range::KeyRange;
@@ -47,7 +47,7 @@ struct Doorkeeper(Box<[AtomicU16]>);
 
 impl Doorkeeper {
     fn new(items: usize) -> Self {
-        let slots = items.next_power_of_two().clamp(1 << 10, 1 << 20);
+        let slots = items.next_power_of_two().clamp(1 << 10, 1 << 24);
         Self((0..slots).map(|_| AtomicU16::new(0)).collect())
     }
 
@@ -61,7 +61,7 @@ impl Doorkeeper {
 }
 
 /// The place of a row that a writer has removed.
-pub(crate) struct Vacated<'a>(RowKey<'a>);
+pub(crate) struct Vacated<'a>(RowKey<'a>, Vacancy);
 
 /// The cache.
 pub(crate) struct RowCache {
@@ -105,6 +105,16 @@ impl RowCache {
         self.rows.get(RowKey { generation: self.generation(key), key })
     }
 
+    /// Whether the hit that returned `row` is the first since its prefetch.
+    pub(super) fn take_prefetched(&self, key: &[u8], row: &Row) -> bool {
+        row.origin.is_prefetched && self.rows.take_prefetched(RowKey { generation: self.generation(key), key })
+    }
+
+    /// Notes that the key's row was offered for promotion.
+    pub(super) fn clear_source(&self, key: &[u8]) {
+        self.rows.clear_source(RowKey { generation: self.generation(key), key });
+    }
+
     pub(crate) fn count_hit(&self) {
         self.hits.add(1);
     }
@@ -125,12 +135,13 @@ impl RowCache {
             return None;
         }
         let at = RowKey { generation: self.generation(key), key };
-        self.rows.remove(at).then_some(Vacated(at))
+        self.rows.remove(at).map(|vacancy| Vacated(at, vacancy))
     }
 
     /// Caches the value that was just written. The writer still holds the stripe under which it removed the old row.
     pub(crate) fn refill(&self, vacated: &Vacated<'_>, version: u64, attributes: Attributes, value: &[u8]) {
-        self.rows.insert(Row::new(vacated.0, attributes.version_or(version), attributes, value));
+        let row = RowRef { at: vacated.0, version: attributes.version_or(version), attributes, value };
+        self.rows.insert(&row, Origin::default(), Some(vacated.1));
     }
 
     /// What an insert is checked against: noted before the read.
@@ -166,10 +177,9 @@ impl RowCache {
             if !self.inserted.load(Ordering::Relaxed) {
                 self.inserted.store(true, Ordering::SeqCst);
             }
-            let row = Row::new(RowKey { generation, key }, record.version, record.value.attributes(), &record.value);
-            row.set_source(tier);
-            row.set_prefetched(is_prefetched);
-            self.rows.insert(row);
+            let (at, attributes) = (RowKey { generation, key }, record.value.attributes());
+            let row = RowRef { at, version: record.version, attributes, value: &record.value };
+            self.rows.insert(&row, Origin { tier: tier as u8, is_prefetched }, None);
             true
         };
         if !Guard::CacheInsertCheck.on() {
@@ -228,6 +238,8 @@ impl RowCache {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use rand::{RngExt, SeedableRng};
+
     use super::*;
 
     fn record(version: u64) -> Record {
@@ -244,7 +256,7 @@ mod tests {
         assert!(cache.get(b"k").is_none());
         cache.insert(&stripes, cache.before_read(&stripes, b"k"), b"k", &record(2), 0);
         let row = cache.get(b"k").unwrap();
-        assert_eq!((row.version(), row.value()), (2, b"v".as_slice()));
+        assert_eq!((row.version, &row.value[..]), (2, b"v".as_slice()));
     }
 
     #[test]
@@ -256,6 +268,28 @@ mod tests {
         drop(writer);
         cache.insert(&stripes, before, b"k", &record(1), 0);
         assert!(cache.get(b"k").is_none());
+    }
+
+    #[test]
+    fn a_hot_set_that_fits_stays_cached_beside_cold_reads_and_overwrites() {
+        const HOT: u32 = 6500;
+        let (cache, stripes) = (RowCache::new(8 << 20), Stripes::new());
+        let record = Record { value: bytes::Bytes::from(vec![0; 1000]).into(), version: 1 };
+        let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(3);
+        let mut hot_misses = 0;
+        for step in 0..600_000 {
+            let number = random.random_range(0..if step % 20 == 0 { 20 * HOT } else { HOT });
+            let key = number.to_be_bytes();
+            if step % 20 == 1 {
+                if let Some(vacated) = cache.remove(&key) {
+                    cache.refill(&vacated, 2, Attributes::NONE, &record.value);
+                }
+            } else if cache.get(&key).is_none() {
+                hot_misses += u32::from(number < HOT && step >= 300_000);
+                cache.insert(&stripes, cache.before_read(&stripes, &key), &key, &record, 0);
+            }
+        }
+        assert!(hot_misses < 1500, "{hot_misses} misses of hot keys in 300,000 requests");
     }
 
     #[test]

@@ -1,62 +1,82 @@
-//! The rows of the row cache: a hash table of bounded bytes, in shards, from which CLOCK takes what nobody asked for lately.
+//! The rows of the row cache: in each shard, a hash index over a [`RowLog`].
 //!
-//! A slot is nothing but the row's pointer, 8 bytes and one of hash, and the mark of use is in the row: the table stays in
-//! the processor's second cache, so that a hit misses once, at its row. Caches that keep an index, an entry and a list miss
-//! two or three times, and that was most of a hit.
+//! Eviction is FIFO with reinsertion, which equals CLOCK: the oldest segment is dropped, and those of its rows that were read since
+//! their last append are appended again.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use hashbrown::HashTable;
 use parking_lot::RwLock;
 
-use super::row::{Row, RowKey};
+use super::row::{Origin, Row, RowKey, RowRef};
+use super::row_log::{Address, LARGEST_PACKED, MAX_SEGMENT_BYTES, RowLog};
 
-/// Shards, at most: a power of two, for as many threads as a node has.
-const MAX_SHARDS: u64 = 64;
-/// The least that a shard holds, unless the cache is smaller.
-const SHARD_BYTES: u64 = 1 << 20;
 /// A row takes at most this part of its shard: a larger one would push out hundreds that are asked for more often.
-const LARGEST_ROW: u64 = 4;
-/// A table that is emptier than one in so many slots is made smaller, or looking for a row to take would walk over nothing.
-const SPARSE: usize = 16;
+const LARGEST_ROW: usize = 4;
+/// A segment is at most this part of its shard.
+const MIN_SEGMENTS: usize = 32;
+/// The bytes that one eviction reinserts before it drops referenced rows too. This bounds how long it holds the lock.
+const REINSERTED_BYTES: usize = 1 << 20;
+/// An index with less than one row in so many slots is made smaller.
+const SPARSE: usize = 8;
+
+/// The flags of a slot.
+const REFERENCED: u8 = 1;
+const PREFETCHED: u8 = 2;
+
+struct Slot {
+    address: Address,
+    flags: AtomicU8,
+    tier: AtomicU8,
+}
+
+/// The space of a removed row, which the key's next value may reuse.
+#[derive(Clone, Copy)]
+pub(super) struct Vacancy {
+    address: Address,
+    flags: u8,
+}
 
 /// On lines of its own: its lock is written by every reader.
+#[derive(Default)]
 #[repr(align(128))]
 struct Shard {
     rows: RwLock<Rows>,
-    /// What its rows cost; changed under the lock, read without.
-    bytes: AtomicU64,
-}
-
-#[derive(Default)]
-struct Rows {
-    table: HashTable<Row>,
-    /// The slot that CLOCK looked at last.
-    hand: usize,
+    /// The memory of its log and index; changed under the lock, read without.
+    bytes: AtomicUsize,
 }
 
 /// The rows.
 pub(super) struct RowTable {
     shards: Box<[Shard]>,
-    shard_capacity: AtomicU64,
+    shard_capacity: AtomicUsize,
 }
 
 impl RowTable {
     pub(super) fn new(bytes: u64) -> Self {
-        // A power of two: the part of the hash that chooses is a mask.
-        let shards = 1 << (bytes / SHARD_BYTES).clamp(1, MAX_SHARDS).ilog2();
-        Self {
-            shards: (0..shards).map(|_| Shard { rows: RwLock::default(), bytes: AtomicU64::new(0) }).collect(),
-            shard_capacity: AtomicU64::new(bytes / shards),
-        }
+        // Up to 64 shards of at least 1 MiB, then up to 1024 of at least 8 MiB. A power of two, so that a mask selects one.
+        let shards = 1_usize << (bytes >> 20).clamp(1, 64).max((bytes >> 23).min(1024)).ilog2();
+        let table =
+            Self { shards: (0..shards).map(|_| Shard::default()).collect(), shard_capacity: AtomicUsize::new(0) };
+        table.set_capacity(bytes);
+        table
     }
 
-    fn shard_capacity(&self) -> u64 {
+    fn shard_capacity(&self) -> usize {
         self.shard_capacity.load(Ordering::Relaxed)
     }
 
+    /// Frees the memory beyond the new capacity before it returns.
     pub(super) fn set_capacity(&self, bytes: u64) {
-        self.shard_capacity.store(bytes / self.shards.len() as u64, Ordering::Relaxed);
+        let capacity = usize::try_from(bytes).unwrap_or(usize::MAX) / self.shards.len();
+        self.shard_capacity.store(capacity, Ordering::Relaxed);
+        for shard in self.shards.iter().filter(|shard| shard.bytes.load(Ordering::Relaxed) > capacity) {
+            let mut rows = shard.rows.write();
+            // Speed matters more than the choice of victims, so this copies about as much as it frees.
+            let reinserted = rows.bytes().saturating_sub(capacity).clamp(2 * MAX_SEGMENT_BYTES, REINSERTED_BYTES);
+            rows.evict_to(capacity, reinserted);
+            shard.bytes.store(rows.bytes(), Ordering::Relaxed);
+        }
     }
 
     /// The shard of a hash. The table takes its slot from the low bits and its byte of hash from the highest.
@@ -64,106 +84,177 @@ impl RowTable {
         &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
     }
 
-    /// The row, if it is there; now it was asked for.
-    pub(super) fn get(&self, at: RowKey<'_>) -> Option<Row> {
+    fn with_slot<T>(&self, at: RowKey<'_>, visit: impl FnOnce(&Slot, RowRef<'_>, &RowLog) -> T) -> Option<T> {
         let hash = at.hash();
         let rows = self.shard(hash).rows.read();
-        let row = rows.table.find(hash, |row| row.at() == at)?;
-        row.mark_used();
-        Some(row.clone())
+        let mut found = None;
+        let slot = rows.index.find(hash, |slot| {
+            found = rows.log.row(slot.address).filter(|row| row.at == at);
+            found.is_some()
+        })?;
+        Some(visit(slot, found?, &rows.log))
+    }
+
+    /// The row, if it is there; now it was asked for.
+    pub(super) fn get(&self, at: RowKey<'_>) -> Option<Row> {
+        self.with_slot(at, |slot, row, log| {
+            let flags = slot.flags.load(Ordering::Relaxed);
+            // A store at every hit would take the cache line from other readers.
+            if flags & REFERENCED == 0 {
+                slot.flags.fetch_or(REFERENCED, Ordering::Relaxed);
+            }
+            let origin = Origin { tier: slot.tier.load(Ordering::Relaxed), is_prefetched: flags & PREFETCHED != 0 };
+            Row { version: row.version, attributes: row.attributes, value: log.owned(slot.address, row.value), origin }
+        })
     }
 
     /// Whether the row is there; that is not asking for it.
     pub(super) fn holds(&self, at: RowKey<'_>) -> bool {
-        let hash = at.hash();
-        self.shard(hash).rows.read().table.find(hash, |row| row.at() == at).is_some()
+        self.with_slot(at, |_, _, _| ()).is_some()
     }
 
-    /// Returns whether the row was there.
-    pub(super) fn remove(&self, at: RowKey<'_>) -> bool {
+    pub(super) fn take_prefetched(&self, at: RowKey<'_>) -> bool {
+        let flags = self.with_slot(at, |slot, _, _| slot.flags.fetch_and(!PREFETCHED, Ordering::Relaxed));
+        flags.is_some_and(|flags| flags & PREFETCHED != 0)
+    }
+
+    pub(super) fn clear_source(&self, at: RowKey<'_>) {
+        self.with_slot(at, |slot, _, _| slot.tier.store(0, Ordering::Relaxed));
+    }
+
+    pub(super) fn remove(&self, at: RowKey<'_>) -> Option<Vacancy> {
         let hash = at.hash();
+        self.shard(hash).rows.write().remove(hash, at)
+    }
+
+    /// Adds or replaces a row, and evicts others until it fits. A row that is too large for the cache is not kept.
+    /// `vacancy` must come from a removal of the same key.
+    pub(super) fn insert(&self, row: &RowRef<'_>, origin: Origin, vacancy: Option<Vacancy>) {
+        let hash = row.at.hash();
         let shard = self.shard(hash);
-        let removed = {
-            let mut rows = shard.rows.write();
-            let Ok(entry) = rows.table.find_entry(hash, |row| row.at() == at) else {
-                return false;
-            };
-            let (row, _) = entry.remove();
-            shard.bytes.fetch_sub(row.cost(), Ordering::Relaxed);
-            row
-        };
-        // Freed without the lock.
-        drop(removed);
-        true
-    }
-
-    /// Adds a row, or puts it in the place of the one with its key; takes others out until it fits. A row that is too
-    /// large for the cache is not kept.
-    pub(super) fn insert(&self, row: Row) {
-        let (cost, capacity) = (row.cost(), self.shard_capacity());
-        if cost > capacity / LARGEST_ROW {
-            self.remove(row.at());
+        let mut rows = shard.rows.write();
+        let (vacancy, capacity) = (rows.remove(hash, row.at).or(vacancy), self.shard_capacity());
+        if row.encoded_len() > capacity / LARGEST_ROW {
             return;
         }
-        let hash = row.at().hash();
-        let shard = self.shard(hash);
-        // Freed without the lock, which is dropped first: a large row may take the place of thousands.
-        let mut gone = Vec::new();
-        let mut rows = shard.rows.write();
-        let mut bytes = shard.bytes.load(Ordering::Relaxed);
-        if let Ok(old) = rows.table.find_entry(hash, |known| known.at() == row.at()) {
-            let (old, _) = old.remove();
-            bytes -= old.cost();
-            gone.push(old);
+        rows.add(hash, row, origin, vacancy, capacity);
+        // Otherwise overwrites of a few keys would grow the log to the whole capacity.
+        if rows.dead_bytes > (rows.bytes() / 2).max(2 * MAX_SEGMENT_BYTES) {
+            rows.recycle_oldest(Keep::Live, capacity);
+            rows.recycle_oldest(Keep::Live, capacity);
         }
-        while bytes + cost > capacity {
-            match rows.take_one() {
-                Some(row) => {
-                    bytes -= row.cost();
-                    gone.push(row);
-                }
-                None => bytes = 0,
-            }
-        }
-        rows.table.insert_unique(hash, row, |row| row.at().hash());
-        shard.bytes.store(bytes + cost, Ordering::Relaxed);
+        rows.evict_to(capacity, REINSERTED_BYTES.min(capacity / 2));
+        shard.bytes.store(rows.bytes(), Ordering::Relaxed);
     }
 
     /// Whether the row would have to take another's place.
     pub(super) fn is_full_for(&self, at: RowKey<'_>, value_bytes: usize) -> bool {
-        let more = (at.key.len() + value_bytes) as u64;
-        self.shard(at.hash()).bytes.load(Ordering::Relaxed) + more > self.shard_capacity() / 10 * 9
+        let capacity = self.shard_capacity();
+        let more = at.key.len() + value_bytes + 2 * segment_bytes(capacity);
+        self.shard(at.hash()).bytes.load(Ordering::Relaxed) + more > capacity
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
-        self.shards.iter().map(|shard| shard.bytes.load(Ordering::Relaxed)).sum()
+        self.shards.iter().map(|shard| shard.bytes.load(Ordering::Relaxed) as u64).sum()
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
-        self.shard_capacity() * self.shards.len() as u64
+        (self.shard_capacity() * self.shards.len()) as u64
     }
 }
 
+fn segment_bytes(shard_capacity: usize) -> usize {
+    1 << (shard_capacity / MIN_SEGMENTS).clamp(1, MAX_SEGMENT_BYTES).ilog2()
+}
+
+/// The rows of a recycled segment that stay cached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keep {
+    Live,
+    Referenced,
+    Nothing,
+}
+
+#[derive(Default)]
+struct Rows {
+    index: HashTable<Slot>,
+    log: RowLog,
+    /// The bytes of the log's rows that have no slot.
+    dead_bytes: usize,
+}
+
 impl Rows {
-    /// Takes out the next row that was not asked for since the hand last passed it; `None` from an empty table. Ends
-    /// within two rounds: the first forgets who was asked for.
-    fn take_one(&mut self) -> Option<Row> {
-        let slots = self.table.num_buckets();
-        if slots > 64 && self.table.len() < slots / SPARSE {
-            self.table.shrink_to(self.table.len() * 2, |row| row.at().hash());
-        }
-        if self.table.is_empty() {
-            return None;
-        }
-        loop {
-            self.hand = if self.hand + 1 < self.table.num_buckets() { self.hand + 1 } else { 0 };
-            if let Ok(entry) = self.table.get_bucket_entry(self.hand)
-                && !entry.get().take_used()
-            {
-                return Some(entry.remove().0);
-            }
+    fn bytes(&self) -> usize {
+        self.log.allocated_bytes() + self.index.allocation_size()
+    }
+
+    fn remove(&mut self, hash: u64, at: RowKey<'_>) -> Option<Vacancy> {
+        let Self { index, log, dead_bytes } = self;
+        let entry = index.find_entry(hash, |slot| log.row(slot.address).is_some_and(|row| row.at == at)).ok()?;
+        let (Slot { address, flags, .. }, _) = entry.remove();
+        *dead_bytes += log.row(address)?.encoded_len();
+        Some(Vacancy { address, flags: flags.into_inner() & REFERENCED })
+    }
+
+    fn add(&mut self, hash: u64, row: &RowRef<'_>, origin: Origin, vacancy: Option<Vacancy>, capacity: usize) {
+        let Self { index, log, dead_bytes } = self;
+        let address = if let Some(Vacancy { address, .. }) = vacancy
+            && log.overwrite(address, row)
+        {
+            *dead_bytes -= row.encoded_len();
+            address
+        } else {
+            log.append(row, segment_bytes(capacity))
+        };
+        let flags = vacancy.map_or(0, |vacancy| vacancy.flags) | if origin.is_prefetched { PREFETCHED } else { 0 };
+        let slot = Slot { address, flags: AtomicU8::new(flags), tier: AtomicU8::new(origin.tier) };
+        index.insert_unique(hash, slot, |slot| hash_of(log, slot));
+    }
+
+    /// Evicts until the shard fits, and copies about `budget` bytes at most.
+    fn evict_to(&mut self, capacity: usize, mut budget: usize) {
+        while self.bytes() > capacity {
+            let keep = match budget {
+                0 => Keep::Nothing,
+                _ if self.dead_bytes > self.bytes() / 4 => Keep::Live,
+                _ => Keep::Referenced,
+            };
+            let Some(copied) = self.recycle_oldest(keep, capacity) else { return };
+            budget = budget.saturating_sub(copied);
         }
     }
+
+    /// Drops the oldest segment. Returns the cost of its reinsertions in bytes, or `None` if the log is empty.
+    fn recycle_oldest(&mut self, keep: Keep, capacity: usize) -> Option<usize> {
+        let Self { index, log, dead_bytes } = self;
+        let (number, segment) = log.pop()?;
+        let mut copied = 0;
+        for (address, row) in segment.rows(number) {
+            let Ok(mut entry) = index.find_entry(row.at.hash(), |slot| slot.address == address) else {
+                *dead_bytes -= row.encoded_len();
+                continue;
+            };
+            let flags = entry.get_mut().flags.get_mut();
+            if keep == Keep::Referenced && *flags & REFERENCED != 0 {
+                *flags &= !REFERENCED;
+            } else if keep != Keep::Live {
+                entry.remove();
+                continue;
+            }
+            entry.get_mut().address = log.reappend(&segment, &row, segment_bytes(capacity));
+            // Larger rows move without a copy.
+            copied += row.encoded_len().min(MAX_SEGMENT_BYTES / LARGEST_PACKED);
+        }
+        let len = index.len();
+        if len * SPARSE < index.num_buckets() {
+            index.shrink_to(2 * len, |slot| hash_of(log, slot));
+        }
+        Some(copied)
+    }
+}
+
+fn hash_of(log: &RowLog, slot: &Slot) -> u64 {
+    log.row(slot.address).map_or(0, |row| row.at.hash())
 }
 
 #[cfg(test)]
@@ -174,8 +265,12 @@ mod tests {
 
     use super::*;
 
-    fn row(key: &[u8], value: &[u8]) -> Row {
-        Row::new(RowKey { generation: 0, key }, 1, crate::Attributes::NONE, value)
+    const fn row<'a>(key: &'a [u8], value: &'a [u8]) -> RowRef<'a> {
+        RowRef { at: at(key), version: 1, attributes: crate::Attributes::NONE, value }
+    }
+
+    fn put(table: &RowTable, key: &[u8], value: &[u8]) {
+        table.insert(&row(key, value), Origin::default(), None);
     }
 
     const fn at(key: &[u8]) -> RowKey<'_> {
@@ -183,31 +278,61 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_stay_under_the_bound_and_are_those_of_its_rows() {
-        let table = RowTable::new(4 << 20);
+    fn it_serves_the_last_value_and_stays_within_a_changing_capacity() {
+        let (table, mut model) = (RowTable::new(4 << 20), std::collections::HashMap::new());
         let mut random = ChaCha8Rng::seed_from_u64(7);
-        for _ in 0..50_000 {
-            let key = random.random_range(0..10_000_u32).to_be_bytes();
-            match random.random_range(0..4) {
-                0 => _ = table.remove(at(&key)),
-                _ => table.insert(row(&key, &vec![b'v'; random.random_range(0..3000)])),
+        let mut hits = 0;
+        for step in 0..100_000_u32 {
+            let key = random.random_range(0..5000_u32).to_be_bytes();
+            let value = step.to_be_bytes().repeat([0, 10, 250, 250, 3000][random.random_range(0..5_usize)]);
+            match random.random_range(0..1000) {
+                0 => table.set_capacity(random.random_range(0..16_u64 << 20)),
+                1..100 => _ = (table.remove(at(&key)), model.remove(&key)),
+                100..500 => {
+                    let vacancy = table.remove(at(&key));
+                    // This may evict the segment of the vacancy.
+                    put(&table, &u64::from(step).to_be_bytes(), &value);
+                    table.insert(&row(&key, &value), Origin::default(), vacancy);
+                    model.insert(key, value);
+                }
+                _ => {
+                    if let Some(row) = table.get(at(&key)) {
+                        assert_eq!(row.value, model[&key]);
+                        hits += 1;
+                    }
+                }
             }
             assert!(table.used_bytes() <= table.capacity_bytes());
         }
-        let rows: u64 =
-            table.shards.iter().flat_map(|s| s.rows.read().table.iter().map(Row::cost).collect::<Vec<_>>()).sum();
-        assert_eq!(table.used_bytes(), rows);
-        assert!(rows > table.capacity_bytes() / 10 * 9, "{rows}");
-        (0..10_000_u32).for_each(|key| _ = table.remove(at(&key.to_be_bytes())));
+        assert!(hits > 1000, "{hits}");
+        table.set_capacity(0);
         assert_eq!(table.used_bytes(), 0);
+        assert!(table.shards.iter().all(|shard| shard.rows.read().dead_bytes == 0));
+    }
+
+    #[test]
+    fn values_fill_most_of_the_capacity() {
+        let table = RowTable::new(4 << 20);
+        (0..10_000_u32).for_each(|key| put(&table, &key.to_be_bytes(), &[0; 1020]));
+        let held = (0..10_000_u32).filter(|key| table.holds(at(&key.to_be_bytes()))).count();
+        assert!(held * 1020 > (4 << 20) / 100 * 88, "{held}");
+    }
+
+    #[test]
+    fn overwrites_of_one_key_neither_evict_others_nor_fill_the_cache() {
+        let table = RowTable::new(1 << 20);
+        (0..100_u32).for_each(|key| put(&table, &key.to_be_bytes(), &[0; 1000]));
+        (0..20_000).for_each(|step| put(&table, b"busy", &vec![0; 500 + step % 7]));
+        assert!((0..100_u32).all(|key| table.holds(at(&key.to_be_bytes()))));
+        assert!(table.used_bytes() < 1 << 19, "{}", table.used_bytes());
     }
 
     #[test]
     fn a_row_that_is_asked_for_outlives_those_that_are_not() {
         let table = RowTable::new(1 << 20);
-        table.insert(row(b"favourite", b"v"));
+        put(&table, b"favourite", b"v");
         for number in 0..100_000_u32 {
-            table.insert(row(&number.to_be_bytes(), &[b'v'; 500]));
+            put(&table, &number.to_be_bytes(), &[b'v'; 500]);
             assert!(table.get(at(b"favourite")).is_some(), "after {number} others");
         }
     }
@@ -215,19 +340,19 @@ mod tests {
     #[test]
     fn a_row_too_large_for_the_cache_is_not_kept_and_takes_its_older_self_along() {
         let table = RowTable::new(1 << 20);
-        table.insert(row(b"k", b"small"));
-        table.insert(row(b"k", &vec![b'v'; 1 << 19]));
+        put(&table, b"k", b"small");
+        put(&table, b"k", &vec![b'v'; 1 << 19]);
         assert!(!table.holds(at(b"k")));
-        assert_eq!(table.used_bytes(), 0);
+        assert!(table.used_bytes() < 1 << 16);
     }
 
     #[test]
     fn a_table_whose_rows_become_few_and_large_becomes_small() {
         let table = RowTable::new(1 << 20);
-        (0..20_000_u32).for_each(|number| table.insert(row(&number.to_be_bytes(), b"")));
-        let many = table.shards[0].rows.read().table.num_buckets();
-        (0..1000_u32).for_each(|number| table.insert(row(&number.to_be_bytes(), &[b'v'; 100_000])));
-        let few = table.shards[0].rows.read().table.num_buckets();
+        (0..20_000_u32).for_each(|number| put(&table, &number.to_be_bytes(), b""));
+        let many = table.shards[0].rows.read().index.num_buckets();
+        (0..1000_u32).for_each(|number| put(&table, &number.to_be_bytes(), &[b'v'; 100_000]));
+        let few = table.shards[0].rows.read().index.num_buckets();
         assert!(few * 8 < many, "{many} slots became {few}");
     }
 
@@ -236,7 +361,7 @@ mod tests {
     fn a_skewed_load_is_answered_nearly_as_often_as_by_the_best_choice() {
         const KEYS: usize = 20_000;
         const VALUE: usize = 400;
-        let one = row(&0_u64.to_be_bytes(), &[0; VALUE]).cost();
+        let one = row(&0_u64.to_be_bytes(), &[0; VALUE]).encoded_len() as u64 + 20;
         let table = RowTable::new(one * KEYS as u64 / 10);
         // zipf(N) by its cumulative weights.
         let weights: Vec<f64> = (1..=KEYS)
@@ -254,7 +379,7 @@ mod tests {
             let key = (rank as u64).to_be_bytes();
             let hit = table.get(at(&key)).is_some();
             if !hit {
-                table.insert(row(&key, &[0; VALUE]));
+                put(&table, &key, &[0; VALUE]);
             }
             if number >= 100_000 {
                 reads += 1;

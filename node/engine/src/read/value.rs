@@ -5,7 +5,6 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-use super::row::Row;
 use crate::format::attributes::Attributes;
 
 /// The bytes of a value. It reads like a slice; a clone shares the bytes, and so does [`Bytes`] made from it.
@@ -19,31 +18,22 @@ use crate::format::attributes::Attributes;
 /// ```
 #[derive(Clone)]
 pub struct Value {
-    owner: Owner,
+    bytes: Bytes,
+    attributes: Attributes,
     pub(super) is_cold: bool,
-}
-
-#[derive(Clone)]
-enum Owner {
-    /// Shared with the row cache.
-    Row(Row),
-    Bytes(Bytes, Attributes),
 }
 
 impl Value {
     /// A value with attributes. Comparisons of values ignore the attributes.
     #[must_use]
     pub const fn with_attributes(bytes: Bytes, attributes: Attributes) -> Self {
-        Self { owner: Owner::Bytes(bytes, attributes), is_cold: false }
+        Self { bytes, attributes, is_cold: false }
     }
 
     /// The attributes of its record. The empty values of a keys-only scan have them too.
     #[must_use]
-    pub fn attributes(&self) -> Attributes {
-        match &self.owner {
-            Owner::Row(row) => row.attributes(),
-            Owner::Bytes(_, attributes) => *attributes,
-        }
+    pub const fn attributes(&self) -> Attributes {
+        self.attributes
     }
 
     /// Whether a point read got it from a slower tier or from a prefetch. Internal to Thermocline.
@@ -52,20 +42,13 @@ impl Value {
     pub const fn is_cold(&self) -> bool {
         self.is_cold
     }
-
-    pub(super) const fn of_row(row: Row) -> Self {
-        Self { owner: Owner::Row(row), is_cold: false }
-    }
 }
 
 impl Deref for Value {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        match &self.owner {
-            Owner::Row(row) => row.value(),
-            Owner::Bytes(bytes, _) => bytes,
-        }
+        &self.bytes
     }
 }
 
@@ -84,10 +67,7 @@ impl From<Bytes> for Value {
 impl From<Value> for Bytes {
     /// Copies nothing.
     fn from(value: Value) -> Self {
-        match value.owner {
-            Owner::Bytes(bytes, _) => bytes,
-            Owner::Row(_) => Self::from_owner(value),
-        }
+        value.bytes
     }
 }
 
