@@ -12,7 +12,8 @@ const IDLE_BYTES: u64 = 32 * MIB;
 /// A write is in memory so many times while it is handled: as a message, a log entry and a write batch.
 const COPIES_OF_A_REQUEST: u64 = 2;
 
-/// The shares of a memory limit, in bytes. From [`MINIMUM_MEMORY_BYTES`] on they add up to the limit.
+/// The shares of a memory limit, in bytes. From [`MINIMUM_MEMORY_BYTES`] on they add up to the limit. The row cache
+/// borrows the unused part of every share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryBudget {
@@ -20,8 +21,10 @@ pub struct MemoryBudget {
     pub limit: u64,
     /// The storage engine: caches, write buffers, heat tracking and tier moves.
     pub engine: u64,
-    /// The Raft log: recent entries, write buffers and block cache.
+    /// The Raft log: recent entries, their index and write buffers.
     pub raft_log: u64,
+    /// Redis buffers and scripts, beyond their use of `requests`.
+    pub redis: u64,
     /// Request bodies and the copies made of them.
     pub requests: u64,
     /// Responses to reads, until they are sent.
@@ -38,24 +41,25 @@ impl MemoryBudget {
     /// The budget of a node in a cluster with shards.
     #[must_use]
     pub fn replicated(limit: u64) -> Self {
-        Self::divide(limit, (limit / 8).clamp(8 * MIB, 384 * MIB), (limit / 32).clamp(2 * MIB, 128 * MIB))
+        let sixteenth = (limit / 16).clamp(4 * MIB, 192 * MIB);
+        Self::divide(limit, sixteenth, sixteenth, (limit / 32).clamp(2 * MIB, 128 * MIB))
     }
 
     /// The budget of a standalone node, which has no Raft log and sends no snapshots.
     #[must_use]
     pub fn standalone(limit: u64) -> Self {
-        Self::divide(limit, 0, 0)
+        Self::divide(limit, 0, 0, 0)
     }
 
     /// Every share but the engine's and the overhead has a size beyond which it is of no use.
-    fn divide(limit: u64, raft_log: u64, snapshots: u64) -> Self {
+    fn divide(limit: u64, raft_log: u64, redis: u64, snapshots: u64) -> Self {
         let bodies = (limit / 16).clamp(8 * MIB, 256 * MIB);
         let (requests, responses) = (bodies * COPIES_OF_A_REQUEST, bodies);
         let scans = (limit / 32).clamp(4 * MIB, 64 * MIB);
         let overhead = IDLE_BYTES + limit / 8;
-        let others = raft_log + snapshots + requests + responses + scans + overhead;
+        let others = raft_log + redis + snapshots + requests + responses + scans + overhead;
         let engine = limit.saturating_sub(others).max(limit / 4);
-        Self { limit, engine, raft_log, requests, responses, scans, snapshots, overhead }
+        Self { limit, engine, raft_log, redis, requests, responses, scans, snapshots, overhead }
     }
 
     /// The bytes that request bodies may hold together, without their copies.
@@ -72,10 +76,11 @@ impl MemoryBudget {
 
     /// Each share with its name.
     #[must_use]
-    pub const fn parts(&self) -> [(&'static str, u64); 7] {
+    pub const fn parts(&self) -> [(&'static str, u64); 8] {
         [
             ("engine", self.engine),
             ("raft_log", self.raft_log),
+            ("redis", self.redis),
             ("requests", self.requests),
             ("responses", self.responses),
             ("scans", self.scans),

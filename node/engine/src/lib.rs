@@ -91,6 +91,8 @@ pub use mover::{
 pub use options::{Durability, EngineOptions};
 pub use quarantine::LostRange;
 pub use range::KeyRange;
+#[doc(hidden)]
+pub use read::elastic::ElasticCache;
 pub use read::held::{HeldSnapshot, RangeSnapshot};
 pub use read::point::Record;
 #[doc(hidden)]

@@ -55,7 +55,7 @@ impl EngineOptions {
             policy: Policy::default(),
             memory_bytes,
             row_cache_bytes: None,
-            max_wal_bytes: (memory_bytes / 8).clamp(16 << 20, 512 << 20).min((fastest_bytes / 16).max(4 << 20)),
+            max_wal_bytes: (memory_bytes / 4).clamp(16 << 20, 512 << 20).min((fastest_bytes / 16).max(4 << 20)),
             background_moves: true,
             space_interval: Duration::from_secs(1),
             heat_sampling: 8,

@@ -13,6 +13,10 @@ pub struct Tuning {
     pub background_jobs: Option<BackgroundJobs>,
     /// Codecs by tier name. A tier without an entry compresses as its profile says.
     pub codecs: BTreeMap<String, Codecs>,
+    /// Whether the caller sizes the row cache to the process's free memory. Memtables are then larger, because the row cache
+    /// yields to them. Internal to Thermocline.
+    #[doc(hidden)]
+    pub is_elastic: bool,
 }
 
 impl Tuning {

@@ -1,15 +1,19 @@
 //! The node's memory budget: which limit applies, and returning freed memory to the system near that limit.
 
+pub(crate) mod governor;
+
 use std::time::Duration;
 
-use thermocline_node_config::MemoryBudget;
+use thermocline_node_config::{MINIMUM_MEMORY_BYTES, MemoryBudget};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{ByteSize, Settings};
-use crate::system::{allocator, enforced_limit, resident_bytes};
+use crate::system::{allocator, enforced_limit, machine_memory_bytes, resident_bytes};
 
 /// How often the resident size is compared with the limit.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The row cache yields to glibc's free pages too, which hides their growth. So every so many checks disregard the last trim.
+const CHECKS_PER_TRIM: u32 = 16;
 
 /// The budget for the configured limit, else for that of the control group or the host.
 pub fn budget(settings: &Settings) -> MemoryBudget {
@@ -21,12 +25,20 @@ pub fn divide(limit: u64, has_shards: bool) -> MemoryBudget {
     if has_shards { MemoryBudget::replicated(limit) } else { MemoryBudget::standalone(limit) }
 }
 
+/// Whether the row cache may grow into the unused part of `limit`. A node without a limit shares the host's memory with other
+/// programs, and one below the minimum has none to spare.
+pub(crate) fn is_elastic(limit: u64) -> bool {
+    let host = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| machine_memory_bytes(&text));
+    host.is_some_and(|host| (MINIMUM_MEMORY_BYTES..host).contains(&limit))
+}
+
 /// Trims the allocator whenever the process has grown near its limit, until the token is cancelled.
 pub async fn trim_near_limit(limit: u64, stop: CancellationToken) {
-    let mut trimmed_to = 0;
+    let (mut trimmed_to, mut checks) = (0, 0);
     while stop.run_until_cancelled(tokio::time::sleep(CHECK_EVERY)).await.is_some() {
         let Some(now) = resident() else { continue };
-        trimmed_to = now.min(trimmed_to);
+        checks = (checks + 1) % CHECKS_PER_TRIM;
+        trimmed_to = if checks == 0 { 0 } else { now.min(trimmed_to) };
         if is_trim_due(limit, now, trimmed_to) && tokio::task::spawn_blocking(allocator::trim).await.is_ok() {
             trimmed_to = resident().unwrap_or(now);
         }

@@ -145,7 +145,14 @@ impl Node {
         security: Option<Arc<Security>>,
     ) -> Result<Self, NodeError> {
         let Configuration {
-            settings, tuning, archive, redis, checkpoint_directory, read_confirmation, protocols, ..
+            settings,
+            mut tuning,
+            archive,
+            redis,
+            checkpoint_directory,
+            read_confirmation,
+            protocols,
+            ..
         } = configuration;
         let bound = Bound::bind(&settings).and_then(|bound| bound.with_redis(redis.map(|redis| redis.listen)));
         let bound = bound.map_err(|error| cause(error, &settings.root))?;
@@ -158,7 +165,12 @@ impl Node {
         let environment = Environment::system(seed("engine seed"));
         let moves = Arc::new(MoveBoard::of_start(environment.clock.wall()));
         let clock = Arc::clone(&environment.clock);
+        let is_elastic = memory::is_elastic(budget.limit);
+        tuning.is_elastic = is_elastic;
         let engine = open(settings.clone(), tuning, budget.engine, environment).await?;
+        if is_elastic && let Err(error) = memory::governor::start(budget.limit, engine.elastic_cache()) {
+            tracing::warn!(%error, "cannot watch the resident size; the row cache keeps its initial capacity");
+        }
         let cluster = match &settings.shards {
             None => None,
             Some(shards) => {

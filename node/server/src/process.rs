@@ -180,6 +180,7 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     let limits = args.request_limits_within(&budget);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .on_thread_start(allocator::assign_arena)
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
         .max_blocking_threads(
             limits.requests.running * thermocline_engine::MAX_TIERS + limits.scans.running + 64 + REPLICA_THREADS,

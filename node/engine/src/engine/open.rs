@@ -196,7 +196,7 @@ fn open_components(
         .map(|(i, spec)| Watched::new(format!("tier {}", i.name), i.path.clone(), spec.settings.reserve_bytes))
         .collect();
     watched.push(Watched::new("log".to_owned(), root.wal(), tiers[0].1.settings.reserve_bytes));
-    let cache_split = CacheSplit::new(options, database.caches.capacities());
+    let cache_split = CacheSplit::new(options, tuning, database.caches.capacities());
     let sizes: Vec<u64> = tiers.iter().map(|(_, spec)| spec.settings.size_bytes).collect();
     let heat = Heat::open(
         root.heat(),

@@ -2,12 +2,14 @@
 
 use super::{Components, Engine};
 use crate::error::Result;
+use crate::read::elastic::ElasticCache;
 use crate::tier::{Codecs, Profile, TierSpec};
 use crate::tuning::{BackgroundJobs, JobLimits, Tuning};
 
 /// The profiles of all tiers, fastest first.
 pub(super) struct Configured {
     memory_bytes: u64,
+    is_elastic: bool,
     /// Each with the size of its tier.
     wanted: Vec<(Profile, u64)>,
     /// Scaled to the memory and fitted to the sizes.
@@ -18,8 +20,8 @@ impl Configured {
     pub(super) fn of<'a>(tiers: impl Iterator<Item = &'a TierSpec>, tuning: &Tuning, memory_bytes: u64) -> Self {
         let (wanted, codecs): (Vec<_>, Vec<_>) =
             tiers.map(|tier| ((tier.profile.clone(), tier.settings.size_bytes), tuning.codecs_of(tier))).unzip();
-        let in_force = scaled(&wanted, memory_bytes).into_iter().zip(codecs).collect();
-        Self { memory_bytes, wanted, in_force }
+        let in_force = scaled(&wanted, memory_bytes, tuning.is_elastic).into_iter().zip(codecs).collect();
+        Self { memory_bytes, is_elastic: tuning.is_elastic, wanted, in_force }
     }
 }
 
@@ -38,18 +40,30 @@ impl Profiles {
 
 /// The profiles within the memory, and then within their tiers' sizes. In the other order a small fast tier would lose its share
 /// of the write buffers to the large tiers, which hardly use theirs.
-fn scaled(wanted: &[(Profile, u64)], memory_bytes: u64) -> Vec<Profile> {
+fn scaled(wanted: &[(Profile, u64)], memory_bytes: u64, is_elastic: bool) -> Vec<Profile> {
     let profiles: Vec<Profile> = wanted.iter().map(|(profile, _)| profile.clone()).collect();
     let scaled = Profile::scaled(&profiles, memory_bytes).into_iter().zip(wanted);
     let mut fitted: Vec<Profile> = scaled.map(|(profile, (_, size_bytes))| profile.fitted(*size_bytes)).collect();
-    // Under sustained writes all six write buffers of the fastest tier fill.
-    if let Some(fastest) = fitted.first_mut() {
-        fastest.write_buffer_bytes = fastest.write_buffer_bytes.min((memory_bytes / 20).max(1 << 20));
+    // Under sustained writes all write buffers of the fastest tier fill.
+    if let (Some(fastest), Some((profile, size_bytes))) = (fitted.first_mut(), wanted.first()) {
+        let (bytes, affordable) = if is_elastic {
+            (profile.clone().fitted(*size_bytes).write_buffer_bytes, memory_bytes / 8)
+        } else {
+            (fastest.write_buffer_bytes, memory_bytes / 20)
+        };
+        fastest.write_buffer_bytes = bytes.min(affordable.max(1 << 20));
     }
     fitted
 }
 
 impl Engine {
+    /// The handle that sizes the row cache. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn elastic_cache(&self) -> ElasticCache {
+        ElasticCache::new(&self.components.reader.row_cache)
+    }
+
     /// Has a tier make its next write buffers and files by another profile; files that are there change when they are compacted.
     /// `cache_bytes` and `open_files` stay as they were at opening.
     ///
@@ -74,7 +88,7 @@ impl Engine {
         let tiers = &mut profiles.tiers;
         let mut wanted = tiers.wanted.clone();
         wanted[changed] = (profile, storage.tiers[changed].settings().size_bytes);
-        for (index, scaled) in scaled(&wanted, tiers.memory_bytes).into_iter().enumerate() {
+        for (index, scaled) in scaled(&wanted, tiers.memory_bytes, tiers.is_elastic).into_iter().enumerate() {
             let codecs = if index == changed { codecs } else { &tiers.in_force[index].1 };
             let next = (scaled, codecs.clone());
             if next != tiers.in_force[index] {

@@ -1,6 +1,7 @@
 //! Reading: the row cache, point reads over the tiers, scans at one snapshot.
 
 pub(crate) mod cache_split;
+pub(crate) mod elastic;
 pub(crate) mod held;
 mod in_flight;
 pub(crate) mod merge;

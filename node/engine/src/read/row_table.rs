@@ -72,9 +72,9 @@ impl RowTable {
         self.shard_capacity.store(capacity, Ordering::Relaxed);
         for shard in self.shards.iter().filter(|shard| shard.bytes.load(Ordering::Relaxed) > capacity) {
             let mut rows = shard.rows.write();
-            // Speed matters more than the choice of victims, so this copies about as much as it frees.
-            let reinserted = rows.bytes().saturating_sub(capacity).clamp(2 * MAX_SEGMENT_BYTES, REINSERTED_BYTES);
-            rows.evict_to(capacity, reinserted);
+            // In a large step, speed matters more than the choice of victims.
+            let is_urgent = rows.bytes() > capacity + capacity / 16;
+            rows.evict_to(capacity, if is_urgent { REINSERTED_BYTES / 8 } else { REINSERTED_BYTES });
             shard.bytes.store(rows.bytes(), Ordering::Relaxed);
         }
     }
@@ -147,10 +147,10 @@ impl RowTable {
         shard.bytes.store(rows.bytes(), Ordering::Relaxed);
     }
 
-    /// Whether the row would have to take another's place.
+    /// Whether the row would have to take another's place, now or at the next small change of the capacity.
     pub(super) fn is_full_for(&self, at: RowKey<'_>, value_bytes: usize) -> bool {
         let capacity = self.shard_capacity();
-        let more = at.key.len() + value_bytes + 2 * segment_bytes(capacity);
+        let more = at.key.len() + value_bytes + capacity / 16;
         self.shard(at.hash()).bytes.load(Ordering::Relaxed) + more > capacity
     }
 

@@ -126,7 +126,7 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
     rocks.set_write_buffer_size(buffer);
     // Not for their bytes: the log's bound and the mover's flushes close buffers that are nearly empty, and writes are slowed
     // down when all but one wait to be flushed. With four, puts beside a move stalled for tenths of a second.
-    rocks.set_max_write_buffer_number(6);
+    rocks.set_max_write_buffer_number(5);
     // Each range tombstone makes the next read sort all those of its memtable again.
     rocks.set_memtable_max_range_deletions(256);
     if shape.fastest {

@@ -1,0 +1,105 @@
+//! Gives the row cache all memory that the process does not use otherwise.
+//!
+//! The input is the resident size, so every consumer counts without reporting: requests, Redis buffers, scripts, imports,
+//! memtables, stacks, code and fragmentation. The governor has its own thread and never waits for a device or an async worker.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use thermocline_engine::ElasticCache;
+
+use crate::system::allocator;
+
+const MIB: u64 = 1 << 20;
+/// The next sample is due before growth at this rate could reach the limit.
+const GROWTH_PER_MS: u64 = 4 * MIB;
+const MIN_PAUSE_MS: u64 = 4;
+const MAX_PAUSE_MS: u64 = 250;
+/// A past peak of the other consumers decays by the whole limit in this time. Without that delay, the cache would fill and
+/// evict with each memtable.
+const DECAY_MS: u64 = 64_000;
+
+/// Starts the thread, which ends when the store is gone.
+pub(crate) fn start(limit: u64, cache: ElasticCache) -> io::Result<()> {
+    let statm = File::open("/proc/self/statm")?;
+    std::thread::Builder::new().name("memory".to_owned()).spawn(move || run(limit, &cache, &statm)).map(drop)
+}
+
+fn run(limit: u64, cache: &ElasticCache, statm: &File) {
+    let mut governor = Governor::new(limit);
+    while let Some(rows) = cache.used_bytes() {
+        let step = governor.step(resident_bytes(statm).unwrap_or(limit), rows);
+        cache.resize(step.capacity);
+        if step.capacity + MIB < rows {
+            // Freed pages that stayed resident would count as another consumer's at the next sample.
+            allocator::purge();
+        }
+        std::thread::sleep(Duration::from_millis(step.pause_ms));
+    }
+}
+
+fn resident_bytes(statm: &File) -> Option<u64> {
+    let mut buffer = [0_u8; 160];
+    let len = statm.read_at(&mut buffer, 0).ok()?;
+    let pages: u64 = std::str::from_utf8(&buffer[..len]).ok()?.split(' ').nth(1)?.parse().ok()?;
+    Some(pages * allocator::page_bytes())
+}
+
+struct Step {
+    capacity: u64,
+    pause_ms: u64,
+}
+
+/// Decides the row cache's capacity. Pure.
+struct Governor {
+    limit: u64,
+    /// The recent peak of the memory outside the row cache.
+    others: u64,
+}
+
+impl Governor {
+    const fn new(limit: u64) -> Self {
+        Self { limit, others: 0 }
+    }
+
+    fn step(&mut self, resident: u64, rows: u64) -> Step {
+        // The headroom takes the growth between two samples. In a cgroup it is also the kernel's, for sockets and the page cache.
+        let target = self.limit.saturating_sub(self.limit / 8 + 8 * MIB);
+        let (floor, others) = (self.limit / 64, resident.saturating_sub(rows));
+        // A burst is expected to go on for another sample.
+        let peak = self.others.max(others + resident.saturating_sub(target)).min(target);
+        // An empty cache has nothing to yield, and grows too slowly to need frequent samples.
+        let room = if rows <= floor { self.limit } else { self.limit.saturating_sub(resident) };
+        let pause_ms = (room / GROWTH_PER_MS).clamp(MIN_PAUSE_MS, MAX_PAUSE_MS);
+        self.others = peak.saturating_sub(self.limit / DECAY_MS * pause_ms);
+        Step { capacity: (target - peak).max(floor), pause_ms }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The capacity in MiB.
+    fn step(governor: &mut Governor, others: u64, rows: u64) -> u64 {
+        governor.step((others + rows) * MIB, rows * MIB).capacity / MIB
+    }
+
+    #[test]
+    fn rows_get_the_unused_memory_yield_at_once_and_return_gradually() {
+        let governor = &mut Governor::new(256 * MIB);
+        assert_eq!([step(governor, 96, 0), step(governor, 96, 120)], [120, 120]);
+        assert_eq!(step(governor, 116, 120), 80);
+        assert_eq!(step(governor, 96, 80), 80);
+        assert_eq!((0..2000).fold(80, |rows, _| step(governor, 96, rows)), 120);
+        assert_eq!(step(governor, 300, 120), 4);
+    }
+
+    #[test]
+    fn samples_are_frequent_only_while_rows_hold_memory_near_the_limit() {
+        let pause_ms = |resident: u64, rows: u64| Governor::new(256 * MIB).step(resident * MIB, rows * MIB).pause_ms;
+        assert_eq!([pause_ms(96, 20), pause_ms(216, 120), pause_ms(260, 120), pause_ms(260, 0)], [40, 10, 4, 64]);
+    }
+}
