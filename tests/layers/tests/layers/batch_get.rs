@@ -37,7 +37,7 @@ async fn read(kv: &Kv, request: impl tonic::IntoRequest<v1::BatchGetRequest>) ->
     Ok(())
 }
 
-fn peak_mebibytes(pid: u32) -> Result<usize> {
+pub(crate) fn peak_mebibytes(pid: u32) -> Result<usize> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
     Ok(peak.context("the process has no peak size")?.parse::<usize>()? >> 10)

@@ -21,6 +21,7 @@ mod isolation;
 mod last_copy;
 mod leases;
 mod lost_state;
+mod memory;
 mod mobile;
 mod model;
 mod moves;
