@@ -452,7 +452,7 @@ fn answer_deadline(deadline: Option<Instant>) -> Instant {
 
 pub(crate) async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
     match deadline {
-        Some(deadline) => timeout_at(deadline, future).await.ok(),
+        Some(deadline) => crate::tick::timeout_at(deadline, future).await.ok(),
         None => Some(future.await),
     }
 }
