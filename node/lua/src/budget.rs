@@ -21,6 +21,9 @@ const HEAVY_TIME: Duration = Duration::from_millis(100);
 /// A run that only waited for a disk or a CPU has passed fewer checkpoints, and is not heavy.
 const HEAVY_CHECKPOINTS: u64 = 1000;
 const HEAVY_BYTES: usize = 8 << 20;
+const MEDIUM_BYTES: usize = 2 << 20;
+/// Runs past [`MEDIUM_BYTES`], for each that may be past [`HEAVY_BYTES`].
+const MEDIUM_PER_LARGE: usize = 4;
 const MAX_STACK_BYTES: usize = 768 << 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +35,8 @@ pub(crate) struct Limits {
     pub(crate) memory: usize,
     /// How many runs may be past [`HEAVY_TIME`] or [`HEAVY_BYTES`] at once.
     pub(crate) heavy_runs: usize,
+    /// How many of them may be past [`HEAVY_BYTES`].
+    pub(crate) large_runs: usize,
     /// How long one more waits for its turn.
     pub(crate) heavy_wait: Duration,
 }
@@ -43,35 +48,40 @@ impl Limits {
         load_time: Duration::from_millis(500),
         memory: 64 << 20,
         heavy_runs: 4,
+        large_runs: 4,
         heavy_wait: Duration::from_secs(1),
     };
 }
 
-/// A semaphore for heavy runs.
+/// A semaphore for each class of runs: medium, heavy and large.
 pub(crate) struct HeavySlots {
-    free: Mutex<usize>,
-    released: Condvar,
+    free: Mutex<[usize; 3]>,
+    released: [Condvar; 3],
 }
 
-struct HeavySlot(Arc<HeavySlots>);
+struct HeavySlot {
+    slots: Arc<HeavySlots>,
+    class: usize,
+}
 
 impl HeavySlots {
-    pub(crate) fn new(count: usize) -> Arc<Self> {
-        Arc::new(Self { free: Mutex::new(count), released: Condvar::new() })
+    pub(crate) fn new(limits: Limits) -> Arc<Self> {
+        let free = Mutex::new([limits.large_runs * MEDIUM_PER_LARGE, limits.heavy_runs, limits.large_runs]);
+        Arc::new(Self { free, released: Default::default() })
     }
 
-    fn acquire(self: &Arc<Self>, timeout: Duration) -> Option<HeavySlot> {
+    fn acquire(self: &Arc<Self>, class: usize, timeout: Duration) -> Option<HeavySlot> {
         let mut free = self.free.lock();
-        self.released.wait_while_for(&mut free, |free| *free == 0, timeout);
-        *free = free.checked_sub(1)?;
-        Some(HeavySlot(Arc::clone(self)))
+        self.released[class].wait_while_for(&mut free, |free| free[class] == 0, timeout);
+        free[class] = free[class].checked_sub(1)?;
+        Some(HeavySlot { slots: Arc::clone(self), class })
     }
 }
 
 impl Drop for HeavySlot {
     fn drop(&mut self) {
-        *self.0.free.lock() += 1;
-        self.0.released.notify_one();
+        self.slots.free.lock()[self.class] += 1;
+        self.slots.released[self.class].notify_one();
     }
 }
 
@@ -85,7 +95,7 @@ pub(crate) struct Budget {
     heap_base: usize,
     native_bytes: usize,
     slots: Arc<HeavySlots>,
-    slot: Option<HeavySlot>,
+    held: [Option<HeavySlot>; 3],
     /// Calls the host's `before_long_work`. Taken when it is used.
     pub(crate) before_long_work: Option<Function>,
     pub(crate) failure: Option<Failure>,
@@ -103,7 +113,7 @@ impl Budget {
             heap_base,
             native_bytes: 0,
             slots,
-            slot: None,
+            held: [None, None, None],
             before_long_work: None,
             failure: None,
         }
@@ -174,16 +184,19 @@ pub(crate) fn checkpoint(lua: &Lua) -> Result<()> {
     if let Some(failure) = budget.exceeded(elapsed, bytes) {
         return Err(budget.stop(failure));
     }
-    let is_heavy =
-        bytes > budget.heap_base + HEAVY_BYTES || (elapsed > HEAVY_TIME && budget.checkpoints > HEAVY_CHECKPOINTS);
-    if (is_heavy || elapsed > LONG_TIME) && budget.before_long_work.is_some() {
+    let [is_medium, is_large] = [MEDIUM_BYTES, HEAVY_BYTES].map(|threshold| bytes > budget.heap_base + threshold);
+    let is_heavy = is_large || (elapsed > HEAVY_TIME && budget.checkpoints > HEAVY_CHECKPOINTS);
+    if (is_medium || is_heavy || elapsed > LONG_TIME) && budget.before_long_work.is_some() {
         drop(budget);
         before_long_work(lua)?;
         budget = state(lua)?;
     }
-    if is_heavy && budget.slot.is_none() {
-        budget.slot = budget.slots.acquire(budget.limits.heavy_wait);
-        if budget.slot.is_none() {
+    for (class, applies) in [is_medium, is_heavy, is_large].into_iter().enumerate() {
+        if !applies || budget.held[class].is_some() {
+            continue;
+        }
+        budget.held[class] = budget.slots.acquire(class, budget.limits.heavy_wait);
+        if budget.held[class].is_none() {
             return Err(budget.stop(Failure::Limit("ERR too many long or large scripts are running".into())));
         }
     }

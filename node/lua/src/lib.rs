@@ -21,12 +21,20 @@ mod vm;
 
 use bytes::Bytes;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use crate::budget::Limits;
 use crate::pool::Pool;
 
-static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::new(Limits::DEFAULT));
+static LIMITS: OnceLock<Limits> = OnceLock::new();
+static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::new(*LIMITS.get_or_init(|| Limits::DEFAULT)));
+
+/// Bounds the scripts that run at once by the process's memory limit: the large ones get a quarter of it. Only the first call
+/// counts, and only before the first script.
+pub fn fit_to_memory(limit_bytes: u64) {
+    let large_runs = (limit_bytes / 4 / Limits::DEFAULT.memory as u64).clamp(1, 64) as usize;
+    LIMITS.get_or_init(|| Limits { large_runs, ..Limits::DEFAULT });
+}
 
 /// The reply of a command or of a script.
 #[derive(Clone, Debug, PartialEq)]

@@ -20,7 +20,7 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, heavy: HeavySlots::new(limits.heavy_runs), idle: Mutex::default() }
+        Self { limits, heavy: HeavySlots::new(limits), idle: Mutex::default() }
     }
 
     pub(crate) fn run(&self, invocation: &Invocation<'_>, host: &mut dyn Host) -> Result<Value, Failure> {

@@ -70,6 +70,7 @@ impl Frontend {
     ) -> Arc<Self> {
         let (pool, statistics) = (Pool::new(memory), Arc::new(Statistics::new()));
         let mut random = ChaCha8Rng::seed_from_u64(seed);
+        thermocline_lua::fit_to_memory(host.status().memory_limit_bytes);
         let scale = (host.status().memory_limit_bytes / BYTES_PER_SCALE).clamp(1, MAX_SCALE) as u8;
         Arc::new(Self {
             storage,

@@ -92,12 +92,12 @@ fn heavy_runs_take_turns_and_light_ones_go_on() {
     const HEAVY: &str = "local s = ('x'):rep(9e6) return redis.call('get')";
 
     /// Starts other runs while the calling one holds the only slot.
-    struct Rival<'a>(&'a Pool);
+    struct Rival<'a>(&'a Pool, &'a [&'static str]);
 
     impl Host for Rival<'_> {
         fn call(&mut self, _: &[Bytes], _: bool, _: bool) -> Result<Value, Abort> {
             let run = |source| self.0.run(&script(source), &mut Recorder::default());
-            for source in [HEAVY, "while true do end"] {
+            for &source in self.1 {
                 assert_eq!(run(source), Err(Failure::Limit("ERR too many long or large scripts are running".into())));
             }
             run("return redis.call('count', 1)").map_err(|_| Abort)
@@ -112,8 +112,10 @@ fn heavy_runs_take_turns_and_light_ones_go_on() {
         }
     }
 
+    let small_node = Pool::new(Limits { large_runs: 1, heavy_wait: Duration::ZERO, ..UNHURRIED });
+    assert_eq!(small_node.run(&script(HEAVY), &mut Rival(&small_node, &[HEAVY])), Ok(Value::Integer(1)));
     let pool = Pool::new(Limits { heavy_runs: 1, heavy_wait: Duration::ZERO, ..UNHURRIED });
-    assert_eq!(pool.run(&script(HEAVY), &mut Rival(&pool)), Ok(Value::Integer(1)));
+    assert_eq!(pool.run(&script(HEAVY), &mut Rival(&pool, &[HEAVY, "while true do end"])), Ok(Value::Integer(1)));
     let mut host = Recorder::default();
     assert_eq!(pool.run(&script(HEAVY), &mut host), Ok(Value::Null));
     assert_eq!(host.long_work, 1);
