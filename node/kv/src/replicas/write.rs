@@ -13,7 +13,7 @@ use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, blo
 use super::{Replicas, Served};
 use crate::byte_bound::HeldBytes;
 use crate::evaluator::EvaluationError;
-use crate::{Api, Context, ErrorKind, Result, deadlines, limits, throttle};
+use crate::{Api, Context, ErrorKind, Result, deadlines, limits, throttle, tick};
 
 /// How often a throttled write checks that its replica still leads.
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
@@ -64,7 +64,7 @@ impl Replicas {
         }
         let yields = operation.kind.as_ref().is_some_and(operation::yields);
         let deadline = context.deadline_within(LONGEST_WRITE);
-        let executed = tokio::time::timeout_at(deadline, self.evaluator.execute(resident, operation, deadline)).await;
+        let executed = tick::timeout_at(deadline, self.evaluator.execute(resident, operation, deadline)).await;
         let late = "the write did not reach a quorum before the deadline; it may still take effect";
         let error = match executed.map_err(|_| ErrorKind::DeadlineExceeded.error(late))? {
             Ok(outcome) if yields && outcome == blocked(Obstacle::Locked) => return Ok(Served::Here(outcome)),
