@@ -161,28 +161,46 @@ impl Dialer {
         InterceptedService::new(channel, self.authorization.clone())
     }
 
+    /// As [`start_tls`](Self::start_tls), and checks the server's role. Also returns whether its certificate names a role.
+    #[doc(hidden)]
+    pub async fn start_member_tls<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> io::Result<(TlsStream<S>, bool)> {
+        let mut tls = self.current_tls().await.ok_or_else(|| io::Error::other("no CA certificate is configured"))?;
+        Arc::make_mut(&mut tls.config).alpn_protocols.clear();
+        self.connect_to_role(tls, stream).await.map_err(io::Error::other)
+    }
+
+    async fn connect_to_role<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        tls: ClientTls,
+        stream: S,
+    ) -> Result<(TlsStream<S>, bool), HandshakeError> {
+        let ClientTls { config, server_name, member } = tls;
+        let connected = TlsConnector::from(config).connect(server_name, stream).await;
+        let stream = connected.map_err(|error| HandshakeError::of_client(&error))?;
+        let Some(member) = member.filter(|_| !self.expected.is_empty()) else { return Ok((stream, false)) };
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        match leaf.and_then(|leaf| Identity::of(leaf, &member.name)) {
+            Some(Identity::Role(role)) if self.expected.contains(&role) => Ok((stream, true)),
+            Some(Identity::Shared) | None if !member.requires_roles => Ok((stream, false)),
+            found => Err(HandshakeError::wrong_role(found, self.expected)),
+        }
+    }
+
     /// Starts TLS for HTTP/2, and checks the server's role.
     pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         tls: ClientTls,
         stream: S,
     ) -> Result<TlsStream<S>, HandshakeError> {
-        let ClientTls { config, server_name, member } = tls;
-        let presents_certificate = config.client_auth_cert_resolver.has_certs();
-        let failed = |error: io::Error| HandshakeError::of_client(&error);
-        let mut stream = TlsConnector::from(config).connect(server_name, stream).await.map_err(failed)?;
-        if let Some(member) = member.filter(|_| !self.expected.is_empty()) {
-            let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            match leaf.and_then(|leaf| Identity::of(leaf, &member.name)) {
-                Some(Identity::Role(role)) if self.expected.contains(&role) => {}
-                Some(Identity::Shared) | None if !member.requires_roles => {}
-                found => return Err(HandshakeError::wrong_role(found, self.expected)),
-            }
-        }
+        let presents_certificate = tls.config.client_auth_cert_resolver.has_certs();
+        let (mut stream, _) = self.connect_to_role(tls, stream).await?;
         // TLS 1.3 rejects a client certificate after the handshake, and HTTP/2 would report only a closed connection. A server that
         // accepts it sends its settings at once.
         if presents_certificate && let Ok(Err(error)) = tokio::time::timeout(VERDICT_TIMEOUT, stream.fill_buf()).await {
-            return Err(failed(error));
+            return Err(HandshakeError::of_client(&error));
         }
         Ok(stream)
     }

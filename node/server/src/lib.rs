@@ -22,6 +22,7 @@ mod disks;
 mod expiry;
 pub mod facade;
 mod feed;
+mod frames;
 pub mod health;
 mod health_board;
 pub mod http;

@@ -1,5 +1,7 @@
-//! What leaders say to the replicas on another node, over one stream per [`Lane`]: all that there is to say at one moment goes in
-//! one message, and so do the answers. A call for each would cost several times what its entries do.
+//! Carries leaders' append requests to the replicas on other nodes.
+//!
+//! Ordinary entries go over the [`Mesh`]. Heartbeats, large entries, and entries for a node without a framed connection use one gRPC
+//! stream per [`Lane`], whose messages batch the requests of all shards.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -9,6 +11,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
+use prost::Message;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::append_answer::Answer;
 use thermocline_shard::raft::{Vote, message};
@@ -19,7 +22,9 @@ use tonic::{Status, Streaming};
 
 use super::lane::Lane;
 use super::lines::{Lines, PeerChannel};
+use super::mesh::Mesh;
 use super::{NodeHost, append_codec};
+use crate::frames::{Event, Link, Method};
 
 /// What waits for one stream, at most; whoever has more to say waits.
 const QUEUE: usize = 1024;
@@ -58,10 +63,19 @@ impl Appending {
     pub(super) async fn append(
         &self,
         lines: &Lines,
+        mesh: &Arc<Mesh>,
         node: NodeId,
         request: wire::AppendRequest,
     ) -> Result<wire::AppendResponse, Status> {
-        let stream = self.stream(lines, node, Lane::of_entries(entry_bytes(&request)))?;
+        // Also for a heartbeat, so that the connection is ready before the first client needs it.
+        let link = mesh.link(node);
+        let lane = Lane::of_entries(entry_bytes(&request));
+        if let Some(link) = link.filter(|_| lane == Lane::Data)
+            && let Some(response) = append_framed(&link, &request).await
+        {
+            return response;
+        }
+        let stream = self.stream(lines, node, lane)?;
         let exchange = async {
             let (answer, answered) = oneshot::channel();
             stream.queue.send(Said { request, answer: Some(answer) }).await.ok()?;
@@ -94,6 +108,26 @@ impl Appending {
     }
 }
 
+/// `None` if the link does not take the request.
+async fn append_framed(link: &Link, request: &wire::AppendRequest) -> Option<Result<wire::AppendResponse, Status>> {
+    let mut pending = link.request(Method::Append, request.encoded_len(), |buffer| request.encode_raw(buffer)).await?;
+    let Event::Response(answer) = pending.event().await else {
+        return Some(Err(Status::unavailable("the connection to the node broke")));
+    };
+    Some(match wire::AppendAnswer::decode(answer) {
+        Ok(answer) => response_of(answer.answer),
+        Err(error) => Err(Status::internal(format!("cannot decode a follower's response: {error}"))),
+    })
+}
+
+fn response_of(answer: Option<Answer>) -> Result<wire::AppendResponse, Status> {
+    match answer {
+        Some(Answer::Response(response)) => Ok(response),
+        Some(Answer::Refused(reason)) => Err(Status::unavailable(reason)),
+        None => Err(Status::internal("the node sent a response type that this version does not support")),
+    }
+}
+
 fn entry_bytes(request: &wire::AppendRequest) -> usize {
     request.entries.iter().map(bytes::Bytes::len).sum()
 }
@@ -111,14 +145,9 @@ async fn speak(channel: PeerChannel, queue: mpsc::Receiver<Said>, ended: Cancell
         while let Some(message) = answers.message().await? {
             let mut waiting = waiting.lock();
             for wire::AppendAnswer { number, answer } in message.answers {
-                let answer = match answer {
-                    Some(Answer::Response(response)) => Ok(response),
-                    Some(Answer::Refused(reason)) => Err(Status::unavailable(reason)),
-                    None => Err(Status::internal("the node sent a response type that this version does not support")),
-                };
                 if let Some(waits) = waiting.remove(&number) {
                     // Whoever is gone no longer wants it.
-                    drop(waits.send(answer));
+                    drop(waits.send(response_of(answer)));
                 }
             }
         }
@@ -225,7 +254,8 @@ fn sign(host: &NodeHost, to: ReplicaId, vote: &Vote) {
     }
 }
 
-async fn answer(host: Arc<NodeHost>, request: wire::AppendRequest) -> wire::AppendAnswer {
+/// Hands a request to its replica.
+pub(crate) async fn answer(host: Arc<NodeHost>, request: wire::AppendRequest) -> wire::AppendAnswer {
     let (number, to) = (request.number, ReplicaId(request.to));
     let answered = async {
         let resident = host.resident(to).ok_or_else(|| format!("{to} is not on this node"))?;

@@ -2,6 +2,7 @@
 //! broken.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,8 @@ use super::book::{Book, NodeEntry};
 use super::fence::SENDER_METADATA;
 use super::lane::Lane;
 use super::routes::{Routes, with_ip};
-use super::tunnel;
+use super::{tcp, tunnel};
+use crate::frames::Socket;
 
 /// A node that does not take a connection so soon is away.
 pub(super) const CONNECT: Duration = Duration::from_secs(2);
@@ -326,14 +328,36 @@ impl Lines {
 
     /// A channel of its own along a path, which connects on first use.
     pub(crate) fn dial(&self, path: &PeerPath, endpoint: Endpoint) -> Result<Channel, LineError> {
-        let Some(Tunnel { relay, node, listener }) = path.tunnel else {
+        let Some(through) = path.tunnel else {
             return Ok(self.dialer.channel_from(self.source, endpoint));
         };
-        // Each tunnel has its own connection to the relay, so that the lanes stay apart.
+        let (to_relay, target) = self.relay_of(through)?;
+        Ok(self.dialer.channel_over(&endpoint, move |_| tunnel::open(to_relay.clone(), target)))
+    }
+
+    /// Each tunnel has its own connection to the relay, so that the lanes stay apart.
+    fn relay_of(&self, Tunnel { relay, node, listener }: Tunnel) -> Result<(PeerChannel, TunnelTarget), LineError> {
         let to_relay = endpoint_of(&self.address(relay, Listener::Peer)?, Lane::Bulk)?;
         let to_relay = self.stamp(self.dialer.channel_from(self.source, to_relay), Some(relay));
-        let target = TunnelTarget { node: node.0, listener: listener.into() };
-        Ok(self.dialer.channel_over(&endpoint, move |_| tunnel::open(to_relay.clone(), target)))
+        Ok((to_relay, TunnelTarget { node: node.0, listener: listener.into() }))
+    }
+
+    /// Connects to a node's peer listener without HTTP/2. Also returns whether the node may send requests back. One with the shared
+    /// certificate may not: a later policy can revoke that certificate, which only listeners enforce.
+    pub(super) async fn connect(&self, node: NodeId) -> io::Result<(Box<dyn Socket>, bool)> {
+        let path = self.path(node, Listener::Peer).map_err(io::Error::other)?;
+        let socket: Box<dyn Socket> = match path.tunnel {
+            None => Box::new(tcp::connect(&path.address, self.source).await?),
+            Some(through) => {
+                let (to_relay, target) = self.relay_of(through).map_err(io::Error::other)?;
+                Box::new(tunnel::open(to_relay, target).await?)
+            }
+        };
+        if !self.dialer.uses_tls() {
+            return Ok((socket, true));
+        }
+        let (stream, has_role) = self.dialer.start_member_tls(socket).await?;
+        Ok((Box::new(stream), has_role))
     }
 
     fn channel(&self, path: PeerPath, lane: Lane) -> Result<Channel, LineError> {

@@ -1,6 +1,6 @@
 //! The node as one of a cluster with shards: its replicas, the wires to the others, and what it knows of them.
 //!
-//! `book` (who is where), `lines`, `lane`, `routes` (connections), `greeting` (finding each other), `wire`, `appending`,
+//! `book` (who is where), `lines`, `lane`, `mesh`, `routes` (connections), `greeting` (finding each other), `wire`, `appending`,
 //! `append_codec`, `sending`, `window`, `limit`, `copies`, `bandwidth`,
 //! `arriving`, `service` (what replicas say to each other), `directory`, `routing`, `publishing` (which shard owns a key),
 //! `links`, `tunnel`, `relay`, `isolation` (broken links),
@@ -34,6 +34,7 @@ mod leases;
 mod limit;
 mod lines;
 mod links;
+mod mesh;
 mod negotiation;
 mod pause;
 #[cfg(test)]
@@ -49,6 +50,7 @@ mod salvage;
 mod sending;
 mod service;
 mod sweeping;
+mod tcp;
 mod tunnel;
 mod warming;
 mod window;
@@ -75,6 +77,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::TrustedClock;
 
+pub(crate) use appending::answer as answer_append;
 pub use book::{Book, BookError, NodeEntry};
 pub use copies::{Copied, Copies};
 pub use directory::{Directory, DirectoryError};
@@ -87,6 +90,7 @@ pub(crate) use fitness::FitnessService;
 pub(crate) use journal::open_journal;
 pub use lines::Lines;
 pub(crate) use lines::{LineError, PeerPath, RedisPeer};
+pub(crate) use mesh::Mesh;
 pub(crate) use relay::RelayService;
 pub(crate) use repair::RepairService;
 pub(crate) use restores::{RestoreRecords, Slot};
@@ -299,6 +303,11 @@ impl Cluster {
         let (cluster, token) = (Arc::clone(self), stop.clone());
         let negotiate = move || negotiation::negotiate(Arc::clone(&cluster), token.clone());
         tasks.spawn(upkeep.clone().go_on("features", negotiate));
+    }
+
+    /// The framed connections to the other nodes.
+    pub(crate) const fn mesh(&self) -> &Arc<Mesh> {
+        &self.wire.mesh
     }
 
     /// Why the logs of the replicas take nothing more: none of them can vote or write until the node is started again.

@@ -18,6 +18,7 @@ use tonic::transport::server::TcpIncoming;
 
 use super::appending::Appending;
 use super::*;
+use crate::frames::{Event, Handler, Hello, Method, Responder};
 
 /// A bound for hangs, not for speed.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ impl Node {
     async fn reaches_follower(&self, appending: &Appending, bytes: usize) -> bool {
         let entries = (bytes > 0).then(|| bytes::Bytes::from(vec![0; bytes])).into_iter().collect();
         let request = proto::AppendRequest { to: 9, entries, ..proto::AppendRequest::default() };
-        let refusal = appending.append(&self.cluster.lines, FOLLOWER, request).await.unwrap_err();
+        let refusal = appending.append(&self.cluster.lines, self.cluster.mesh(), FOLLOWER, request).await.unwrap_err();
         refusal.message().contains("is not on this node")
     }
 }
@@ -181,4 +182,64 @@ async fn a_candidate_learns_the_fence_of_a_restore_from_its_voters() {
     let member = voter.cluster.host.resident(FIRST_REPLICA).unwrap().replica().group().members[&FIRST_REPLICA];
     candidate.cluster.wire.vote(FIRST_REPLICA, member, request, pre, TIMEOUT).await.unwrap();
     assert!(is_fenced());
+}
+
+/// Answers every request with its node's number.
+struct Identify(u64);
+
+impl Handler for Identify {
+    fn serve(&self, _: Method, _: Bytes, responder: Responder) -> std::io::Result<futures::future::BoxFuture<'_, ()>> {
+        Ok(Box::pin(async move { responder.respond(&self.0, None) }))
+    }
+}
+
+impl Node {
+    fn start_mesh(&mut self) {
+        let handler = Arc::new(Identify(self.cluster.book.me().0));
+        self.tasks.spawn(self.cluster.mesh().start("c".to_owned(), handler, 1, CancellationToken::new()));
+    }
+
+    /// The number of the node that answers a frame for `node`.
+    async fn identify(&self, node: NodeId) -> u64 {
+        loop {
+            if let Some(link) = self.cluster.mesh().link(node)
+                && let Some(mut pending) = link.request(Method::Call, 0, |_| ()).await
+                && let Event::Response(response) = pending.event().await
+            {
+                return prost::Message::decode(response).unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_framed_connection_carries_the_requests_of_both_nodes() {
+    let ((listener, _), (frames, advertised)) = (listen(1, 0).await, listen(1, 0).await);
+    let (mut leader, mut follower) =
+        (Node::leader().await, Node::start(FOLLOWER, listener, advertised.to_string()).await);
+    leader.learn(&follower);
+    follower.learn(&leader);
+    leader.start_mesh();
+    follower.start_mesh();
+    let mesh = Arc::clone(follower.cluster.mesh());
+    follower.tasks.spawn(async move {
+        let (socket, _) = frames.accept().await.unwrap();
+        drop(mesh.accept(Box::new(socket), false, &CancellationToken::new()).await);
+    });
+    assert_eq!(in_time(leader.identify(FOLLOWER)).await, 2);
+    assert_eq!(in_time(follower.identify(NodeId(1))).await, 1, "although the leader accepts no frames");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frames_for_another_cluster_or_node_are_refused() {
+    let (mut node, shutdown) = (Node::leader().await, CancellationToken::new());
+    node.start_mesh();
+    for (cluster, to, is_admitted) in [("c", 1, true), ("other", 1, false), ("c", 3, false)] {
+        let hello = Hello { cluster: cluster.to_owned(), from: FOLLOWER, to: NodeId(to), stripe: 0, is_two_way: true };
+        let (mut near, far) = tokio::io::duplex(1000);
+        let offering = async move { hello.offer(&mut near).await };
+        let accepting = node.cluster.mesh().accept(Box::new(far), false, &shutdown);
+        assert_eq!(in_time(futures::future::join(offering, accepting)).await.0.is_ok(), is_admitted);
+    }
 }

@@ -1,7 +1,5 @@
 //! `thermocline.replica.v1.Relay`: carries the connections between two peers whose own link is broken.
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -9,12 +7,12 @@ use futures::stream::BoxStream;
 use thermocline_proto::replica::v1::relay_server::Relay;
 use thermocline_proto::replica::v1::{Listener, TunnelFrame};
 use thermocline_shard::NodeId;
-use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::lines::{CONNECT, Lines};
+use super::tcp::connect;
 use super::tunnel::{read_frames, write_frames};
 
 /// Bounds the memory of a relay. A broken link needs about ten tunnels.
@@ -70,24 +68,4 @@ impl Relay for RelayService {
         };
         Ok(Response::new(read_frames(reader).take_until(end).map(Ok).boxed()))
     }
-}
-
-async fn connect(address: &str, source: Option<IpAddr>) -> io::Result<TcpStream> {
-    let mut failure = io::Error::other("the name has no address");
-    for target in lookup_host(address).await? {
-        match connect_to(target, source).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-async fn connect_to(target: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpStream> {
-    let socket = if target.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    if let Some(source) = source.filter(|source| source.is_ipv4() == target.is_ipv4()) {
-        socket.bind((source, 0).into())?;
-    }
-    socket.set_nodelay(true)?;
-    socket.connect(target).await
 }

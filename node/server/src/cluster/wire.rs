@@ -1,4 +1,4 @@
-//! What replicas on this node say to replicas and nodes elsewhere, over gRPC.
+//! What replicas on this node say to replicas and nodes elsewhere.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use super::features;
 use super::lane::Lane;
 use super::limit::{Account, Limit};
 use super::lines::{Lines, PeerClient};
+use super::mesh::Mesh;
 use super::sending;
 
 /// A node answers so soon, or is asked again.
@@ -42,6 +43,7 @@ pub struct Wire {
     /// How far they are.
     copies: Arc<Copies>,
     appending: Arc<Appending>,
+    pub(super) mesh: Arc<Mesh>,
     fitness: Fitness,
     pub(super) leases: Leases,
 }
@@ -50,6 +52,7 @@ impl Wire {
     /// A wire that sends snapshots by these rates, together no faster than `limit`.
     pub fn new(lines: Lines, rates: Arc<SendRates>, limit: Limit, copies: Arc<Copies>) -> Self {
         Self {
+            mesh: Arc::new(Mesh::new(lines.clone())),
             lines,
             rates,
             limit: Arc::new(limit),
@@ -128,7 +131,7 @@ impl Transport for Wire {
         within: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
         let unreachable = |reason: String| TransportError::Unreachable { to, reason };
-        let asked = self.appending.append(&self.lines, member.node, message::append_request(to, &request));
+        let asked = self.appending.append(&self.lines, &self.mesh, member.node, message::append_request(to, &request));
         match tokio::time::timeout(within, asked).await {
             Ok(Ok(answer)) => message::known_append_response(answer).map_err(|error| unreachable(error.to_string())),
             Ok(Err(status)) => Err(unreachable(status.to_string())),

@@ -47,12 +47,13 @@ use super::listener::Listeners;
 use super::{Node, NodeError, seed};
 use crate::archive::Archiver;
 use crate::cluster::{
-    FeaturesService, FitnessService, RelayService, RepairService, ReplicasService, SalvageService, only_members,
+    FeaturesService, FitnessService, Mesh, RelayService, RepairService, ReplicasService, SalvageService, only_members,
 };
 use crate::cuts::{CutsService, Participant};
 use crate::feed::{Feed, WatchService};
+use crate::frames::Handler;
 use crate::metrics::Metered;
-use crate::peers::ShardCallsService;
+use crate::peers::{FrameService, ShardCallsService};
 use crate::prefetch::Chains;
 use crate::redis::PeersService;
 use crate::scrub::Scrubber;
@@ -207,6 +208,10 @@ impl Node {
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let only_ours = only_members(cluster.id.clone(), Arc::clone(&cluster.book));
             let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
+            let handler: Arc<dyn Handler> =
+                Arc::new(FrameService { store: Arc::clone(&store), host: Arc::clone(&cluster.host) });
+            let mesh = Arc::clone(cluster.mesh());
+            self.background.spawn(mesh.start(cluster.id.clone(), handler, limits.peer, self.running.clone()));
             let calls = ShardCallsServer::new(ShardCallsService { store, stop: self.running.clone() });
             let calls =
                 InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
@@ -233,7 +238,7 @@ impl Node {
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
             let routes = routes.add_service(fitness).add_service(repair).add_service(salvage).add_service(relay);
             let routes = cut_peers.into_iter().fold(routes, Routes::add_service);
-            self.listen(acceptor, listener, self.grpc(Port::Members, peer_server(), routes));
+            self.listen(acceptor, listener, peer_port(self.security.clone(), mesh, routes));
         }
 
         let routes = http::routes(Arc::clone(&facade));
@@ -295,8 +300,28 @@ pub(super) fn guarded(
 ) -> impl Fn(Connection) -> BoxFuture<'static, ()> {
     let routes = routes.prepare();
     move |connection| match security.clone() {
-        Some(security) => protocols::secured_grpc(server.clone(), routes.clone(), security, port, connection).boxed(),
+        Some(security) => {
+            protocols::secured_grpc(server.clone(), routes.clone(), None, security, port, connection).boxed()
+        }
         None => protocols::grpc(server.clone(), routes.clone(), connection).boxed(),
+    }
+}
+
+/// As [`guarded`], for the port that serves frames too.
+fn peer_port(
+    security: Option<Arc<Security>>,
+    mesh: Arc<Mesh>,
+    routes: Routes,
+) -> impl Fn(Connection) -> BoxFuture<'static, ()> {
+    let routes = routes.prepare();
+    move |connection| {
+        let (server, routes, mesh) = (peer_server(), routes.clone(), Arc::clone(&mesh));
+        match security.clone() {
+            Some(security) => {
+                protocols::secured_grpc(server, routes, Some(mesh), security, Port::Members, connection).boxed()
+            }
+            None => protocols::grpc_or_frames(server, routes, mesh, connection).boxed(),
+        }
     }
 }
 

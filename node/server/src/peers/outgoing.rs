@@ -1,184 +1,91 @@
-//! Sends shard calls to other nodes. Concurrent calls to a node share one stream, and so share its frames and system calls.
-//! Dropping a call cancels it at the other node.
+//! Sends shard calls to other nodes. Dropping a call cancels it at the other node.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::HashMap;
+use std::mem::{Discriminant, discriminant};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use parking_lot::Mutex;
-use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result, cold, delay};
+use prost::Message;
+use thermocline_kv::{Call, ErrorKind, KvError, Result, cold, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
 
-use super::{MAX_CALLS, MAX_MESSAGES, gathered};
 use crate::cluster::Lines;
+use crate::frames::{Event, Link, Method};
 
-/// A stream takes calls for this long. The next one follows a changed address or certificate.
-const LIFETIME: Duration = Duration::from_secs(2);
 /// A node that does not accept a stream in this time is unreachable.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bounds the buffers of the streams of one [`Class`].
+const MAX_STREAMS: usize = 512;
 
-type Reply = oneshot::Sender<Result<Response>>;
-type Queue = mpsc::Receiver<(wire::ShardCall, Reply)>;
-/// The ids of dropped calls. Each had a place in the [`Queue`], which bounds them.
-type Cancellations = mpsc::UnboundedReceiver<u64>;
+/// Each kind of call has its own limit, because a call to coordinate waits for further calls.
+type Class = (NodeId, Discriminant<Call>);
 
-#[allow(clippy::large_enum_variant, reason = "nearly every response is an answer")]
-enum Response {
-    Answer(wire::ShardAnswer),
-    /// The answer follows on this channel.
-    Delayed(oneshot::Receiver<Result<Self>>),
-}
-
-/// The callers' end of a stream.
-#[derive(Clone)]
-struct Exchange {
-    calls: mpsc::Sender<(wire::ShardCall, Reply)>,
-    cancellations: mpsc::UnboundedSender<u64>,
-}
-
-/// A queued call, which is cancelled if it is dropped before its answer.
-struct Pending {
-    id: u64,
-    response: oneshot::Receiver<Result<Response>>,
-    cancellations: mpsc::UnboundedSender<u64>,
-}
-
-impl Drop for Pending {
-    fn drop(&mut self) {
-        if !self.response.is_terminated() {
-            // First, because the stream ignores the cancellation of a call that it has not sent.
-            self.response.close();
-            // A stream that has ended has no calls.
-            let _ = self.cancellations.send(self.id);
+/// Sends a call with the other fields of `envelope`. `None` if the link does not take it.
+pub(super) async fn call_framed(link: &Link, envelope: &wire::ShardCall, call: &Call) -> Option<Result<Outcome>> {
+    let encode = |buffer: &mut Vec<u8>| {
+        envelope.encode_raw(buffer);
+        call.encode(buffer);
+    };
+    let mut pending = link.request(Method::Call, envelope.encoded_len() + call.encoded_len(), encode).await?;
+    loop {
+        match pending.event().await {
+            Event::Delayed => delay::report().await,
+            Event::Disconnected => return Some(Err(disconnected())),
+            Event::Response(answer) => {
+                let malformed = |error| ErrorKind::Internal.error(format!("cannot decode a peer's answer: {error}"));
+                return Some(wire::ShardAnswer::decode(answer).map_err(malformed).and_then(result_of));
+            }
         }
     }
 }
 
-/// The open streams.
+/// Gives a call a gRPC stream of its own, if it is too large for a frame or there is no framed connection.
 #[derive(Default)]
-pub(super) struct Exchanges {
-    open: Mutex<BTreeMap<NodeId, Exchange>>,
-    next_id: AtomicU64,
-}
+pub(super) struct Streams(Mutex<HashMap<Class, Arc<Semaphore>>>);
 
-impl Exchanges {
-    pub(super) async fn call(&self, lines: &Lines, node: NodeId, call: wire::ShardCall) -> Result<Outcome> {
-        let mut pending = self.enqueue(lines, node, call)?;
+impl Streams {
+    /// The call is sent only after the node has accepted the stream, so a dead node leaves no outcome unknown.
+    pub(super) async fn call(
+        &self,
+        lines: &Lines,
+        node: NodeId,
+        call: &Call,
+        envelope: impl FnOnce() -> wire::ShardCall,
+    ) -> Result<Outcome> {
+        let class = (node, discriminant(call));
+        let streams = Arc::clone(self.0.lock().entry(class).or_insert_with(|| Arc::new(Semaphore::new(MAX_STREAMS))));
+        let _permit = streams.acquire().await;
+        let mut client = lines.shard_calls(node).map_err(|error| ErrorKind::Unreachable.error(error.to_string()))?;
+        let (sender, calls) = mpsc::channel(1);
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, client.exchange(ReceiverStream::new(calls))).await;
+        let opened = opened.map_err(|_| ErrorKind::Unreachable.error("it did not respond in time"))?;
+        let mut answers = opened.map_err(|status| ErrorKind::Unreachable.error(status.message()))?.into_inner();
+        let call = wire::ShardCall { kind: Some(call.clone()), ..envelope() };
+        sender.try_send(call).map_err(|_| ErrorKind::Unreachable.error("the stream ended before the call"))?;
+        drop(sender);
         loop {
-            let broken = |_| ErrorKind::Disconnected.error("the stream ended before the answer");
-            pending.response = match (&mut pending.response).await.map_err(broken)?? {
-                Response::Answer(answer) => {
-                    cold::note(answer.cold);
-                    return result_of(answer);
-                }
-                Response::Delayed(response) => response,
-            };
+            let answer = answers.message().await.ok().flatten().ok_or_else(disconnected)?;
+            if !answer.delayed {
+                // Ends the stream without a reset.
+                drop(answers.message().await);
+                return result_of(answer);
+            }
             delay::report().await;
         }
     }
-
-    fn enqueue(&self, lines: &Lines, node: NodeId, call: wire::ShardCall) -> Result<Pending> {
-        let (id, (reply, response)) = (self.next_id.fetch_add(1, Ordering::Relaxed), oneshot::channel());
-        let mut exchange = self.exchange_with(lines, node);
-        let queued = match exchange.calls.try_send((wire::ShardCall { id, report_delay: true, ..call }, reply)) {
-            // The stream has just retired.
-            Err(TrySendError::Closed(call)) => {
-                exchange = self.exchange_with(lines, node);
-                exchange.calls.try_send(call)
-            }
-            queued => queued,
-        };
-        queued.map_err(|_| not_sent(node, "its queue takes no calls"))?;
-        Ok(Pending { id, response, cancellations: exchange.cancellations })
-    }
-
-    fn exchange_with(&self, lines: &Lines, node: NodeId) -> Exchange {
-        let mut open = self.open.lock();
-        if let Some(exchange) = open.get(&node).filter(|exchange| !exchange.calls.is_closed()) {
-            return exchange.clone();
-        }
-        let ((calls, queue), (cancellations, cancelled)) = (mpsc::channel(MAX_CALLS), mpsc::unbounded_channel());
-        tokio::spawn(run(lines.clone(), node, queue, cancelled));
-        let exchange = Exchange { calls, cancellations };
-        open.insert(node, exchange.clone());
-        exchange
-    }
 }
 
-fn not_sent(node: NodeId, reason: &str) -> KvError {
-    ErrorKind::Unavailable.error(format!("cannot send the request to {node}: {reason}")).without_effect()
-}
-
-async fn run(lines: Lines, node: NodeId, mut queue: Queue, cancelled: Cancellations) {
-    let ended =
-        tokio::time::timeout(LIFETIME + FORWARD_TIMEOUT, Box::pin(exchange(&lines, node, &mut queue, cancelled))).await;
-    let refusal = match ended {
-        Ok(Err(error)) => ErrorKind::Unreachable.error(error.message()),
-        Ok(Ok(())) | Err(_) => not_sent(node, "the stream ended"),
-    };
-    queue.close();
-    while let Some((_, reply)) = queue.recv().await {
-        drop(reply.send(Err(refusal.clone())));
-    }
-}
-
-/// No call leaves the queue before the other node has accepted the stream, so a dead node leaves no outcome unknown.
-async fn exchange(lines: &Lines, node: NodeId, queue: &mut Queue, mut cancelled: Cancellations) -> Result<()> {
-    let mut client = lines.shard_calls(node).map_err(|error| ErrorKind::Unavailable.error(error.to_string()))?;
-    let (calls, outgoing) = mpsc::channel(MAX_MESSAGES);
-    let opened = tokio::time::timeout(OPEN_TIMEOUT, client.exchange(gathered(outgoing))).await;
-    let mut answers = opened.map_err(|_| ErrorKind::Unavailable.error("it did not respond in time"))??.into_inner();
-    let (mut waiting, mut is_drained) = (HashMap::<u64, Reply>::new(), false);
-    let mut retirement = std::pin::pin!(tokio::time::sleep(LIFETIME));
-    // A retired stream stays open for cancellations.
-    while !is_drained || !waiting.is_empty() {
-        tokio::select! {
-            biased;
-            () = &mut retirement, if !queue.is_closed() => queue.close(),
-            Some(id) = cancelled.recv() => {
-                if waiting.contains_key(&id) {
-                    // It fails only if the stream has ended, which cancels the call too.
-                    drop(calls.try_send(wire::ShardCall { id, cancel: true, ..wire::ShardCall::default() }));
-                }
-            }
-            next = queue.recv(), if !is_drained && waiting.len() < MAX_CALLS => match next {
-                Some((_, reply)) if reply.is_closed() => {}
-                Some((call @ wire::ShardCall { id, .. }, reply)) => match calls.try_send(call) {
-                    Ok(()) => drop(waiting.insert(id, reply)),
-                    Err(_) => drop(reply.send(Err(not_sent(node, "the stream ended")))),
-                },
-                None => is_drained = true,
-            },
-            answer = answers.next() => {
-                let Some(answer) = answer.transpose()? else { return Ok(()) };
-                deliver(answer, &mut waiting);
-            }
-        }
-    }
-    // Ends the stream without a reset.
-    drop(calls);
-    while answers.message().await?.is_some() {}
-    Ok(())
-}
-
-fn deliver(answer: wire::ShardAnswer, waiting: &mut HashMap<u64, Reply>) {
-    let Some(reply) = waiting.remove(&answer.id) else { return };
-    let response = if answer.delayed {
-        let (next, response) = oneshot::channel();
-        waiting.insert(answer.id, next);
-        Response::Delayed(response)
-    } else {
-        Response::Answer(answer)
-    };
-    drop(reply.send(Ok(response)));
+fn disconnected() -> KvError {
+    ErrorKind::Disconnected.error("the stream ended before the answer")
 }
 
 fn result_of(answer: wire::ShardAnswer) -> Result<Outcome> {
+    cold::note(answer.cold);
     let shortage = answer.shortage();
     let Some(refusal) = answer.refusal else {
         let unknown =

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame};
 use thermocline_security::{AccessPolicy, Identity, Login};
-use tokio_util::sync::WaitForCancellationFutureOwned;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -42,6 +42,14 @@ pub(crate) struct Guarded {
 impl Guarded {
     pub(crate) fn new(routes: Routes, security: Arc<Security>, peer: Peer) -> Self {
         Self { routes, security, peer: Arc::new(peer) }
+    }
+
+    /// Admits a framed connection by the rule of the methods that it carries. Returns the token that revokes its access, and whether
+    /// a certificate has authenticated it.
+    pub(crate) async fn admit_frames(&self) -> Result<(CancellationToken, bool), Status> {
+        let path = "/thermocline.replica.v1.Replicas/Append";
+        let caller = self.authorize(self.authenticate(None).await?, methods::role(path), path)?;
+        Ok((caller.revoked.clone(), caller.identity.is_some()))
     }
 
     async fn serve(mut self, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {

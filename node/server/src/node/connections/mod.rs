@@ -5,13 +5,13 @@
 
 mod acceptor;
 mod activity;
+mod corked;
 mod eviction;
 pub(super) mod protocols;
 pub(super) mod redis;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod tls;
 
 pub(super) use acceptor::Acceptor;
 pub(super) use eviction::Timeouts;

@@ -1,4 +1,4 @@
-//! Serves gRPC or HTTP/1 on one connection, and counts its open requests.
+//! Serves gRPC, frames or HTTP/1 on one connection, and counts its open requests.
 //!
 //! tonic and axum can shut down only a whole server gracefully, so each connection gets a server of its own.
 
@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use axum::middleware::{self, Next};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
@@ -25,9 +25,11 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 use super::activity::{Activity, OpenRequest};
+use super::corked::Corked;
 use super::stream::Connection;
-use super::tls::TlsConnection;
 use crate::audit;
+use crate::cluster::Mesh;
+use crate::frames::{PREFACE, Socket};
 use crate::prefetch::ObserverSlot;
 use crate::security::handshake::{Peer, TLS_RECORD};
 use crate::security::{Guarded, Port, Security};
@@ -35,35 +37,65 @@ use crate::security::{Guarded, Port, Security};
 /// Serves gRPC until the connection has shut down.
 pub async fn grpc(server: Server, routes: Routes, connection: Connection) {
     let service = Tracked::new(routes, Arc::clone(&connection.activity), remote_address(&connection));
-    serve_grpc(server, service, connection).await;
+    let info = connection.connect_info();
+    serve_grpc(server, service, Corked::new(connection, info)).await;
 }
 
 fn remote_address(connection: &Connection) -> Option<SocketAddr> {
     connection.connect_info().remote_addr().map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
-/// As [`grpc`], behind authentication, and with TLS if the client starts a handshake.
-pub async fn secured_grpc(
+/// As [`grpc`], but a client that starts with the preface of frames is handed to `mesh`.
+pub(crate) async fn grpc_or_frames(server: Server, routes: Routes, mesh: Arc<Mesh>, mut connection: Connection) {
+    let Ok(first) = connection.peek().await else { return };
+    if first == PREFACE[0] {
+        let activity = Arc::clone(&connection.activity);
+        frames(&mesh, Box::new(connection), false, &activity).await;
+    } else {
+        grpc(server, routes, connection).await;
+    }
+}
+
+/// As [`grpc`], behind authentication, and with TLS if the client starts a handshake. With a `mesh`, it serves frames too.
+pub(crate) async fn secured_grpc(
     server: Server,
     routes: Routes,
+    mesh: Option<Arc<Mesh>>,
     security: Arc<Security>,
     port: Port,
     mut connection: Connection,
 ) {
     let activity = Arc::clone(&connection.activity);
-    let address = remote_address(&connection);
-    let (mut peer, shutdown) = (Peer::plaintext(port, address), activity.shutdown.clone());
-    let service = |peer| Tracked::new(Guarded::new(routes, Arc::clone(&security), peer), activity, address);
+    let (address, info) = (remote_address(&connection), connection.connect_info());
+    let mut peer = Peer::plaintext(port, address);
     let Ok(first) = connection.peek().await else { return };
-    if first != TLS_RECORD {
-        serve_grpc(server, service(peer), connection).await;
-    } else if let Some(stream) = Box::pin(peer.accept_tls(&security, connection)).await {
-        let outdated = peer.outdated.clone();
-        let mut serving = Box::pin(serve_grpc(server, service(peer), TlsConnection(Box::new(stream))));
-        if outdated.run_until_cancelled(&mut serving).await.is_none() {
-            shutdown.cancel();
-            serving.await;
-        }
+    let (socket, is_framed): (Box<dyn Socket>, bool) = if first == TLS_RECORD {
+        let Some(stream) = Box::pin(peer.accept_tls(&security, connection)).await else { return };
+        // gRPC requires ALPN. Its clients may wait for the server's first bytes, so their own cannot decide.
+        let is_framed = stream.get_ref().1.alpn_protocol().is_none();
+        (Box::new(stream), is_framed)
+    } else {
+        (Box::new(connection), first == PREFACE[0])
+    };
+    let outdated = peer.outdated.clone();
+    let guarded = Guarded::new(routes, security, peer);
+    if let Some(mesh) = mesh.filter(|_| is_framed) {
+        let Ok((revoked, has_certificate)) = guarded.admit_frames().await else { return };
+        revoked.run_until_cancelled(frames(&mesh, socket, has_certificate, &activity)).await;
+        return;
+    }
+    let service = Tracked::new(guarded, Arc::clone(&activity), address);
+    let mut serving = serve_grpc(server, service, Corked::new(socket, info)).boxed();
+    if outdated.run_until_cancelled(&mut serving).await.is_none() {
+        activity.shutdown.cancel();
+        serving.await;
+    }
+}
+
+async fn frames(mesh: &Mesh, socket: Box<dyn Socket>, has_certificate: bool, activity: &Arc<Activity>) {
+    let _open = activity.start_request();
+    if let Err(error) = Box::pin(mesh.accept(socket, has_certificate, &activity.shutdown)).await {
+        tracing::debug!(%error, "a framed connection from a node failed");
     }
 }
 
