@@ -102,6 +102,10 @@ pub(crate) fn database(options: &EngineOptions, wal: &Path, open_files: u32, job
 pub(crate) fn meta() -> Options {
     let mut rocks = Options::default();
     rocks.set_write_buffer_size(4 << 20);
+    // RocksDB's default is a cache of 32 MiB for each column family, which fills with the blocks of deleted files.
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(&Cache::new_lru_cache(1 << 20));
+    rocks.set_block_based_table_factory(&table);
     rocks.set_compression_type(DBCompressionType::None);
     never_stall(&mut rocks);
     rocks
