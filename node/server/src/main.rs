@@ -15,7 +15,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// By default jemalloc has four arenas for each CPU of the host, whatever the container's limits are, and keeps free pages for 10 s.
 /// The node adds arenas once it knows its limits. The thread caches are small because every blocking thread has one.
 const ALLOCATOR_OPTIONS: &CStr =
-    c"narenas:2,dirty_decay_ms:300,cache_oblivious:false,tcache_max:16384,tcache_ncached_max:1-256:64|257-4096:16|4097-16384:4";
+    c"narenas:2,dirty_decay_ms:300,cache_oblivious:false,tcache_max:16384,tcache_ncached_max:1-256:64|257-4096:8|4097-16384:2";
 
 // SAFETY: jemalloc declares this symbol weak, and reads it as a pointer to a C string.
 #[allow(unsafe_code)]

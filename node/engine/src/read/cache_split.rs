@@ -10,8 +10,8 @@ use crate::tuning::Tuning;
 
 /// The block caches keep half of their share, and this many times the size of all indexes and filters.
 const METADATA_HEADROOM: u64 = 2;
-/// An estimate of the filter bytes of a record.
-const FILTER_BYTES: u64 = 2;
+/// An estimate of the filter bits of a record.
+const FILTER_BITS: u64 = 11;
 /// Estimates of the bytes of files that one byte of index covers: in the fastest tier, and in the others.
 const BYTES_PER_INDEX_BYTE: [u64; 2] = [400, 800];
 
@@ -74,7 +74,7 @@ impl Reader {
         for tier in 0..self.storage.tiers.len() {
             let cache = usize::from(tier > 0);
             let data = if tier == 0 { database.raw_file_bytes(0) } else { database.file_bytes(tier) };
-            let filters = database.property(tier, "rocksdb.estimate-num-keys") * FILTER_BYTES;
+            let filters = database.property(tier, "rocksdb.estimate-num-keys") * FILTER_BITS / 8;
             demands[cache].data += data;
             demands[cache].metadata += filters + data / BYTES_PER_INDEX_BYTE[cache];
         }

@@ -66,7 +66,7 @@ impl Governor {
 
     fn step(&mut self, resident: u64, rows: u64) -> Step {
         // The headroom takes the growth between two samples. In a cgroup it is also the kernel's, for sockets and the page cache.
-        let target = self.limit.saturating_sub(self.limit / 8 + 8 * MIB);
+        let target = self.limit - self.limit / 8;
         let (floor, others) = (self.limit / 64, resident.saturating_sub(rows));
         // A burst is expected to go on for another sample.
         let peak = self.others.max(others + resident.saturating_sub(target)).min(target);
@@ -90,10 +90,10 @@ mod tests {
     #[test]
     fn rows_get_the_unused_memory_yield_at_once_and_return_gradually() {
         let governor = &mut Governor::new(256 * MIB);
-        assert_eq!([step(governor, 96, 0), step(governor, 96, 120)], [120, 120]);
-        assert_eq!(step(governor, 116, 120), 80);
-        assert_eq!(step(governor, 96, 80), 80);
-        assert_eq!((0..2000).fold(80, |rows, _| step(governor, 96, rows)), 120);
+        assert_eq!([step(governor, 104, 0), step(governor, 104, 120)], [120, 120]);
+        assert_eq!(step(governor, 124, 120), 80);
+        assert_eq!(step(governor, 104, 80), 80);
+        assert_eq!((0..2000).fold(80, |rows, _| step(governor, 104, rows)), 120);
         assert_eq!(step(governor, 300, 120), 4);
     }
 
