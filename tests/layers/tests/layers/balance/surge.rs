@@ -42,6 +42,8 @@ impl Devices {
         fs::write(&state, [0_u8; 4096])?;
         let mut spec = Spec::default()
             .redis()
+            // Just below the minimum, where the row cache does not grow into unused memory.
+            .pool(json!({"resources": {"limits": {"memory": "255Mi"}}}))
             .env("LD_PRELOAD", &shim.to_string_lossy())
             .env("EMULATED_DEVICES", "0 */tiers/*")
             .env("EMULATED_DEVICES_STATE", &state.to_string_lossy());
