@@ -32,6 +32,8 @@ const LOW_CONTENTION: f64 = 0.25;
 const CONTENTION_GAIN: f64 = 4.0;
 const MAX_GAP_ROUNDS: f64 = 3.0;
 const LONGEST_GAP: Duration = Duration::from_millis(20);
+/// After rounds of this many writes, the gap is at most one round. A longer one would save little, and leave the CPUs idle.
+const MANY_WRITES: f64 = 32.0;
 /// With CPU to spare, this many shards start a round beside the running one. More would share little more.
 const MANY_SHARDS: usize = 32;
 
@@ -113,7 +115,8 @@ fn sparse_gap(mean_busy: Duration, mean_writes: f64) -> Duration {
 
 /// The gap while other threads compete for the CPUs. They use the time, and the gap closes as they stop queueing.
 fn contended_gap(round: Duration, contention: f64, mean_writes: f64) -> Duration {
-    let rounds = (CONTENTION_GAIN * (contention - LOW_CONTENTION)).min(MAX_GAP_ROUNDS).min(mean_writes - ONE_CLIENT);
+    let longest = (MANY_WRITES / mean_writes).clamp(1.0, MAX_GAP_ROUNDS);
+    let rounds = (CONTENTION_GAIN * (contention - LOW_CONTENTION)).min(longest).min(mean_writes - ONE_CLIENT);
     round.mul_f64(rounds.max(0.0)).min(LONGEST_GAP)
 }
 
@@ -248,6 +251,12 @@ mod tests {
             futures::future::try_join_all((0..MANY_SHARDS).map(|_| rounds.join(false))).await.unwrap();
             assert_eq!(start.elapsed().is_zero(), overlaps);
         }
+    }
+
+    #[test]
+    fn fuller_rounds_have_shorter_gaps() {
+        let gaps = [0.0, 6.0, 16.0, 100.0].map(|writes| contended_gap(4 * TICK, 9.0, writes));
+        assert_eq!(gaps, [0, 12, 8, 4].map(Duration::from_millis));
     }
 
     #[test]
