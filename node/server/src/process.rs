@@ -2,6 +2,7 @@
 
 mod any_node;
 mod state_loss;
+mod yielding;
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -181,6 +182,8 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .on_thread_start(allocator::assign_arena)
+        .on_thread_park(yielding::before_park)
+        .on_thread_unpark(yielding::after_unpark)
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
         .max_blocking_threads(
             limits.requests.running * thermocline_engine::MAX_TIERS + limits.scans.running + 64 + REPLICA_THREADS,
