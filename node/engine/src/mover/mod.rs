@@ -110,8 +110,7 @@ impl Mover {
         memory_bytes: u64,
     ) -> Self {
         let tiers = storage.tiers.len();
-        let records: Vec<u64> =
-            (0..tiers).map(|tier| storage.database.property(tier, "rocksdb.estimate-num-keys")).collect();
+        let records: Vec<u64> = (0..tiers).map(|tier| storage.database.estimated_keys(tier)).collect();
         Self {
             storage: Arc::clone(storage),
             locks: Arc::clone(locks),

@@ -106,7 +106,7 @@ pub(crate) fn run_reclaimer(mover: &Mover) {
 /// The records that a pass reads.
 fn walked_records(mover: &Mover) -> u64 {
     let database = &mover.storage.database;
-    (0..(database.tier_count() - 1).max(1)).map(|tier| database.property(tier, "rocksdb.estimate-num-keys")).sum()
+    (0..(database.tier_count() - 1).max(1)).map(|tier| database.estimated_keys(tier)).sum()
 }
 
 /// Keeps a restart or a trickle of writes from causing a pass over large tiers.
@@ -180,7 +180,7 @@ impl<'a> Reclaimer<'a> {
     fn finish_census(&mut self) {
         let (mover, census) = (self.mover, &mut self.census);
         // The pass has not read the slowest tier, and has left the ranges in which few records are shadowed.
-        census.values += mover.storage.database.property(mover.storage.tiers.len() - 1, "rocksdb.estimate-num-keys");
+        census.values += mover.storage.database.estimated_keys(mover.storage.tiers.len() - 1);
         census.shadowed += census.tombstones.iter().sum::<u64>().min((census.values as f64 * DEAD_SHARE) as u64);
         let now = mover.storage.stats.changed_records();
         mover.live_keys.lock().correct(census, now);

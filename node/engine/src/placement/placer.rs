@@ -67,8 +67,7 @@ impl Placer {
         let policy = self.policy.load();
         let names: Vec<&str> = self.storage.tiers.iter().map(TierState::name).collect();
         let tiers: Vec<Occupancy> = (0..names.len()).map(|tier| self.capacity.occupancy(tier)).collect();
-        let records: Vec<u64> =
-            (0..names.len()).map(|tier| self.storage.database.property(tier, "rocksdb.estimate-num-keys")).collect();
+        let records: Vec<u64> = (0..names.len()).map(|tier| self.storage.database.estimated_keys(tier)).collect();
         let live = self.live_records.load(Ordering::Relaxed);
         let reads = self.row_cache.hits() + self.storage.tiers.iter().map(|tier| tier.stats.reads.sum()).sum::<u64>();
         let now = self.storage.environment.clock.monotonic();

@@ -74,7 +74,7 @@ impl Reader {
         for tier in 0..self.storage.tiers.len() {
             let cache = usize::from(tier > 0);
             let data = if tier == 0 { database.raw_file_bytes(0) } else { database.file_bytes(tier) };
-            let filters = database.property(tier, "rocksdb.estimate-num-keys") * FILTER_BITS / 8;
+            let filters = database.estimated_keys(tier) * FILTER_BITS / 8;
             demands[cache].data += data;
             demands[cache].metadata += filters + data / BYTES_PER_INDEX_BYTE[cache];
         }

@@ -44,6 +44,8 @@ pub(super) struct Memos {
     files: Mutex<Memo<Arc<[FileFacts]>>>,
     counted_files: Mutex<Memo<Arc<[CountedFile]>>>,
     pub(super) file_bytes: Mutex<Memo<u64>>,
+    /// The bytes of the files when their keys were last counted, and that count.
+    pub(super) file_keys: Mutex<(u64, u64)>,
     pub(super) raw_bytes: Mutex<Memo<u64>>,
     pub(super) ranges: Mutex<Memo<RangeBytes>>,
     /// The data key that was last found in the tier, if any.

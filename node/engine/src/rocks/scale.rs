@@ -56,7 +56,7 @@ impl Database {
     pub(crate) fn fit_files(&self) -> Result<()> {
         let (tiers, caches) = (self.tier_count(), self.caches.capacities());
         let of_tier = |tier: usize| {
-            let (records, raw_bytes) = (self.property(tier, "rocksdb.estimate-num-keys"), self.raw_file_bytes(tier));
+            let (records, raw_bytes) = (self.estimated_keys(tier), self.raw_file_bytes(tier));
             metadata_bytes(&self.tuned[tier].lock().0.profile, records, raw_bytes)
         };
         let metadata = [of_tier(0), (1..tiers).map(of_tier).sum()];

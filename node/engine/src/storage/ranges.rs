@@ -19,7 +19,7 @@ impl Storage {
     pub(crate) fn densities(&self) -> Vec<f64> {
         let (start, end) = keys::bounds(&KeyRange::all());
         let density = |tier| {
-            let records = self.database.property(tier, "rocksdb.estimate-num-keys") as f64;
+            let records = self.database.estimated_keys(tier) as f64;
             // Where it cannot be estimated, no range can.
             let bytes = self.database.approximate_bytes(tier, &start, &end).unwrap_or(0);
             if bytes == 0 { 0.0 } else { records / bytes as f64 }
