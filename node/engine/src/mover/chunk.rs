@@ -73,7 +73,10 @@ impl Mover {
     /// Stands on the first record of a range in a tier, to pass through it once. Reads past the block cache: what the
     /// mover passes is not what should be cached.
     pub(super) fn passing(&self, tier: usize, range: &KeyRange) -> DBRawIterator<'_> {
-        let mut read = ReadOptions::default();
+        self.passing_with(tier, range, ReadOptions::default())
+    }
+
+    pub(super) fn passing_with(&self, tier: usize, range: &KeyRange, mut read: ReadOptions) -> DBRawIterator<'_> {
         let (start, end) = keys::bounds(range);
         read.set_iterate_lower_bound(start);
         read.set_iterate_upper_bound(end);

@@ -13,7 +13,7 @@ use super::demote::{Demotion, Lookups};
 use super::hand::segments;
 use super::levels::{self, SlowerTier};
 use super::mix::Mix;
-use super::segment::{Outcome, demote_parts, demote_segment};
+use super::segment::{Outcome, Scope, demote_parts, demote_segment};
 use super::stream::FILE_BYTES;
 use super::{Cancel, MoveReason, Moved, Mover};
 use crate::error::{EngineError, Result, chain};
@@ -47,6 +47,8 @@ const EMPTY_BUFFER: u64 = 256 << 10;
 const COMPACTION_STEPS: u32 = 5;
 /// The base level of a large fastest tier is this many times its usual size.
 const BASE_LEVEL_STRETCH: u64 = 4;
+/// A flood skips the last level while its cold records are under this part of it, and of the eviction.
+const SPARED_COLD_SHARE: u64 = 4;
 /// A flood leaves many files in level 0. While few reads pay for that, it begins at this part of the usual write rate.
 const UNREAD_FLOOD_SHARE: u64 = 4;
 
@@ -99,6 +101,7 @@ struct Plan {
     segment: KeyRange,
     /// The segment, divided among threads.
     parts: Vec<KeyRange>,
+    scope: Scope,
     /// `None`: every slower tier is full.
     to: Option<usize>,
     /// Bytes of keys and values after which the eviction ends.
@@ -341,8 +344,17 @@ impl Evictor {
             occupancy.used.saturating_sub(sorted_bytes) > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER);
         let cold_bytes = (sorted_bytes as f64 * residents.share_below(eviction.cutoff)) as u64;
         let has_few_cold = self.found_little && !is_bursty && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
+        let scope = if !eviction.takes_all {
+            Scope::Excess
+        } else if has_surplus || self.found_little || cold_bytes > eviction.bytes.min(sorted_bytes) / SPARED_COLD_SHARE
+        {
+            Scope::All
+        } else {
+            Scope::NewRecords
+        };
         Ok(Some(Plan {
             eviction,
+            scope,
             parts: parts.iter().filter_map(|part| part.intersection(&segment)).collect(),
             segment,
             to: target.map(|(to, _)| to),
@@ -407,9 +419,9 @@ impl Evictor {
         let streams = plan.to == Some(from + 1);
         let outcome = (!plan.only_compacts).then(|| {
             if streams && plan.parts.len() > 1 {
-                demote_parts(mover, &lease, &plan.parts, &demotion, &keep, plan.eviction.takes_all)
+                demote_parts(mover, &lease, &plan.parts, &demotion, &keep, plan.scope)
             } else {
-                demote_segment(mover, &lease, &demotion, streams, plan.eviction.takes_all)
+                demote_segment(mover, &lease, &demotion, streams, plan.scope)
             }
         });
         let Outcome { moved, bytes, rest, is_compacted, error } = outcome.unwrap_or_default();

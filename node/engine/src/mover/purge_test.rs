@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::demote::{Demotion, Lookups};
 use super::purge::Source;
 use super::race_test::open;
-use super::segment::demote_parts;
+use super::segment::{Scope, demote_parts, demote_segment};
 use super::stream::Streamed;
 use super::{Cancel, MoveReason};
 use crate::format::record::RecordKind;
@@ -151,7 +151,21 @@ fn threads_evict_the_parts_of_a_segment() {
     let engine = filled(folder.path());
     let lease = engine.mover().lease_into(1, &KeyRange::all()).unwrap();
     let parts = [("", "b"), ("b", "c"), ("c", "")].map(|(start, end)| KeyRange::new(start, end).unwrap());
-    let outcome = demote_parts(engine.mover(), &lease, &parts, &demotion(&Cancel::default()), &is_kept, true);
+    let outcome = demote_parts(engine.mover(), &lease, &parts, &demotion(&Cancel::default()), &is_kept, Scope::All);
     assert!(outcome.error.is_none() && outcome.is_compacted && outcome.moved.records == 3, "{outcome:?}");
     assert_eq!(first_tiers(&engine), ["cold", "cold", "cold", "hot"]);
+}
+
+#[test]
+fn an_eviction_of_new_records_skips_the_last_level_and_uncovers_nothing_in_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = filled(folder.path());
+    engine.storage().compact(0, &KeyRange::all()).unwrap();
+    engine.put(b"b", b"new", Durability::Wal).unwrap();
+    engine.flush().unwrap();
+    let lease = engine.mover().lease_into(1, &KeyRange::all()).unwrap();
+    let outcome = demote_segment(engine.mover(), &lease, &demotion(&Cancel::default()), true, Scope::NewRecords);
+    assert!(outcome.error.is_none(), "{outcome:?}");
+    assert_eq!(first_tiers(&engine), ["hot", "cold", "hot", "hot"]);
+    assert_eq!(&engine.reader().find(b"b").unwrap().unwrap().value[..], b"new");
 }

@@ -17,6 +17,16 @@ use crate::range::KeyRange;
 /// An eviction of so many bytes streams its records into large files.
 const STREAMED_BYTES: u64 = 1 << 20;
 
+/// Which of its cold records a segment loses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Enough to reach the low watermark.
+    Excess,
+    All,
+    /// All above the last level, which holds the hot set and is not read.
+    NewRecords,
+}
+
 /// The result of demoting a segment. What moved before an error stays moved.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
@@ -51,7 +61,7 @@ pub(super) fn demote_parts(
     parts: &[KeyRange],
     demotion: &Demotion<'_>,
     keep: &(dyn Fn(&[u8], RecordKind) -> bool + Sync),
-    takes_all: bool,
+    scope: Scope,
 ) -> Outcome {
     let Demotion { from, to, reason, lookups, pace, cancel, .. } = *demotion;
     let (queue, purging, total) = (Mutex::new(parts.to_vec()), Mutex::new(()), Mutex::new(Outcome::empty()));
@@ -59,17 +69,17 @@ pub(super) fn demote_parts(
     let work = || {
         let demotion = Demotion { from, to, reason, keep, lookups, pace, cancel, progress: &|_| (), enough: u64::MAX };
         while let Some(part) = next() {
-            let mut outcome = demote_streamed(mover, lease, &part, &demotion, takes_all, &purging);
+            let mut outcome = demote_streamed(mover, lease, &part, &demotion, scope, &purging);
             if outcome.error.is_none() {
                 queue.lock().extend(outcome.rest.take());
             }
             total.lock().absorb(outcome);
         }
     };
-    thread::scope(|scope| {
+    thread::scope(|threads| {
         for _ in 1..parts.len() {
             // If a thread cannot start, the others take its part.
-            drop(thread::Builder::new().name(format!("evictor-{from}")).spawn_scoped(scope, work));
+            drop(thread::Builder::new().name(format!("evictor-{from}")).spawn_scoped(threads, work));
         }
         work();
     });
@@ -83,10 +93,10 @@ pub(super) fn demote_segment(
     lease: &RangeLease,
     demotion: &Demotion<'_>,
     streams: bool,
-    takes_all: bool,
+    scope: Scope,
 ) -> Outcome {
     if streams && demotion.enough >= STREAMED_BYTES {
-        demote_streamed(mover, lease, lease.range(), demotion, takes_all, &Mutex::new(()))
+        demote_streamed(mover, lease, lease.range(), demotion, scope, &Mutex::new(()))
     } else {
         demote_in_chunks(mover, lease, demotion)
     }
@@ -106,14 +116,15 @@ fn demote_streamed(
     lease: &RangeLease,
     part: &KeyRange,
     demotion: &Demotion<'_>,
-    takes_all: bool,
+    scope: Scope,
     purging: &Mutex<()>,
 ) -> Outcome {
-    let mut streamed = Streamed { rest: Some(part.clone()), ..Streamed::default() };
+    let mut streamed =
+        Streamed { rest: Some(part.clone()), skips_last_level: scope == Scope::NewRecords, ..Streamed::default() };
     let mut ended = mover.stream_down(lease, demotion, &mut streamed);
     let (bytes, rest) = (streamed.bytes, streamed.rest.clone());
     let range = rest.as_ref().map_or_else(|| part.clone(), |rest| part.until_key(rest.start()));
-    let source = Source { tier: demotion.from, range: &range, takes_all };
+    let source = Source { tier: demotion.from, range: &range, takes_all: scope != Scope::Excess };
     let (mut moved, mut is_compacted) = (streamed.moved(0), false);
     if !streamed.records.is_empty() && mover.storage.check_open().is_ok() {
         let _alone = purging.lock();

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{Options, SstFileWriter};
+use rocksdb::{Options, ReadOptions, SstFileWriter};
 
 use super::chunk::Candidate;
 use super::copy::add_to_file;
@@ -19,7 +19,7 @@ use crate::lease::RangeLease;
 use crate::range::KeyRange;
 use crate::rocks::{RecordSet, SAMPLE_BYTES};
 
-/// The most bytes of records that one file takes or passes over.
+/// The bytes of records that one file usually takes or passes over.
 pub(super) const FILE_BYTES: u64 = 64 << 20;
 /// Records between two checks for an interruption.
 const CHECK_EVERY: usize = 1024;
@@ -35,6 +35,8 @@ pub(super) struct Streamed {
     pub(super) rest: Option<KeyRange>,
     /// The sequence number at which the last of them was read.
     pub(super) read_at: u64,
+    /// Set by the caller if the last level has too few cold records to be read.
+    pub(super) skips_last_level: bool,
 }
 
 /// The part of an eviction that went into one file.
@@ -112,15 +114,20 @@ impl Mover {
         streamed: &mut Streamed,
     ) -> Result<Pass> {
         let Demotion { from, to, .. } = *demotion;
+        let database = &self.storage.database;
+        // Without automatic compactions the iterator pins no replaced file, so one eviction can be one file in level 0.
+        let is_manual = database.is_manual(from);
+        let (most_moved, most_kept) = if is_manual { (2 * FILE_BYTES, u64::MAX) } else { (FILE_BYTES, FILE_BYTES) };
         // A file is paid for when it is complete: at a slow pace it takes about a second.
-        let paced = demotion.pace.map_or(FILE_BYTES, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
+        let paced = demotion.pace.map_or(most_moved, |pace| pace.rate.clamp(self.chunk_bytes, FILE_BYTES));
         let wanted = paced.min(demotion.enough - streamed.bytes);
         let options = self.file_options(to);
         let mut writer = SstFileWriter::create(&options);
         writer.open(file).attempting("create a file for a slower tier")?;
-        let mut iterator = self.passing(from, range);
+        let read = if streamed.skips_last_level { database.without_last_level(from) } else { ReadOptions::default() };
+        let mut iterator = self.passing_with(from, range, read);
         streamed.read_at = self.storage.database.raw().latest_sequence_number();
-        if self.storage.database.is_manual(from) {
+        if is_manual {
             // Later writes must not share a file with these records: the purge would carry them into the files of the hot set.
             self.storage.database.start_flush(from)?;
         }
@@ -128,7 +135,7 @@ impl Mover {
         let (mut kept, mut passed) = (0, 0);
         while let Some((data_key, value)) = iterator.item() {
             let key = keys::decode(data_key).unwrap_or(data_key);
-            if pass.bytes >= wanted || kept >= FILE_BYTES || streamed.records.memory_bytes() >= self.chunk_bytes {
+            if pass.bytes >= wanted || kept >= most_kept || streamed.records.memory_bytes() >= self.chunk_bytes {
                 pass.rest = Some(range.from_key(key));
                 break;
             }

@@ -1,11 +1,14 @@
 //! What RocksDB knows of a tier's table files without reading them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rocksdb::ColumnFamilyMetaDataOptions;
+use rocksdb::{ColumnFamilyMetaDataOptions, ReadOptions};
 
+use super::damage::file_number_in;
 use super::database::Database;
+use super::file_compaction::LAST_LEVEL;
 use super::range_bytes::RangeBytes;
 use crate::error::{Result, RocksContext};
 use crate::format::keys;
@@ -103,6 +106,21 @@ impl Database {
             });
             Ok(counted.collect())
         })
+    }
+
+    /// Options for an iterator that skips the files now in the last level. Those shadow nothing, so it finds no outdated record.
+    pub(crate) fn without_last_level(&self, tier: usize) -> ReadOptions {
+        let mut options = ColumnFamilyMetaDataOptions::new();
+        options.set_level(LAST_LEVEL);
+        let levels = self.raw().get_column_family_metadata_cf_with_options(self.tier(tier), &options);
+        let files = levels.iter().flat_map(|level| level.sst_files());
+        let numbers: BTreeSet<u64> = files.filter_map(|file| file_number_in(&file.relative_filename())).collect();
+        let (mut read, family) = (ReadOptions::default(), self.tier_name(tier).to_owned());
+        // An ingested file names no column family, and its original number is not its number here.
+        read.set_table_filter(move |table| {
+            table.column_family_name() != family.as_bytes() || !numbers.contains(&table.orig_file_number())
+        });
+        read
     }
 
     /// The bytes of one level of a tier.
