@@ -34,6 +34,8 @@ struct device {
 struct shared {
     _Atomic uint64_t shares_queues;
     struct device devices[MAX_DEVICES];
+    // The part of all devices' read_bytes that came from files opened with O_DIRECT.
+    _Atomic uint64_t direct_read_bytes;
 };
 
 struct mount {
@@ -44,6 +46,7 @@ struct mount {
 struct descriptor {
     struct device *_Atomic device;
     _Atomic int64_t next_offset;
+    _Atomic bool is_direct;
 };
 
 static struct shared *shared;
@@ -83,7 +86,7 @@ __attribute__((constructor)) static void configure(void) {
 
 static struct descriptor *descriptor_of(int fd) { return fd >= 0 && fd < MAX_DESCRIPTORS ? &descriptors[fd] : NULL; }
 
-static int track(int fd, const char *path) {
+static int track(int fd, const char *path, int flags) {
     if (fd < 0) return fd;
     struct device *found = NULL;
     for (int i = 0; i < mount_count && !found; i++)
@@ -91,6 +94,7 @@ static int track(int fd, const char *path) {
     struct descriptor *descriptor = descriptor_of(fd);
     if (descriptor) {
         descriptor->next_offset = -1;
+        descriptor->is_direct = (flags & O_DIRECT) != 0;
         descriptor->device = found;
     } else if (found) {
         fail("track so many open files");
@@ -132,6 +136,7 @@ static void charge_read(int fd, size_t bytes, int64_t offset) {
     bool seeks = atomic_exchange(&descriptor->next_offset, offset + (int64_t)bytes) != offset;
     device->reads += seeks;
     device->read_bytes += bytes;
+    if (descriptor->is_direct) shared->direct_read_bytes += bytes;
     serve(device, bytes, seeks);
 }
 
@@ -150,7 +155,7 @@ static void charge_write(int fd, size_t bytes) {
         va_start(arguments, flags);                                                                                    \
         mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(arguments, mode_t) : 0;           \
         va_end(arguments);                                                                                             \
-        return track(next(path, flags, mode), path);                                                                   \
+        return track(next(path, flags, mode), path, flags);                                                            \
     }
 WRAP_OPEN(open)
 WRAP_OPEN(open64)

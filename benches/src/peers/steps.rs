@@ -213,14 +213,14 @@ impl<'a, 'b> Stores<'a, 'b> {
         let (mut megabytes, mut cores) = (Vec::new(), Vec::new());
         for _ in 0..self.harness.bench.rounds {
             self.harness.generator.run(&self.ours, load, length).await?;
-            let meter = Meter::start(&self.ours).await?;
+            let (before, meter) = (self.ours.read_bytes_beside_scrub()?, Meter::start(&self.ours).await?);
             tokio::time::sleep(length).await;
-            let Usage { elapsed, cpu, traffic, .. } = meter.stop().await?;
-            let bytes: u64 = traffic.iter().map(|device| device.read_bytes).sum();
+            let Usage { elapsed, cpu, .. } = meter.stop().await?;
+            let bytes = self.ours.read_bytes_beside_scrub()?.saturating_sub(before);
             megabytes.push(bytes as f64 / 1e6 / elapsed.as_secs_f64());
             cores.push(cpu.div_duration_f64(elapsed));
         }
-        self.report_single("idle: reads of both devices", "MB/s", &megabytes);
+        self.report_single("idle: reads of both devices, beside the scrub", "MB/s", &megabytes);
         self.report_single("idle: server CPU", "cores", &cores);
         Ok(())
     }

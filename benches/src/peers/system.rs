@@ -163,6 +163,12 @@ impl System {
         self.devices.traffic()
     }
 
+    /// The bytes read by all but the scrub, which alone uses direct I/O.
+    pub fn read_bytes_beside_scrub(&self) -> anyhow::Result<u64> {
+        let scrubbed = self.devices.direct_read_bytes()?;
+        Ok(self.traffic()?.iter().map(|device| device.read_bytes).sum::<u64>().saturating_sub(scrubbed))
+    }
+
     pub fn stored(&self) -> anyhow::Result<Stored> {
         let (roots, copies, slow_logs) = match &self.servers {
             Servers::Thermocline(Nodes { fleet, .. }) => {

@@ -14,8 +14,8 @@ const SHIM: &str = env!("THERMOCLINE_DEVICES_SHIM");
 const STATE_FILE: &str = "devices.state";
 /// The shim's `struct device`: three words of speed, three counters and the queue.
 const DEVICE_WORDS: usize = 7;
-/// The shim's `struct shared`: whether the queues are shared, then the devices.
-const STATE_WORDS: usize = 1 + DEVICE_WORDS * Device::ALL.len();
+/// The shim's `struct shared`: whether the queues are shared, the devices, and the bytes of direct reads.
+const STATE_WORDS: usize = 2 + DEVICE_WORDS * Device::ALL.len();
 
 /// An emulated device. Its discriminant is its index in per-device arrays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,6 +147,15 @@ impl Devices {
         let words = [speed.iops.into(), speed.megabytes_per_second.into(), speed.latency.as_nanos() as u64];
         let offset = 8 * (1 + DEVICE_WORDS * device as usize) as u64;
         self.state.write_all_at(words.map(u64::to_ne_bytes).as_flattened(), offset).context("set the speed of a device")
+    }
+
+    /// The bytes read with `O_DIRECT`, over all devices.
+    pub fn direct_read_bytes(&self) -> anyhow::Result<u64> {
+        let mut word = [0; 8];
+        self.state
+            .read_exact_at(&mut word, 8 * (STATE_WORDS - 1) as u64)
+            .context("read the counter of direct reads")?;
+        Ok(u64::from_ne_bytes(word))
     }
 
     pub fn traffic(&self) -> anyhow::Result<PerDevice<Traffic>> {
