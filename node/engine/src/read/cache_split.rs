@@ -8,8 +8,9 @@ use super::Reader;
 use crate::options::EngineOptions;
 use crate::tuning::Tuning;
 
-/// The block caches keep half of their share, and this many times the size of all indexes and filters.
-const METADATA_HEADROOM: u64 = 2;
+/// The block caches keep half of their share, and this many times the size of their indexes and filters. The fastest tier
+/// needs more: its files are small, so many data blocks pass through the cache between two reads of one index.
+const METADATA_HEADROOM: [u64; 2] = [5, 2];
 /// An estimate of the filter bits of a record.
 const FILTER_BITS: u64 = 11;
 /// Estimates of the bytes of files that one byte of index covers: in the fastest tier, and in the others.
@@ -32,6 +33,7 @@ pub(crate) struct CacheSplit {
 #[derive(Clone, Copy, Default)]
 struct Demand {
     data: u64,
+    /// Indexes and filters, with their headroom.
     metadata: u64,
 }
 
@@ -50,7 +52,7 @@ impl CacheSplit {
 
     /// The bytes that the block caches can give to rows.
     fn spare_blocks(self, metadata: u64) -> u64 {
-        if self.is_fixed { 0 } else { self.blocks.saturating_sub(metadata * METADATA_HEADROOM).min(self.blocks / 2) }
+        if self.is_fixed { 0 } else { self.blocks.saturating_sub(metadata).min(self.blocks / 2) }
     }
 
     /// Divides `blocks` between the fastest tier and the others. The slower tiers get room for their indexes and filters, and
@@ -59,9 +61,9 @@ impl CacheSplit {
         if self.slower_blocks == 0 {
             return [blocks, 0];
         }
-        let share = if slower.data == 0 { self.slower_blocks / 4 } else { self.slower_blocks };
+        let share = if slower.data < fastest.data / 2 { self.slower_blocks / 4 } else { self.slower_blocks };
         let unneeded = blocks.saturating_sub(2 * fastest.data);
-        let slower = share.max(slower.metadata * METADATA_HEADROOM).max(unneeded).min(blocks - blocks / 4);
+        let slower = share.max(slower.metadata).max(unneeded).min(blocks - blocks / 4);
         [blocks - slower, slower]
     }
 }
@@ -76,7 +78,7 @@ impl Reader {
             let data = if tier == 0 { database.raw_file_bytes(0) } else { database.file_bytes(tier) };
             let filters = database.estimated_keys(tier) * FILTER_BITS / 8;
             demands[cache].data += data;
-            demands[cache].metadata += filters + data / BYTES_PER_INDEX_BYTE[cache];
+            demands[cache].metadata += (filters + data / BYTES_PER_INDEX_BYTE[cache]) * METADATA_HEADROOM[cache];
         }
         let spare = split.spare_blocks(demands[0].metadata + demands[1].metadata);
         if !split.is_elastic {
@@ -95,12 +97,12 @@ mod tests {
         CacheSplit { rows: 0, blocks: 100, slower_blocks: 20, is_fixed: false, is_elastic: false };
 
     fn demands(fastest_data: u64, metadata: u64) -> [Demand; 2] {
-        [Demand { data: fastest_data, metadata: 0 }, Demand { data: 100 * metadata, metadata }]
+        [Demand { data: fastest_data, metadata: 0 }, Demand { data: 1000 * metadata, metadata }]
     }
 
     #[test]
     fn slower_tiers_get_room_for_their_metadata_and_what_the_fastest_does_not_need() {
-        let capacities = [(1000, 0), (1000, 1), (1000, 20), (1000, 1000), (25, 1)]
+        let capacities = [(1000, 0), (1000, 1), (1000, 40), (1000, 1000), (25, 1)]
             .map(|(fastest, metadata)| SPLIT.block_capacities(100, demands(fastest, metadata)));
         assert_eq!(capacities, [[95, 5], [80, 20], [60, 40], [25, 75], [50, 50]]);
         let single_tier = CacheSplit { slower_blocks: 0, ..SPLIT };
@@ -109,7 +111,7 @@ mod tests {
 
     #[test]
     fn rows_borrow_only_what_indexes_and_filters_leave() {
-        assert_eq!([0, 40, 400].map(|metadata| SPLIT.spare_blocks(metadata)), [50, 20, 0]);
+        assert_eq!([0, 80, 400].map(|metadata| SPLIT.spare_blocks(metadata)), [50, 20, 0]);
         assert_eq!(CacheSplit { is_fixed: true, ..SPLIT }.spare_blocks(0), 0);
     }
 }
