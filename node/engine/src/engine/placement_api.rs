@@ -94,6 +94,13 @@ impl Engine {
         self.components.mover.requeue_hints(hints)
     }
 
+    /// Whether all records are in the fastest tier. Does no I/O, but takes RocksDB's mutex.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_all_fast(&self) -> bool {
+        self.components.mover.is_empty_below(0)
+    }
+
     /// How often the read counts of each faster tier have halved since the store opened.
     #[doc(hidden)]
     #[must_use]

@@ -208,12 +208,26 @@ impl Mover {
         Admitted { key: Bytes::copy_from_slice(key), to: tier, read }
     }
 
+    /// Whether the tiers slower than `tier` are empty, so that there is nothing to promote.
+    pub(crate) fn is_empty_below(&self, tier: usize) -> bool {
+        let database = &self.storage.database;
+        let is_empty = |slower: usize| {
+            let buffers = ["rocksdb.num-entries-active-mem-table", "rocksdb.num-entries-imm-mem-tables"];
+            buffers.iter().all(|name| database.property(slower, name) == 0) && database.file_bytes(slower) == 0
+        };
+        (tier + 1..self.storage.tiers.len()).all(is_empty)
+    }
+
     /// Promotes the keys that a leader named, or asks for their values.
     pub(crate) fn follow_hints(&self, hints: &[u8], source: HintSource<'_>, budget: Duration) -> Result<HintsLeft> {
         let Hints { tier, keys } = Hints::decode(hints)?;
         self.control.gets_hints.store(true, Ordering::Relaxed);
         // The leader may have more tiers.
         if tier + 1 >= self.storage.tiers.len() {
+            return Ok(HintsLeft::default());
+        }
+        if self.is_empty_below(tier) {
+            keys.iter().for_each(|(key, count)| self.placer.heat.placement.follow(tier, key, *count));
             return Ok(HintsLeft::default());
         }
         let clock = &self.storage.environment.clock;

@@ -36,9 +36,12 @@ impl Following {
         request: wire::FollowPlacementRequest,
     ) -> Result<wire::FollowPlacementResponse, Status> {
         let wire::FollowPlacementRequest { hints, offers_values, values, incarnation, stamp, to: _ } = request;
+        let engine = self.engine.clone();
+        let is_all_fast = tokio::task::spawn_blocking(move || engine.is_all_fast()).await.unwrap_or(false);
         let response = wire::FollowPlacementResponse {
             incarnation: self.incarnation,
             halvings: self.engine.count_halvings(),
+            is_all_fast,
             ..Default::default()
         };
         if hints.is_empty() {

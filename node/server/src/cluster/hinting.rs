@@ -61,6 +61,8 @@ impl Led {
 /// A follower that answered its last message.
 struct Follower {
     incarnation: u64,
+    /// It has nothing to promote.
+    is_all_fast: bool,
     /// For each tier, the leader's and the follower's halvings when the counts were last refreshed.
     halvings: Vec<(u64, u64)>,
 }
@@ -91,10 +93,13 @@ struct Progress {
 
 impl Progress {
     fn wants_page(&self) -> bool {
-        (self.needs_walk || self.walk.is_some()) && !self.followers.is_empty() && self.skipped_bytes <= BACKLOG_BYTES
+        (self.needs_walk || self.walk.is_some())
+            && self.followers.values().any(|follower| !follower.is_all_fast)
+            && self.skipped_bytes <= BACKLOG_BYTES
     }
 
     fn answered(&mut self, replica: ReplicaId, now: Follower) {
+        self.followers.entry(replica).and_modify(|known| known.is_all_fast = now.is_all_fast);
         if !self.followers.get_mut(&replica).is_some_and(|known| known.keeps_counts(&now)) {
             self.followers.insert(replica, now);
             self.needs_walk = true;
@@ -196,7 +201,10 @@ async fn send_shard(
             let mut skipped = send_values(cluster, &shard, (*replica, *node), &answer, pages).await;
             skipped.push(answer.skipped);
             let halvings = engine.count_halvings().into_iter().zip(answer.halvings).collect();
-            progress.answered(*replica, Follower { incarnation: answer.incarnation, halvings });
+            progress.answered(
+                *replica,
+                Follower { incarnation: answer.incarnation, is_all_fast: answer.is_all_fast, halvings },
+            );
             for hints in skipped.iter().filter(|hints| !hints.is_empty()) {
                 progress.skipped_bytes += hints.len();
                 // Retries end with the reads. A walk makes up for them when the reads resume.
@@ -274,10 +282,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_walk_waits_until_a_follower_has_records_in_a_slower_tier() {
+        let mut progress = Progress::default();
+        let walks = [true, false].map(|is_all_fast| {
+            progress.answered(ReplicaId(1), Follower { incarnation: 1, is_all_fast, halvings: Vec::new() });
+            progress.wants_page()
+        });
+        assert_eq!(walks, [false, true]);
+    }
+
+    #[test]
     fn a_new_restarted_or_faster_decaying_follower_gets_one_walk() {
         let mut progress = Progress::default();
         let mut walks = |incarnation: u64, leader: u64, follower: u64| {
-            progress.answered(ReplicaId(1), Follower { incarnation, halvings: vec![(leader, follower)] });
+            progress.answered(
+                ReplicaId(1),
+                Follower { incarnation, is_all_fast: false, halvings: vec![(leader, follower)] },
+            );
             std::mem::take(&mut progress.needs_walk)
         };
         assert!(walks(1, 0, 0));

@@ -42,6 +42,9 @@ fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
         }
         until("a batch succeeds", || Ok(command.exec(&mut clients[0])?))?;
     }
+    // No walk starts while the slower tiers are empty.
+    until("a write succeeds", || Ok(redis::cmd("SET").arg("a/seed/0").arg("cold").exec(&mut clients[0])?))?;
+    tokio::runtime::Runtime::new()?.block_on(move_seeds(&cluster, "a", "cold"))?;
     let hot: Vec<&String> = keys.iter().step_by(150).collect();
     for (goal, readers) in [("steady reads cause no walk", clients.len()), ("an idle cluster does not walk", 0)] {
         // Compactions and the walk for the new follower end first.
