@@ -47,6 +47,10 @@ impl Default for ScanOptions {
 
 /// A scan of at most so many records is likely to be repeated, like a point read.
 const SHORT: u64 = 128;
+/// A scan of more records probably spans several blocks.
+const WITHIN_BLOCK: u64 = 8;
+/// With the block itself, about what an SSD transfers in the time of one random read.
+const PAGE_READAHEAD_BYTES: usize = 20 << 10;
 /// A read of reach 0 runs on an async worker, so it gives up after this many records or deletes.
 const STEPS_IN_MEMORY: u64 = 1024;
 /// The readahead of a whole range above the slowest tier. Each of the many files of level 0 has a buffer of this size.
@@ -59,10 +63,24 @@ pub(crate) enum Reach {
     Scan,
     /// At most [`SHORT`] records for a user: their blocks stay in the cache as those of a read do.
     Short,
+    /// As `Short`, forwards over several blocks: each read of a slower tier fetches a few of them.
+    Page,
     /// A few records that are not to stay in the cache.
     Few,
     /// To the end of the range: every tier is read in large pieces from the start, because each read waits in its device's queue.
     Whole,
+}
+
+impl Reach {
+    const fn of_scan(limit: u64, reverse: bool) -> Self {
+        if limit > SHORT {
+            Self::Scan
+        } else if limit > WITHIN_BLOCK && !reverse {
+            Self::Page
+        } else {
+            Self::Short
+        }
+    }
 }
 
 /// The store as it was at one moment.
@@ -157,7 +175,7 @@ impl<'a> Snapshot<'a> {
         limit: usize,
         reach: usize,
     ) -> Result<Probe<Vec<(Bytes, Record)>>> {
-        let length = if limit as u64 <= SHORT { Reach::Short } else { Reach::Scan };
+        let length = Reach::of_scan(limit as u64, reverse);
         let mut merge = self.merge_within(range, reverse, length, reach);
         let (mut slab, mut records, mut steps) = (Slab::default(), Vec::new(), 0);
         while records.len() < limit {
@@ -191,7 +209,7 @@ impl<'a> Snapshot<'a> {
     /// As [`scan`](Self::scan), for the remainder of a scan that was paused. The statistics do not count it as another scan.
     #[must_use]
     pub fn resume_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
-        let reach = if options.limit.is_some_and(|limit| limit <= SHORT) { Reach::Short } else { Reach::Scan };
+        let reach = Reach::of_scan(options.limit.unwrap_or(u64::MAX), options.reverse);
         self.begin_scan(range, options, reach)
     }
 
@@ -264,7 +282,7 @@ impl<'a> Snapshot<'a> {
         read.set_iterate_lower_bound(start);
         read.set_iterate_upper_bound(end);
         read.fill_cache(match reach {
-            Reach::Short => true,
+            Reach::Short | Reach::Page => true,
             // Cold blocks would push hot ones out of the one cache.
             Reach::Scan => tier == 0,
             Reach::Few | Reach::Whole => false,
@@ -274,8 +292,12 @@ impl<'a> Snapshot<'a> {
             let wanted = if is_slowest { READAHEAD_BYTES } else { FASTER_READAHEAD_BYTES };
             read.set_readahead_size(self.reader.storage.database.readahead(tier, wanted));
         } else {
-            // What was learned of one file is used in the next.
-            read.set_adaptive_readahead(true);
+            if reach == Reach::Page && (1..devices).contains(&tier) {
+                read.set_readahead_size(PAGE_READAHEAD_BYTES);
+            } else {
+                // What was learned of one file is used in the next.
+                read.set_adaptive_readahead(true);
+            }
             if tier < devices && reach != Reach::Few {
                 self.reader.storage.database.count_seek(tier);
             }
