@@ -20,6 +20,7 @@ const MAX_PAUSE_MS: u64 = 250;
 /// A past peak of the other consumers decays by the whole limit in this time. Without that delay, the cache would fill and
 /// evict with each memtable.
 const DECAY_MS: u64 = 64_000;
+const HOST_CHECK_MS: u64 = 500;
 
 /// Starts the thread, which ends when the store is gone.
 pub(crate) fn start(limit: u64, cache: ElasticCache) -> io::Result<()> {
@@ -28,9 +29,16 @@ pub(crate) fn start(limit: u64, cache: ElasticCache) -> io::Result<()> {
 }
 
 fn run(limit: u64, cache: &ElasticCache, statm: &File) {
-    let mut governor = Governor::new(limit);
+    let (mut governor, mut host_due_ms) = (Governor::new(limit), 0_u64);
     while let Some(rows) = cache.used_bytes() {
-        let step = governor.step(resident_bytes(statm).unwrap_or(limit), rows);
+        let resident = resident_bytes(statm).unwrap_or(limit);
+        if host_due_ms == 0 {
+            let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+            governor.limit = host_limit(&meminfo, resident).map_or(limit, |host| host.min(limit));
+            host_due_ms = HOST_CHECK_MS;
+        }
+        let step = governor.step(resident, rows);
+        host_due_ms = host_due_ms.saturating_sub(step.pause_ms);
         cache.resize(step.capacity);
         if step.capacity + MIB < rows {
             // Freed pages that stayed resident would count as another consumer's at the next sample.
@@ -45,6 +53,12 @@ fn resident_bytes(statm: &File) -> Option<u64> {
     let len = statm.read_at(&mut buffer, 0).ok()?;
     let pages: u64 = std::str::from_utf8(&buffer[..len]).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(pages * allocator::page_bytes())
+}
+
+/// The limits of a host's processes may add up to more than it has, so a node counts on only half of the available memory.
+fn host_limit(meminfo: &str, resident: u64) -> Option<u64> {
+    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:")?.trim().strip_suffix(" kB"))?;
+    Some(resident + available.parse::<u64>().ok()? * 1024 / 2)
 }
 
 struct Step {
@@ -95,6 +109,14 @@ mod tests {
         assert_eq!(step(governor, 104, 80), 80);
         assert_eq!((0..2000).fold(80, |rows, _| step(governor, 104, rows)), 120);
         assert_eq!(step(governor, 300, 120), 4);
+    }
+
+    #[test]
+    fn rows_yield_when_the_host_runs_short() {
+        let limit = host_limit("MemFree: 1 kB\nMemAvailable:   49152 kB\n", 1000 * MIB).unwrap();
+        assert_eq!(limit, 1024 * MIB);
+        assert!(step(&mut Governor::new(limit), 100, 900) < 800);
+        assert_eq!(host_limit("", 0), None);
     }
 
     #[test]
