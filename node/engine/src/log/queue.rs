@@ -159,6 +159,11 @@ impl<T> Queue<T> {
         self.freed.notify_all();
     }
 
+    pub(super) fn is_half_full(&self) -> bool {
+        let (requests, bytes) = self.waiting();
+        requests > self.limits.requests / 2 || bytes > self.limits.bytes / 2
+    }
+
     /// Requests and bytes that wait or are reserved.
     pub(super) fn waiting(&self) -> (usize, usize) {
         let state = self.state.lock();

@@ -243,6 +243,12 @@ impl LogStore {
         self.shared.reserve.fits(bytes as u64)
     }
 
+    /// Whether the writer's queue is over half full, so that a request may soon have to wait for room.
+    #[doc(hidden)]
+    pub fn is_congested(&self) -> bool {
+        self.shared.queue.is_half_full()
+    }
+
     /// Whether the device is above its reserve.
     pub fn has_room(&self) -> bool {
         self.shared.reserve.has_room(0)

@@ -33,6 +33,10 @@ impl Logs for JournaledLogs {
         Arc::clone(&self.logs).append_with_others(replica, entries, done);
     }
 
+    fn is_congested(&self) -> bool {
+        self.logs.is_congested()
+    }
+
     fn waits(&self) -> bool {
         self.logs.waits()
     }

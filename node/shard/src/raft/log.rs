@@ -94,6 +94,10 @@ impl ReplicaLog {
 
     /// Stores a request's entries without openraft, if they can take the fast path. The receiver tells whether they became durable.
     pub(super) fn append_unseen(&self, request: &AppendEntriesRequest<TypeConfig>) -> Option<oneshot::Receiver<bool>> {
+        // The caller is the task of a connection, which also carries reads and must not block.
+        if self.logs.is_congested() {
+            return None;
+        }
         // Held until the entries are in the store, so that no vote is saved before them.
         let mut tail = self.tail.lock();
         let is_synced = self.unsynced.lock().is_none();

@@ -30,6 +30,11 @@ pub trait Logs: Send + Sync + 'static {
         self.has_room()
     }
 
+    /// Whether an append may block until earlier ones are written.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
     /// Appends entries, which follow each other and the last one. If they are refused, `done` is called before this returns.
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable);
 
@@ -100,6 +105,10 @@ impl Logs for LogStore {
 
     fn fits(&self, bytes: usize) -> bool {
         Self::fits(self, bytes)
+    }
+
+    fn is_congested(&self) -> bool {
+        Self::is_congested(self)
     }
 
     fn append(&self, replica: ReplicaId, entries: Vec<(u64, Bytes)>, done: Durable) {

@@ -126,7 +126,11 @@ pub(super) fn prepend(mut unseen: Request, request: &mut Request) -> Option<Requ
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::ops::Range;
+    use std::sync::Arc;
 
+    use thermocline_engine::log::{LogOptions, LogStore, StateKey};
+
+    use super::super::log::ReplicaLog;
     use super::super::types::{EncodedCommand, LeaderId, Payload};
     use super::*;
     use crate::ReplicaId;
@@ -158,6 +162,21 @@ mod tests {
         tail.end_call(generation, Some((leader(1), id(4))));
         assert!(tail.extend(&request(5..6), 3) && tail.extend(&request(6..7), 3));
         tail
+    }
+
+    #[tokio::test]
+    async fn a_congested_log_store_leaves_appends_to_openraft() {
+        for (queued, takes_fast_path) in [(0, true), (3, false)] {
+            let directory = tempfile::tempdir().unwrap();
+            let options = LogOptions { queue_requests: 4, ..LogOptions::default() };
+            let store = LogStore::open(directory.path(), options).unwrap();
+            // Notes stay in the queue until another request wakes the writer.
+            (0..queued).for_each(|_| store.note_state(9, StateKey::Committed, "note".into()));
+            let log = ReplicaLog::new(Arc::new(store), ReplicaId(2));
+            *log.tail.lock() = ahead();
+            let next = Request { leader_commit: None, ..request(7..8) };
+            assert_eq!(log.append_unseen(&next).is_some(), takes_fast_path);
+        }
     }
 
     #[test]
