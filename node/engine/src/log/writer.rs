@@ -185,6 +185,12 @@ impl Writer {
                 return Ok(());
             }
             segments.retire(count, &shared.index, &self.database, |log, bytes| self.garbage.copied(log, bytes))?;
+            // Many segments become due at once when space turns short, and requests must not wait for all of them.
+            if is_space_short {
+                self.needs_upkeep = true;
+                shared.queue.interrupt();
+                return Ok(());
+            }
         }
     }
 }

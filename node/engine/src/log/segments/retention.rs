@@ -40,7 +40,8 @@ pub(super) fn due(segments: &[(u64, Live)], limits: Limits, is_space_short: bool
             || live.bytes <= bytes / NEARLY_DEAD
             || (is_space_short && live_bytes < total / 2);
         // Dead segments go by themselves, because the device may have no room for a copy.
-        if !is_due || (count > 0 && live.bytes > bytes / NEARLY_DEAD) {
+        let negligible = if is_space_short { 0 } else { bytes / NEARLY_DEAD };
+        if !is_due || (count > 0 && live.bytes > negligible) {
             break;
         }
         count += 1;
@@ -66,6 +67,11 @@ mod tests {
     #[test]
     fn the_few_entries_of_an_idle_group_keep_no_segment() {
         assert_eq!(due_of(&[0, 100, MIB, 0], 100, false), (2, 100));
+    }
+
+    #[test]
+    fn on_a_full_device_dead_segments_are_retired_without_a_copy() {
+        assert_eq!(due_of(&[0, 0, 100], 100, true), (2, 0));
     }
 
     #[test]

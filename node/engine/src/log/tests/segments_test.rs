@@ -132,6 +132,28 @@ fn an_idle_store_deletes_its_spares_when_the_device_fills_up() {
 }
 
 #[test]
+fn requests_are_served_between_the_copies_that_free_a_full_device() {
+    let (folder, device) = (tempfile::tempdir().unwrap(), Device::new());
+    let store = small(folder.path(), Some(Arc::clone(&device) as Arc<dyn Fault>));
+    // Two live segments, before four that the purge makes dead.
+    for index in 1..17 {
+        ask(|done| store.append(2, large(index..index + 1), done)).unwrap();
+    }
+    write(&store, 1..35);
+    let (second, before) = (segments(folder.path()).remove(1), device.batches().len());
+    store.set_reserve(u64::MAX);
+    device.set(|device| device.held = true);
+    store.purge_to(1, 34, Bytes::new(), Completion::new(drop));
+    eventually("the purge reached the device", || device.batches().len() > before);
+    let (sender, was_early) = std::sync::mpsc::channel();
+    store.save_state(1, StateKey::Vote, Bytes::new(), Completion::new(move |_| sender.send(second.exists()).unwrap()));
+    device.set(|device| device.held = false);
+    assert!(was_early.recv().unwrap(), "the vote waited for both copies");
+    eventually("only the active segment is left", || segments(folder.path()).len() == 1);
+    assert_eq!(store.read(2, 0..99, usize::MAX).unwrap(), large(1..17));
+}
+
+#[test]
 fn a_corrupt_truncated_or_missing_segment_keeps_the_store_closed() {
     let damages: [fn(&Path); 3] = [flip, truncate, delete];
     for damage in damages {
