@@ -142,6 +142,8 @@ struct Passing {
     load: Option<v1::DeviceLoad>,
     round_trips: Vec<v1::RoundTrip>,
     last_classified_ms_ago: Option<u64>,
+    /// Of the row cache and the block cache. They follow the resident size.
+    cache_capacities: [u64; 2],
 }
 
 impl Passing {
@@ -153,11 +155,18 @@ impl Passing {
             load: status.load.take(),
             round_trips: std::mem::take(&mut status.round_trips),
             last_classified_ms_ago: status.mover.as_mut().and_then(|mover| mover.last_classified_ms_ago.take()),
+            cache_capacities: [&mut status.row_cache, &mut status.block_cache]
+                .map(|cache| cache.as_mut().map_or(0, |cache| std::mem::take(&mut cache.capacity_bytes))),
         }
     }
 
     fn put_back(self, status: &mut v1::NodeStatus) {
-        let Self { uptime_ms, disk_latency_micros, load, round_trips, last_classified_ms_ago } = self;
+        let Self { uptime_ms, disk_latency_micros, load, round_trips, last_classified_ms_ago, cache_capacities } = self;
+        for (cache, bytes) in [&mut status.row_cache, &mut status.block_cache].into_iter().zip(cache_capacities) {
+            if let Some(cache) = cache {
+                cache.capacity_bytes = bytes;
+            }
+        }
         status.disk_latency_micros = disk_latency_micros;
         (status.uptime_ms, status.load, status.round_trips) = (uptime_ms, load, round_trips);
         if let Some(mover) = &mut status.mover {
@@ -181,9 +190,14 @@ mod tests {
 
     #[test]
     fn time_and_load_alone_are_no_change_and_are_told_with_one() {
-        let told = v1::NodeStatus { mover: Some(v1::MoverStatus::default()), ..v1::NodeStatus::default() };
+        let told = v1::NodeStatus {
+            mover: Some(v1::MoverStatus::default()),
+            row_cache: Some(v1::CacheStatus::default()),
+            ..v1::NodeStatus::default()
+        };
         let later = v1::NodeStatus {
             uptime_ms: 5,
+            row_cache: Some(v1::CacheStatus { capacity_bytes: 9, ..v1::CacheStatus::default() }),
             disk_latency_micros: 700,
             load: Some(v1::DeviceLoad::default()),
             round_trips: vec![v1::RoundTrip { node: 2, micros: 90, heard_ms_ago: 700 }],
