@@ -129,7 +129,8 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     let processes = fleet.processes()?;
     ensure!(processes.len() == client.nodes().len(), "only these nodes are running: {processes:?}");
     let closed_loop = ClosedLoop { clients, length: window, seed: bench.seed, rate: None };
-    let mut run = Run { traffic, load, closed_loop, processes, series: Series::default(), failed: 0, mean_rate: 0.0 };
+    let mut run =
+        Run { cluster, traffic, load, closed_loop, processes, series: Series::default(), failed: 0, mean_rate: 0.0 };
     let rate = match settings.rate {
         Some(rate) => rate,
         None => run.half_of_top_rate((length / 10).min(Duration::from_mins(1))).await?,
@@ -166,6 +167,7 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
 
 /// One load on one cluster.
 struct Run {
+    cluster: Cluster,
     traffic: Arc<Traffic>,
     load: Load,
     closed_loop: ClosedLoop,
@@ -197,9 +199,17 @@ impl Run {
             self.mean_rate += measured.per_second / f64::from(WINDOWS);
             self.series.push("p99, ms".to_owned(), P99_MS, measured.p99_ms);
             let mut progress = format!("{:.0} requests/s, p99 {:.1} ms", measured.per_second, measured.p99_ms);
+            let statuses = self.cluster.statuses().await;
             for (node, process) in &self.processes {
                 let (memory, descriptors) = usage(*process).with_context(|| format!("{node} has exited"))?;
-                self.series.push(format!("{node}: resident memory, MiB"), MEMORY_MIB, memory);
+                // The row cache fills unused memory: its growth is no leak, and its shrinking would hide one.
+                let status = statuses.iter().find(|(_, status)| status.node == *node);
+                if let Some(rows) = status.and_then(|(_, status)| status.row_cache.as_ref()) {
+                    let other = memory - rows.used_bytes as f64 / 1024.0 / 1024.0;
+                    self.series.push(format!("{node}: memory outside the row cache, MiB"), MEMORY_MIB, other);
+                } else {
+                    eprintln!("{node} did not report its row cache, so this window has no sample of its memory");
+                }
                 self.series.push(format!("{node}: file descriptors"), DESCRIPTORS, descriptors);
                 progress += &format!("; {node} {memory:.0} MiB, {descriptors} descriptors");
             }
