@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::lines::{CONNECT, Lines, PeerPath};
 use crate::frames::{Handler, Hello, Link, Socket, driver};
+use crate::telemetry::chain;
 
 const MAX_STRIPES: usize = 16;
 /// A stripe needs this many of the peer listener's connections, which all peers share.
@@ -48,9 +49,29 @@ struct Slot {
     /// With the node that has dialled it.
     link: Option<(Arc<Link>, NodeId)>,
     next_dial: Option<Instant>,
+    /// As last logged.
+    is_connected: Option<bool>,
 }
 
 impl Slot {
+    /// Logs the outcome of a handshake, if that changes how requests travel.
+    fn report(&mut self, node: NodeId, stripe: u8, failure: Option<&io::Error>) {
+        let failure = failure.filter(|_| !self.link.as_ref().is_some_and(|(link, _)| link.is_usable()));
+        if self.is_connected.replace(failure.is_none()) == Some(failure.is_none()) {
+            return;
+        }
+        if let Some(error) = failure {
+            tracing::info!(
+                node = node.0,
+                stripe,
+                error = chain(error),
+                "cannot open a framed connection to a node, which may be down or not upgraded; falling back to gRPC"
+            );
+        } else {
+            tracing::info!(node = node.0, stripe, "opened a framed connection to a node");
+        }
+    }
+
     /// If both nodes have dialled, both choose the connection of the lower one, and the other node retires its own.
     fn offer(&mut self, link: Arc<Link>, dialler: NodeId, me: NodeId) {
         let stays = self.link.as_ref().is_some_and(|(current, by)| current.is_usable() && *by < dialler);
@@ -137,7 +158,9 @@ impl Mesh {
         });
         let connected = timeout(HANDSHAKE_TIMEOUT, route.moved.run_until_cancelled(connecting)).await;
         serving.update(node, stripe, |slot| slot.next_dial = Some(Instant::now() + REDIAL));
-        let Some((socket, is_two_way)) = connected?.transpose()? else { return Ok(()) };
+        let Some(connected) = connected.unwrap_or_else(|elapsed| Some(Err(elapsed.into()))) else { return Ok(()) };
+        serving.update(node, stripe, |slot| slot.report(node, stripe, connected.as_ref().err()));
+        let (socket, is_two_way) = connected?;
         let link = Arc::<Link>::default();
         serving.update(node, stripe, |slot| slot.offer(Arc::clone(&link), me, me));
         let handler = serving.handler.upgrade().filter(|_| is_two_way);
@@ -161,7 +184,10 @@ impl Mesh {
             let (route, link) = (self.route(hello.from), Arc::<Link>::default());
             // This node's requests need the same protection as on a connection that it dials.
             if hello.is_two_way && route.path.is_some() && (has_certificate || !self.lines.dialer().uses_tls()) {
-                serving.update(hello.from, hello.stripe, |slot| slot.offer(Arc::clone(&link), hello.from, hello.to));
+                serving.update(hello.from, hello.stripe, |slot| {
+                    slot.offer(Arc::clone(&link), hello.from, hello.to);
+                    slot.report(hello.from, hello.stripe, None);
+                });
             }
             self.supervise(socket, link, serving.handler.upgrade(), &route, shutdown).await
         };

@@ -177,6 +177,17 @@ async fn both_ends_report_a_rejected_client_certificate(cluster: &Cluster, ca: &
     .await
 }
 
+/// Requests would also succeed without them, over gRPC.
+fn until_the_nodes_have_framed_connections(cluster: &Cluster) -> Result<()> {
+    until("every node has opened a framed connection", || {
+        for node in NODES {
+            let log = std::fs::read_to_string(cluster.node_directory(node).join("node.log"))?;
+            ensure!(log.contains("opened a framed connection"), "{node}: {log}");
+        }
+        Ok(())
+    })
+}
+
 fn until_the_metrics_cover_the_chain(cluster: &Cluster) -> Result<()> {
     until("the metrics have the expiry of each CA", || {
         for node in NODES.into_iter().chain([EDGE]) {
@@ -196,6 +207,7 @@ fn until_the_metrics_cover_the_chain(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_errors_name_the_cause_and_the_remedy() -> Result<()> {
     let (cluster, ca) = (Cluster::start(Spec::default().secured())?, Ca::new()?);
+    until_the_nodes_have_framed_connections(&cluster)?;
     clients_are_told_the_cause(&cluster, &ca)?;
     a_backup_is_told_the_cause(&cluster, &ca)?;
     both_ends_report_a_rejected_client_certificate(&cluster, &ca).await?;
