@@ -95,7 +95,7 @@ impl Committer {
     /// Writes and syncs a batch.
     pub(super) fn commit(&self, batch: &WriteBatch) -> Result<(), StorageFailure> {
         self.database.write_opt(batch, &self.synced).map_err(StorageFailure::Write)?;
-        // Nobody else writes, so the latest sequence number is this batch's.
+        // This is the only writer, so the latest sequence number is this batch's.
         self.mark.write(self.database.latest_sequence_number()).map_err(StorageFailure::Mark)
     }
 }

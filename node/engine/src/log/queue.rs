@@ -85,7 +85,7 @@ impl<T> Queue<T> {
                 state.bytes += bytes;
                 return Some(Place { queue: self, bytes, filled: false });
             }
-            // Nobody else may wait for what takes the places.
+            // The queue may be full of deferred requests, which do not wake the writer.
             state.due = true;
             self.filled.notify_one();
             let mut wait = || self.freed.wait(&mut state);

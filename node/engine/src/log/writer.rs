@@ -100,7 +100,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes and syncs one batch; nothing where nobody has anything to write, since what came before is synced already.
+    /// Writes and syncs one batch. An empty batch needs no sync, because all earlier ones are durable.
     fn write(&mut self, shared: &Shared, requests: &[Request]) -> Result<(), StorageFailure> {
         if requests.iter().all(|request| matches!(request.operation, Operation::Nothing)) {
             return Ok(());
