@@ -54,3 +54,6 @@ pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {
     Some(stamped) => stamped,
     None => env!("CARGO_PKG_VERSION"),
 };
+
+#[doc(hidden)]
+pub use memory::gate::GatedAllocator;

@@ -5,12 +5,11 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use thermocline_node::args::Args;
-use thermocline_node::process;
-use tikv_jemallocator::Jemalloc;
+use thermocline_node::{GatedAllocator, process};
 
 /// Serves Rust code only. RocksDB keeps the C library's `malloc`, because replacing that deadlocks preloaded libraries such as libfaketime.
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: GatedAllocator = GatedAllocator;
 
 /// By default jemalloc has four arenas for each CPU of the host, whatever the container's limits are, and keeps free pages for 10 s.
 /// The node adds arenas once it knows its limits. The thread caches are small because every blocking thread has one.

@@ -1,5 +1,6 @@
 //! The node's memory budget: which limit applies, and returning freed memory to the system near that limit.
 
+pub(crate) mod gate;
 pub(crate) mod governor;
 
 use std::time::Duration;

@@ -4,6 +4,7 @@
 //! their last append are appended again.
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use hashbrown::HashTable;
 use parking_lot::RwLock;
@@ -19,6 +20,8 @@ const MIN_SEGMENTS: usize = 32;
 const REINSERTED_BYTES: usize = 1 << 20;
 /// An index with less than one row in so many slots is made smaller.
 const SPARSE: usize = 8;
+/// How long a resize waits for a shard. The lock's holder may be in an allocation that waits for this resize.
+const RESIZE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// The flags of a slot.
 const REFERENCED: u8 = 1;
@@ -66,12 +69,12 @@ impl RowTable {
         self.shard_capacity.load(Ordering::Relaxed)
     }
 
-    /// Frees the memory beyond the new capacity before it returns.
+    /// Frees the memory beyond the new capacity. A shard that stays locked shrinks at its next insert or resize.
     pub(super) fn set_capacity(&self, bytes: u64) {
         let capacity = usize::try_from(bytes).unwrap_or(usize::MAX) / self.shards.len();
         self.shard_capacity.store(capacity, Ordering::Relaxed);
         for shard in self.shards.iter().filter(|shard| shard.bytes.load(Ordering::Relaxed) > capacity) {
-            let mut rows = shard.rows.write();
+            let Some(mut rows) = shard.rows.try_write_for(RESIZE_LOCK_TIMEOUT) else { continue };
             // In a large step, speed matters more than the choice of victims.
             let is_urgent = rows.bytes() > capacity + capacity / 16;
             rows.evict_to(capacity, if is_urgent { REINSERTED_BYTES / 8 } else { REINSERTED_BYTES });

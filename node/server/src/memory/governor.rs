@@ -2,14 +2,16 @@
 //!
 //! The input is the resident size, so every consumer counts without reporting: requests, Redis buffers, scripts, imports,
 //! memtables, stacks, code and fragmentation. The governor has its own thread and never waits for a device or an async worker.
+//! Between samples, the [`Gate`] wakes it for large allocations.
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::ElasticCache;
 
+use super::gate::{Gate, OPEN};
 use crate::system::allocator;
 
 const MIB: u64 = 1 << 20;
@@ -24,35 +26,47 @@ const HOST_CHECK_MS: u64 = 500;
 
 /// Starts the thread, which ends when the store is gone.
 pub(crate) fn start(limit: u64, cache: ElasticCache) -> io::Result<()> {
-    let statm = File::open("/proc/self/statm")?;
-    std::thread::Builder::new().name("memory".to_owned()).spawn(move || run(limit, &cache, &statm)).map(drop)
+    let gate = Arc::new(Gate::new(File::open("/proc/self/statm")?, limit / 64));
+    std::thread::Builder::new().name("memory".to_owned()).spawn(move || run(limit, &cache, &gate)).map(drop)
 }
 
-fn run(limit: u64, cache: &ElasticCache, statm: &File) {
-    let (mut governor, mut host_due_ms) = (Governor::new(limit), 0_u64);
+fn run(limit: u64, cache: &ElasticCache, gate: &Arc<Gate>) {
+    gate.install();
+    let (mut governor, mut host_due_ms, mut waiting_bytes) = (Governor::new(limit), 0_u64, 0);
     while let Some(rows) = cache.used_bytes() {
-        let resident = resident_bytes(statm).unwrap_or(limit);
+        let resident = gate.resident_bytes().unwrap_or(limit);
         if host_due_ms == 0 {
             let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
             governor.limit = host_limit(&meminfo, resident).map_or(limit, |host| host.min(limit));
             host_due_ms = HOST_CHECK_MS;
         }
-        let step = governor.step(resident, rows);
+        let step = governor.step(resident + waiting_bytes, rows);
         host_due_ms = host_due_ms.saturating_sub(step.pause_ms);
         cache.resize(step.capacity);
         if step.capacity + MIB < rows {
             // Freed pages that stayed resident would count as another consumer's at the next sample.
             allocator::purge();
         }
-        std::thread::sleep(Duration::from_millis(step.pause_ms));
+        gate.set_ceiling(ceiling(limit, rows));
+        waiting_bytes = gate.next_batch(Duration::from_millis(step.pause_ms)).min(limit);
     }
+    gate.set_ceiling(OPEN);
 }
 
-fn resident_bytes(statm: &File) -> Option<u64> {
-    let mut buffer = [0_u8; 160];
-    let len = statm.read_at(&mut buffer, 0).ok()?;
-    let pages: u64 = std::str::from_utf8(&buffer[..len]).ok()?.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * allocator::page_bytes())
+/// A quarter of the headroom above the target, so that a steady load never waits. Nor does any load once rows cannot yield.
+const fn ceiling(limit: u64, rows: u64) -> u64 {
+    if rows <= floor(limit) { OPEN } else { target(limit) + limit / 32 }
+}
+
+/// The resident size to aim for. The headroom takes the growth between two samples. In a cgroup it is also the kernel's, for
+/// sockets and the page cache.
+const fn target(limit: u64) -> u64 {
+    limit - limit / 8
+}
+
+/// The row cache's least capacity.
+const fn floor(limit: u64) -> u64 {
+    limit / 64
 }
 
 /// The limits of a host's processes may add up to more than it has, so a node counts on only half of the available memory.
@@ -79,9 +93,7 @@ impl Governor {
     }
 
     fn step(&mut self, resident: u64, rows: u64) -> Step {
-        // The headroom takes the growth between two samples. In a cgroup it is also the kernel's, for sockets and the page cache.
-        let target = self.limit - self.limit / 8;
-        let (floor, others) = (self.limit / 64, resident.saturating_sub(rows));
+        let (target, floor, others) = (target(self.limit), floor(self.limit), resident.saturating_sub(rows));
         // A burst is expected to go on for another sample.
         let peak = self.others.max(others + resident.saturating_sub(target)).min(target);
         // An empty cache has nothing to yield, and grows too slowly to need frequent samples.
@@ -109,6 +121,11 @@ mod tests {
         assert_eq!(step(governor, 104, 80), 80);
         assert_eq!((0..2000).fold(80, |rows, _| step(governor, 104, rows)), 120);
         assert_eq!(step(governor, 300, 120), 4);
+    }
+
+    #[test]
+    fn allocations_wait_only_while_rows_can_yield() {
+        assert_eq!([120, 4].map(|rows| ceiling(256 * MIB, rows * MIB)), [232 * MIB, OPEN]);
     }
 
     #[test]
