@@ -26,10 +26,12 @@ fn until(child: &Child, wanted: &str) {
 #[test]
 fn a_process_stops_goes_on_and_is_killed() {
     let mut child = Command::new("sleep").arg("60").stdout(Stdio::null()).spawn().unwrap();
-    signal(child.id(), Signal::STOP).unwrap();
-    until(&child, "T");
-    signal(child.id(), Signal::CONT).unwrap();
-    until(&child, "S");
+    for _ in 0..100 {
+        signal(child.id(), Signal::STOP).unwrap();
+        assert_eq!(state(&child), "T");
+        signal(child.id(), Signal::CONT).unwrap();
+        until(&child, "S");
+    }
     signal(child.id(), Signal::KILL).unwrap();
     assert!(!child.wait().unwrap().success());
 }

@@ -168,7 +168,7 @@ impl Cluster {
         Ok(signal(self.pid(node)?, Signal::KILL)?)
     }
 
-    /// Sends SIGSTOP to a node.
+    /// Sends SIGSTOP to a node, and waits until it has stopped.
     pub fn pause(&self, node: &str) -> Result<()> {
         Ok(signal(self.pid(node)?, Signal::STOP)?)
     }

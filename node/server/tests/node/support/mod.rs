@@ -179,7 +179,7 @@ impl NodeProcess {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        rustix::process::kill_process(Pid::from_child(&self.child), signal).unwrap();
+        thermocline_faults::signal(self.child.id(), signal).unwrap();
     }
 
     /// Waits for its end.
