@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::programs::stdout_of;
 use crate::{Programs, Site};
 
-/// Lines of each log that a failed test prints.
-const LOG_LINES: usize = 40;
+/// The lines that a failed test prints of all logs together. Its error follows them, and CI shows only the start of the output.
+const LOG_LINES: usize = 32;
 
 /// Runs commands against a local cluster.
 #[derive(Debug)]
@@ -64,14 +64,24 @@ impl Control {
         stdout_of(up.arg(self.site.manifests())).map(drop)
     }
 
-    /// Ends a failed test: prints the end of each log, and stops the cluster.
+    /// Ends a failed test: prints the end of each log, saves the whole logs, and stops the cluster.
     pub fn abort(&self) {
         let nodes = self.site.state().join("nodes").read_dir().into_iter().flatten().flatten();
         let logs = nodes.map(|node| node.path().join("node.log"));
-        for log in logs.chain([self.site.state().join("supervisor.log")]) {
+        let logs: Vec<_> = logs.chain([self.site.state().join("supervisor.log")]).collect();
+        let (shown, mut whole) = ((LOG_LINES / logs.len()).saturating_sub(1), String::new());
+        for log in logs {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();
-            eprintln!("--- {}\n{}", log.display(), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
+            eprintln!("--- {}", log.display());
+            lines[lines.len().saturating_sub(shown)..].iter().for_each(|line| eprintln!("{line:.300}"));
+            whole += &format!("--- {}\n{text}", log.display());
+        }
+        // Beside the cluster's directory, which is about to be removed.
+        let saved = self.site.directory.with_extension("log");
+        match std::fs::write(&saved, whole) {
+            Ok(()) => eprintln!("the whole logs are in {}", saved.display()),
+            Err(error) => eprintln!("cannot write {}: {error}", saved.display()),
         }
         if let Err(error) = self.run(&["local", "down"]) {
             eprintln!("the cluster did not stop: {error:#}");
