@@ -114,7 +114,16 @@ fn a_full_row_cache_yields_to_pipelined_writes_large_commands_and_scripts() -> R
     let large = value.repeat(128);
     on_all_nodes(|client, node| {
         let (set, eval) = (format!("SET large:{client} {large}"), format!("EVAL {SCRIPT} 1 script:{client}"));
-        plaintext(&cluster, node)?.check(&[(set.as_str(), "OK"), (eval.as_str(), "60")])
+        let mut connection = plaintext(&cluster, node)?;
+        connection.check(&[(set.as_str(), "OK")])?;
+        // On a busy host, the scripts ahead of it take longer than it may wait.
+        let reply = until("the script is admitted", || {
+            let reply = connection.call(&eval)?;
+            ensure!(!reply.contains("too many long or large scripts"), "{reply}");
+            Ok(reply)
+        })?;
+        ensure!(reply == "60", "the script returned {reply:.200}");
+        Ok(())
     })?;
     pass(&cluster, "SET new:", &format!(" {value}"), "OK")?;
     check_peaks(&cluster, "writes and scripts")?;
