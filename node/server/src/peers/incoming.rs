@@ -1,15 +1,16 @@
 //! Serves the calls of other nodes, from frames and from `thermocline.replica.v1.ShardCalls`. A call is dropped when its sender
 //! cancels it, or when its connection or stream ends.
 
+use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
+use futures::future::{AbortHandle, AbortRegistration, Abortable, BoxFuture};
+use futures::stream::{BoxStream, FuturesUnordered};
 use prost::Message;
 use thermocline_kv::{Call, Context, ErrorKind, KvError, Store, cold, delay};
 use thermocline_proto::replica::v1 as wire;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::MAX_MESSAGES;
 use crate::byte_bound::HeldBytes;
 use crate::cluster::{NodeHost, answer_append};
 use crate::frames::{Handler, MAX_REQUESTS, Method, Responder};
@@ -79,24 +81,48 @@ impl ShardCalls for ShardCallsService {
         request: Request<Streaming<wire::ShardCall>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         // A task drives the calls: a response stream is not polled while its reader is slow, and calls share read barriers.
-        // An answer can have a notice of delay.
-        let (answers, answered) = mpsc::channel(2 * MAX_REQUESTS);
+        let (answers, answered) = mpsc::channel(MAX_MESSAGES);
         let serving = serve_all(Arc::clone(&self.store), request.into_inner(), answers);
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(serving));
         Ok(Response::new(ReceiverStream::new(answered).map(|(answer, _held): Counted| Ok(answer)).boxed()))
     }
 }
 
-async fn serve_all(store: Arc<Store>, calls: Streaming<wire::ShardCall>, answers: mpsc::Sender<Counted>) {
-    let serving = calls.try_for_each_concurrent(MAX_REQUESTS, |call| send_answer(&store, call, &answers));
-    tokio::select! {
-        biased;
-        () = answers.closed() => {}
-        _ = serving => {}
+async fn serve_all(store: Arc<Store>, mut calls: Streaming<wire::ShardCall>, answers: mpsc::Sender<Counted>) {
+    let (mut running, mut handles, mut is_open) = (FuturesUnordered::new(), HashMap::<u64, AbortHandle>::new(), true);
+    let mut reset = pin!(answers.closed());
+    while is_open || !running.is_empty() {
+        tokio::select! {
+            // Input first, so that a call which arrives together with its cancellation never starts.
+            biased;
+            call = calls.next(), if is_open && running.len() <= MAX_REQUESTS => match call {
+                Some(Ok(call)) if call.cancel => handles.get(&call.id).into_iter().for_each(AbortHandle::abort),
+                Some(Ok(call)) => {
+                    let (handle, cancellation) = AbortHandle::new_pair();
+                    handles.insert(call.id, handle);
+                    running.push(answer_unless_cancelled(&store, call, cancellation, &answers));
+                }
+                Some(Err(_)) => return,
+                None => is_open = false,
+            },
+            () = &mut reset => return,
+            Some(answer) = running.next() => {
+                handles.remove(&answer.0.id);
+                // The sender keeps at most `MAX_REQUESTS` in flight, so the channel is never full.
+                if answers.try_send(answer).is_err() {
+                    return;
+                }
+            }
+        }
     }
 }
 
-async fn send_answer(store: &Store, call: wire::ShardCall, answers: &mpsc::Sender<Counted>) -> Result<(), Status> {
+async fn answer_unless_cancelled(
+    store: &Store,
+    call: wire::ShardCall,
+    cancellation: AbortRegistration,
+    answers: &mpsc::Sender<Counted>,
+) -> Counted {
     let (id, reports_delay, pool) = (call.id, call.report_delay, store.dispatcher().replicas().reader().pool());
     let on_delay = || {
         if reports_delay {
@@ -104,9 +130,11 @@ async fn send_answer(store: &Store, call: wire::ShardCall, answers: &mpsc::Sende
             drop(answers.try_send((notice, pool.answer_bytes())));
         }
     };
-    let answering = pin!(cold::scope(answer(store, call)));
-    let answer = delay::observe(answering, on_delay).await;
-    answers.send(answer).await.map_err(|_| Status::cancelled("the sender reset the stream"))
+    let answering = pin!(Abortable::new(cold::scope(answer(store, call)), cancellation));
+    delay::observe(answering, on_delay).await.unwrap_or_else(|_| {
+        let refusal = Some(ErrorKind::Cancelled.error("the sender cancelled the call").to_refusal());
+        (wire::ShardAnswer { id, refusal, ..wire::ShardAnswer::default() }, pool.answer_bytes())
+    })
 }
 
 async fn answer(store: &Store, call: wire::ShardCall) -> Counted {

@@ -1,8 +1,9 @@
 //! Carries the request core's calls between nodes.
 //!
-//! `outgoing` and `incoming` are the two ends of a call, which travels in a [frame](crate::frames) or else on a gRPC stream. `unary`
-//! forwards the few requests that can use neither.
+//! `outgoing` and `incoming` are the two ends of a call, which travels in a [frame](crate::frames) or else on a gRPC stream
+//! (`exchanges`). `unary` forwards the few requests that can use neither.
 
+mod exchanges;
 mod incoming;
 mod outgoing;
 mod unary;
@@ -22,22 +23,27 @@ use thermocline_shard::offload::LARGE_BYTES;
 use thermocline_shard::operation::Outcome;
 use tokio::time::Instant;
 
+use self::exchanges::Exchanges;
 pub(crate) use self::incoming::{FrameService, ShardCallsService};
-use self::outgoing::Streams;
 use crate::cluster::{Cluster, Feature};
+use crate::frames::MAX_REQUESTS;
 
+/// The messages that wait for a gRPC stream. A call can have a cancellation, and its answer a notice of delay.
+const MAX_MESSAGES: usize = 2 * MAX_REQUESTS;
 /// A peer's deadline is up to this much earlier than the sender's, so that its refusal arrives before the sender gives up.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
 
 /// The connections of the request core.
 pub(crate) struct PeerLinks {
     cluster: Arc<Cluster>,
-    streams: Streams,
+    small_calls: Exchanges,
+    /// Separate streams, so that these do not hold up the small calls.
+    large_calls: Exchanges,
 }
 
 impl PeerLinks {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, streams: Streams::default() }
+        Self { cluster, small_calls: Exchanges::default(), large_calls: Exchanges::default() }
     }
 
     /// Released nodes take `Kv` requests only as unary calls. The meta shard must not depend on the clients' connections, and a
@@ -91,7 +97,9 @@ impl Peers for PeerLinks {
             {
                 return result;
             }
-            Box::pin(self.streams.call(lines, node, call, || self.envelope(context, deadline))).await
+            let exchanges = if call.encoded_len() < LARGE_BYTES { &self.small_calls } else { &self.large_calls };
+            let message = ShardCall { kind: Some(call.clone()), ..self.envelope(context, deadline) };
+            Box::pin(exchanges.call(lines, node, message)).await
         })
     }
 
