@@ -1,7 +1,7 @@
 //! The [framed](crate::frames) connections to the other nodes, which carry forwarded calls and log entries.
 //!
-//! Two nodes share one connection per *stripe*, whichever of them has dialled it. Nobody waits for a connection: while there is none,
-//! as with a node of an older release, requests go over gRPC.
+//! Two nodes share one connection per *stripe*, whichever of them has dialled it. Connections are opened in the background.
+//! Requests use gRPC until one is open, and always with a node of an older release.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -104,9 +104,9 @@ impl Mesh {
         connections: u64,
         stop: CancellationToken,
     ) -> impl Future<Output = ()> + use<> {
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let workers = tokio::runtime::Handle::current().metrics().num_workers();
         let allowed = usize::try_from(connections / CONNECTIONS_PER_STRIPE).unwrap_or(MAX_STRIPES);
-        let stripes = (0..(cpus / 2).min(allowed).clamp(1, MAX_STRIPES)).map(|_| Mutex::default()).collect();
+        let stripes = (0..(workers / 2).min(allowed).clamp(1, MAX_STRIPES)).map(|_| Mutex::default()).collect();
         self.serving.get_or_init(|| Serving {
             cluster,
             handler: Arc::downgrade(&handler),
@@ -235,7 +235,7 @@ impl Mesh {
 }
 
 impl Serving {
-    /// A peer with more CPUs has stripes that this node lacks. They carry only that peer's requests.
+    /// A peer with more workers has stripes that this node lacks. They carry only that peer's requests.
     fn update(&self, node: NodeId, stripe: u8, change: impl FnOnce(&mut Slot)) {
         if let Some(slots) = self.stripes.get(usize::from(stripe)) {
             change(slots.lock().entry(node).or_default());

@@ -36,6 +36,7 @@ mod redis_shards;
 mod released;
 mod repairs;
 mod sick_disk;
+mod stripes;
 mod structures;
 mod transfer;
 mod watch;

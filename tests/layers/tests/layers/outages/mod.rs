@@ -36,7 +36,7 @@ async fn start(spec: Spec) -> Result<Cluster> {
 }
 
 /// Restarts the nodes through a shell script. It gets the program in `$NODE`, and the configuration file in `$2`.
-fn relaunch(cluster: &Cluster, script: &str) -> Result<()> {
+pub(crate) fn relaunch(cluster: &Cluster, script: &str) -> Result<()> {
     cluster.run(&["local", "down"])?;
     let launcher = cluster.directory().join("launcher");
     fs::write(&launcher, format!("#!/bin/sh -e\nNODE='{}'\n{script}\n", cluster.supervisor.node().display()))?;
