@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use thermocline_engine::{Probe, Record};
+use thermocline_engine::{EngineError, Probe, Record};
 
 use super::{Reader, note_cold, probe};
 use crate::Result;
@@ -48,6 +48,10 @@ impl Predictor {
 impl Reader {
     /// The first half of [`get`](Self::get): the record, or else the tier to [`fetch`](Self::fetch) it from.
     pub(crate) fn get_in_place(&self, key: &[u8], heats: bool) -> Result<Probe<Option<Record>>> {
+        Ok(self.probe_in_place(key, heats)?)
+    }
+
+    pub(super) fn probe_in_place(&self, key: &[u8], heats: bool) -> Result<Probe<Option<Record>>, EngineError> {
         if let Some(record) = self.engine.probe_row_cache(key, heats) {
             note_cold(Some(&record));
             return Ok(Probe::Ready(Some(record)));

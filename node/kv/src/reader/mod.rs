@@ -29,6 +29,8 @@ use crate::{Result, cold};
 
 /// The single misses that one [`Reader::run`] spills. It starts over after each.
 const MAX_SPILLS: usize = 4;
+/// The misses of a command on one key that are read as point reads: a collection's head, and one element.
+const MAX_POINT_READS: usize = 2;
 
 /// How [`Reader::run`] reads.
 #[derive(Debug, Clone, Copy)]
@@ -136,17 +138,25 @@ impl Reader {
         T: Send + 'static,
         F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
     {
-        self.run_as(Workload::Commands, plan, read).await
+        let point_reads = if plan.keys.len() > 1 { 0 } else { MAX_POINT_READS };
+        self.run_with(ReadSet::new(&self.engine, plan.heats, Workload::Commands, point_reads), plan, read).await
     }
 
-    /// As [`run`](Self::run), within the limits of a workload.
+    /// As [`run`](Self::run), within the limits of a workload. It always tries the memtables in place, because writes repeat keys.
     pub(crate) async fn run_as<T, F>(&self, workload: Workload, plan: ReadPlan<'_>, read: F) -> Result<T>
     where
         T: Send + 'static,
         F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
     {
-        let mut reads = ReadSet::new(&self.engine, plan.heats, workload);
-        match reads.attempt(&self.engine, 0, &read)? {
+        self.run_with(ReadSet::new(&self.engine, plan.heats, workload, 0), plan, read).await
+    }
+
+    async fn run_with<T, F>(&self, mut reads: ReadSet, plan: ReadPlan<'_>, read: F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Fn(&View<'_>) -> Result<T, EngineError> + Send + 'static,
+    {
+        match reads.attempt(self, 0, &read)? {
             Probe::Ready(result) => Ok(result),
             Probe::Needs(tier) => Box::pin(self.run_queued(plan, tier, reads, read)).await,
         }
@@ -167,7 +177,15 @@ impl Reader {
         loop {
             cold::note(tier > 0);
             let missed = reads.take_missed();
-            let has_fetched = if plan.keys.len() > 1 && (tier > 0 || self.backlog(tier).is_some()) {
+            let has_fetched = if reads.point_reads > 0
+                && self.suits_run(tier)
+                && let Some(key) = &missed
+            {
+                reads.point_reads -= 1;
+                let record = self.fetch(key.clone(), tier, plan.heats, plan.deadline).await?;
+                reads.extend(std::slice::from_ref(key), vec![record]);
+                true
+            } else if plan.keys.len() > 1 && (tier > 0 || self.backlog(tier).is_some()) {
                 let keys = reads.unread(std::mem::take(&mut plan.keys));
                 // A record that cannot be read fails `read` only if it needs that record.
                 reads.extend(&keys, self.get_many(ReadPlan { keys: &keys, ..plan }).await.unwrap_or_default());
@@ -191,7 +209,7 @@ impl Reader {
             };
             let probed;
             if has_fetched {
-                probed = reads.attempt(&self.engine, 0, &read);
+                probed = reads.attempt(self, 0, &read);
             } else {
                 let turn = match reads.workload {
                     Workload::Commands => None,
@@ -199,10 +217,10 @@ impl Reader {
                 };
                 // The time of a range read, a large read or a script says little about the device.
                 let ticket = if missed.is_some() && turn.is_none() { self.ticket(tier) } else { Ticket::default() };
-                let (engine, bytes) = (self.engine.clone(), reads.bytes());
+                let (reader, bytes) = (self.clone(), reads.bytes());
                 let attempt = move || {
                     let _turn = turn;
-                    (ticket.measure(|| reads.attempt(&engine, tier + 1, &read)), reads, read)
+                    (ticket.measure(|| reads.attempt(&reader, tier + 1, &read)), reads, read)
                 };
                 (probed, reads, read) = self.pool.run_on(tier, bytes, plan.deadline, attempt).await?;
                 if missed.is_some() && matches!(probed, Ok(Probe::Ready(_))) {

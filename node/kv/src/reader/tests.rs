@@ -157,6 +157,21 @@ async fn memtables_answer_in_place_while_the_fastest_tier_has_no_permit() {
     assert!(matches!(reader.get_in_place(b"new", true), Ok(Probe::Ready(Some(_)))));
 }
 
+#[tokio::test]
+async fn a_view_looks_up_most_misses_once() {
+    let (reader, keys, _directory) = tiered(1, 5000);
+    let before = reader.engine().stats().block_cache_misses;
+    for key in &keys {
+        let wanted = key.clone();
+        let record = reader.run(ReadPlan { heats: false, ..PLAN }, move |view| view.record(&wanted)).await.unwrap();
+        assert!(record.unwrap().value == key.repeat(5000), "{key:?}");
+        // A busy host must not make the devices look slow.
+        (0..64).for_each(|sample| reader.pool().speed(sample % 2).observe(Duration::from_micros(100)));
+    }
+    let misses = reader.engine().stats().block_cache_misses - before;
+    assert!(misses < 300, "{misses} block cache misses in 200 reads");
+}
+
 /// Serves every key but `refused`. During the read of `raced`, a write changes that key and `cached`.
 struct Peer(Engine);
 

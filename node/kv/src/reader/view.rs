@@ -14,7 +14,7 @@ use thermocline_proto::v1::DetailedRecord;
 use thermocline_shard::operation::detailed;
 use thermocline_shard::program::RecordSource;
 
-use super::Workload;
+use super::{Reader, Workload};
 
 /// The memory of a record besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
@@ -32,6 +32,8 @@ pub(super) struct ReadSet {
     began: u64,
     heats: bool,
     pub(super) workload: Workload,
+    /// The further misses that take the path of point reads.
+    pub(super) point_reads: usize,
     records: BTreeMap<Bytes, Option<DetailedRecord>>,
     needs_snapshot: bool,
     /// The key whose device the last attempt needed, unless it was reading a snapshot.
@@ -46,11 +48,12 @@ enum Interruption {
 }
 
 impl ReadSet {
-    pub(super) fn new(engine: &Engine, heats: bool, workload: Workload) -> Self {
+    pub(super) fn new(engine: &Engine, heats: bool, workload: Workload, point_reads: usize) -> Self {
         Self {
             began: engine.write_stamp(),
             heats,
             workload,
+            point_reads,
             records: BTreeMap::new(),
             needs_snapshot: false,
             missed: None,
@@ -83,13 +86,13 @@ impl ReadSet {
     /// Runs `read` with the devices of the first `reach` tiers.
     pub(super) fn attempt<T>(
         &mut self,
-        engine: &Engine,
+        reader: &Reader,
         reach: usize,
         read: &impl Fn(&View<'_>) -> Result<T, EngineError>,
     ) -> Result<Probe<T>, EngineError> {
         loop {
             let view = View {
-                engine,
+                reader,
                 reach,
                 reads: RefCell::new(self),
                 snapshot: OnceCell::new(),
@@ -102,7 +105,7 @@ impl ReadSet {
             drop(view);
             match interruption {
                 Some(Interruption::Needs(tier)) => return Ok(Probe::Needs(tier)),
-                None if (self.records.len() <= 1 && !has_scanned) || self.is_current(engine) => {
+                None if (self.records.len() <= 1 && !has_scanned) || self.is_current(&reader.engine) => {
                     return result.map(Probe::Ready);
                 }
                 None | Some(Interruption::NeedsSnapshot) => {
@@ -117,9 +120,9 @@ impl ReadSet {
     }
 }
 
-/// The records as one attempt of [`Reader::run`](super::Reader::run) sees them.
+/// The records as one attempt of [`Reader::run`] sees them.
 pub struct View<'a> {
-    engine: &'a Engine,
+    reader: &'a Reader,
     reach: usize,
     reads: RefCell<&'a mut ReadSet>,
     snapshot: OnceCell<Snapshot<'a>>,
@@ -147,7 +150,7 @@ impl<'a> View<'a> {
         match self.snapshot.get() {
             Some(snapshot) => Ok(snapshot),
             None if self.reach == 0 => Err(self.interrupt(Interruption::Needs(0))),
-            None => self.engine.snapshot().map(|snapshot| self.snapshot.get_or_init(|| snapshot)),
+            None => self.reader.engine.snapshot().map(|snapshot| self.snapshot.get_or_init(|| snapshot)),
         }
     }
 
@@ -175,7 +178,11 @@ impl<'a> View<'a> {
         if self.bytes.get() > LARGE_BYTES {
             return Err(self.interrupt(Interruption::NeedsSnapshot));
         }
-        let probed = super::probe(self.engine, &key, self.reach, reads.heats)?;
+        let probed = if self.reach == 0 && reads.point_reads > 0 {
+            self.reader.probe_in_place(&key, reads.heats)?
+        } else {
+            super::probe(&self.reader.engine, &key, self.reach, reads.heats)?
+        };
         if matches!(probed, Probe::Needs(_)) {
             reads.missed = Some(key.clone());
         }
