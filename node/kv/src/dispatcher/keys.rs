@@ -7,13 +7,11 @@
 //!
 //! If an atomic read needs a further round, that fetches only the keys whose stamps have passed the marks of their pages.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use thermocline_proto::replica::v1::{self as wire, WriteMark};
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
@@ -31,10 +29,6 @@ const ROUND_BYTES: usize = 4 << 20;
 const ATOMIC_ROUNDS: usize = 3;
 /// Bounds the heads of collections that a read of watch tokens holds.
 const TOKENS_PER_ROUND: usize = 256;
-
-/// The latest mark from each peer.
-#[derive(Default)]
-pub(super) struct Marks(Mutex<BTreeMap<NodeId, WriteMark>>);
 
 /// The result of reading one key.
 #[derive(Debug, Clone)]
@@ -277,8 +271,7 @@ impl<'a> Round<'a> {
 
     fn note_marks(&mut self, parts: &[Part]) {
         self.marks.get_or_insert_with(|| {
-            let of_peers = self.dispatcher.marks.0.lock();
-            let of_peers = parts.iter().filter_map(|part| of_peers.get(&part.node?).copied());
+            let of_peers = parts.iter().filter_map(|part| self.dispatcher.marks.get(part.node?));
             of_peers.chain([self.dispatcher.replicas.mark()]).collect()
         });
     }
@@ -338,7 +331,7 @@ async fn read_part(
         _ => Err(ErrorKind::Internal.error("the shard's replica did not answer a read with a record for each key")),
     });
     if let (Some(peer), Ok(wire::Page { mark: Some(mark), .. })) = (peer, &page) {
-        marks.0.lock().insert(peer, *mark);
+        marks.set(peer, *mark);
     }
     (part, page)
 }

@@ -1,6 +1,7 @@
 //! Takes a call to the leader of its shard, on this node or a peer, and retries whatever had no effect.
 
 mod keys;
+mod marks;
 mod prefetch;
 mod read_limit;
 mod session;
@@ -21,7 +22,7 @@ use thermocline_shard::transaction::{Failure, Shards};
 use tokio::sync::Semaphore;
 
 pub use self::keys::Found;
-use self::keys::Marks;
+use self::marks::Marks;
 pub(crate) use self::read_limit::{LARGE_READ_BYTES, ReadLimit};
 use self::session::Session;
 pub(crate) use self::tracking::receipt_key;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use parking_lot::RwLock;
 use thermocline_shard::NodeId;
 use tokio::time::Instant;
@@ -14,18 +15,22 @@ const MAX_SHARDS: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct PeerHealth {
-    failures: RwLock<BTreeMap<NodeId, Instant>>,
+    failures: ArcSwap<BTreeMap<NodeId, Instant>>,
     /// By shard. The shard index does not follow leader changes.
     servers: RwLock<BTreeMap<u64, NodeId>>,
 }
 
 impl PeerHealth {
     pub(super) fn suspect(&self, node: NodeId) {
-        self.failures.write().insert(node, Instant::now());
+        self.failures.rcu(|failures| {
+            let mut failures = BTreeMap::clone(failures);
+            failures.insert(node, Instant::now());
+            failures
+        });
     }
 
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
-        self.failures.read().get(&node).is_some_and(|failed| failed.elapsed() < SUSPECT_TIME)
+        self.failures.load().get(&node).is_some_and(|failed| failed.elapsed() < SUSPECT_TIME)
     }
 
     pub(super) fn served(&self, shard: u64, node: NodeId) {
