@@ -86,7 +86,7 @@ async fn read_value(connection: &mut BufReader<TcpStream>) -> Result<()> {
 
 struct Load {
     nodes: Vec<Node>,
-    /// No key is served twice, so that caches and promotions add no capacity.
+    /// No key is requested twice, and each has a block of its own, so that caches and promotions add no capacity.
     unread: Mutex<VecDeque<String>>,
 }
 
@@ -133,9 +133,6 @@ impl Load {
             let (load, key) = (Arc::clone(self), self.cold_key()?);
             reads.push(tokio::spawn(async move {
                 let is_served = matches!(timeout(TIMEOUT, load.node(number).get(port, &key)).await, Ok(Ok(())));
-                if !is_served {
-                    load.unread.lock().push_back(key);
-                }
                 u32::from(is_served && (WARM_UP..WARM_UP + MEASURED).contains(&start.elapsed()))
             }));
         }
@@ -178,7 +175,7 @@ async fn seed(cluster: &Cluster) -> Result<Vec<String>> {
         Ok(())
     })
     .await?;
-    cluster.apply("StorageTier", "cold", json!({"throttle": "2Mi"}))?;
+    cluster.apply("StorageTier", "cold", json!({"throttle": "512Ki"}))?;
     for node in NODES {
         eventually("the cold tier is throttled", async || {
             ensure!(node_status(cluster, node).await?.tiers.iter().any(|tier| tier.throttle_bytes_per_second > 0));
@@ -192,7 +189,8 @@ async fn seed(cluster: &Cluster) -> Result<Vec<String>> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-faults"]
 async fn an_overloaded_slow_tier_serves_most_of_its_capacity_in_time() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let spec = Spec::default().object("StorageTier", "cold", json!({"profile": {"blockSize": "4Ki"}}));
+    let cluster = Cluster::start(spec.without_policy().redis())?;
     let (unread, mut nodes) = (Mutex::new(VecDeque::from(seed(&cluster).await?)), Vec::new());
     // Several channels for each node, so that no call waits in the client for a stream.
     for node in NODES.repeat(4) {
@@ -211,7 +209,8 @@ async fn an_overloaded_slow_tier_serves_most_of_its_capacity_in_time() -> Result
         let figures =
             format!("{port:?} at {factor}x: {percent:.0} % of capacity in time, {hot} of {HOT_READS} hot reads");
         println!("{figures}");
-        if percent < 70.0 || hot < HOT_READS {
+        // Well over the capacity, reads have bypassed the device.
+        if !(70.0..110.0).contains(&percent) || hot < HOT_READS {
             failures.push(figures);
         }
     }
