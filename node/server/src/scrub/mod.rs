@@ -77,15 +77,15 @@ impl Scrubber {
     }
 
     /// Verifies one file, and records its damage. Dropping the future cancels the reads, but not a repair.
-    async fn scrub(self: &Arc<Self>, file: SstFile, bytes_per_second: u64) {
+    async fn scrub(self: &Arc<Self>, file: SstFile, pacer: Pacer) {
         let cancel = CancellationToken::new();
         let (_cancel_on_drop, scrubber) = (cancel.clone().drop_guard(), Arc::clone(self));
         // A panic is in the log already.
-        drop(tokio::task::spawn_blocking(move || scrubber.scrub_blocking(&file, bytes_per_second, &cancel)).await);
+        drop(tokio::task::spawn_blocking(move || scrubber.scrub_blocking(&file, pacer, &cancel)).await);
     }
 
-    fn scrub_blocking(&self, file: &SstFile, bytes_per_second: u64, cancel: &CancellationToken) {
-        let (began, mut pacer) = (std::time::Instant::now(), Pacer::new(bytes_per_second));
+    fn scrub_blocking(&self, file: &SstFile, mut pacer: Pacer, cancel: &CancellationToken) {
+        let began = std::time::Instant::now();
         let mut pace = |bytes| {
             self.metrics.bytes.inc_by(bytes);
             let due = pacer.due(began.elapsed(), bytes);

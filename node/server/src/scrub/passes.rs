@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thermocline_engine::{ApplyBatch, Durability};
 
 use super::Scrubber;
-use super::schedule::{BACKGROUND_BYTES_PER_SECOND, Cursor};
+use super::schedule::{Cursor, Pacer};
 use crate::telemetry::chain;
 
 /// The cursor's key among the engine's caller records. The replicas' keys start with bytes below 0x80.
@@ -34,15 +34,15 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
     loop {
         scrubber.metrics.last_pass.set(cursor.completed_at_seconds.cast_signed());
         let request = *requests.borrow_and_update();
-        let (wait, bytes_per_second) = if request.number > scrubber.progress.lock().completed_request {
+        let (wait, pacer) = if request.number > scrubber.progress.lock().completed_request {
             cursor.remaining = None;
-            (Duration::ZERO, request.bytes_per_second)
+            (Duration::ZERO, Pacer::new(request.bytes_per_second))
         } else {
-            (cursor.wait(scrubber.now_seconds()), BACKGROUND_BYTES_PER_SECOND)
+            (cursor.wait(scrubber.now_seconds()), Pacer::background())
         };
         let pass = async {
             tokio::time::sleep(wait).await;
-            scrubber.pass(&mut cursor, bytes_per_second).await;
+            scrubber.pass(&mut cursor, pacer).await;
         };
         tokio::select! {
             () = pass => scrubber.progress.lock().completed_request = request.number,
@@ -53,7 +53,7 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
 
 impl Scrubber {
     /// Verifies the files that the cursor has left, or else all.
-    async fn pass(self: &Arc<Self>, cursor: &mut Cursor, bytes_per_second: u64) {
+    async fn pass(self: &Arc<Self>, cursor: &mut Cursor, pacer: Pacer) {
         let mut files = self.files().await;
         let store_bytes = files.iter().map(|file| file.bytes).sum();
         let (next, last) = cursor.remaining.unwrap_or_else(|| (0, files.last().map_or(0, |file| file.number)));
@@ -66,7 +66,7 @@ impl Scrubber {
             cursor.remaining = Some((file.number, last));
             self.store_cursor(*cursor).await;
             let bytes = file.bytes;
-            self.scrub(file, bytes_per_second).await;
+            self.scrub(file, pacer).await;
             let mut progress = self.progress.lock();
             progress.verified_files += 1;
             progress.verified_bytes += bytes;

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) const BACKGROUND_BYTES_PER_SECOND: u64 = 8 << 20;
+const BACKGROUND_BYTES_PER_SECOND: u64 = 8 << 20;
 /// The pause between two passes is this many times as long as a pass, within the bounds below.
 const PAUSE_PER_PASS: u64 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 /// A node that starts has more urgent reads.
 const AFTER_START: Duration = Duration::from_secs(15);
+/// In the background, reads start this many times their latency apart. The bound keeps a pass going on a saturated device.
+const SPACING_PER_LATENCY: u32 = 8;
+const LONGEST_SPACING: Duration = Duration::from_secs(2);
 
 /// Where the scrub is. It is stored after each file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,20 +39,28 @@ impl Cursor {
 }
 
 /// Holds reads to a rate. Time in which nothing was read earns no burst.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Pacer {
     bytes_per_second: u64,
+    spacing_per_latency: u32,
     due: Duration,
 }
 
 impl Pacer {
     pub(super) const fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, due: Duration::ZERO }
+        Self { bytes_per_second, spacing_per_latency: 0, due: Duration::ZERO }
+    }
+
+    /// Also yields to clients, whose reads lengthen the device's queue.
+    pub(super) const fn background() -> Self {
+        Self { spacing_per_latency: SPACING_PER_LATENCY, ..Self::new(BACKGROUND_BYTES_PER_SECOND) }
     }
 
     /// When a read may start that is wanted at `now`. The time that the read before it took counts towards the wait.
     pub(super) fn due(&mut self, now: Duration, bytes: u64) -> Duration {
-        self.due = now.max(self.due + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64));
+        let by_rate = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        let by_latency = (now.saturating_sub(self.due) * self.spacing_per_latency).min(LONGEST_SPACING);
+        self.due = now.max(self.due + by_rate.max(by_latency));
         self.due
     }
 }
@@ -65,6 +76,13 @@ mod tests {
         assert_eq!(after(1 << 30).wait(1060), Duration::from_secs(2500));
         assert_eq!(after(1 << 40).wait(0), LONGEST_PAUSE);
         assert_eq!(Cursor { remaining: Some((7, 9)), ..after(1 << 40) }.wait(1000), AFTER_START);
+    }
+
+    #[test]
+    fn only_the_background_scrub_backs_off_on_a_busy_device() {
+        let next = |mut pacer: Pacer, latency| pacer.due(Duration::from_millis(latency), 1 << 20).as_millis();
+        assert_eq!([15, 100, 900].map(|latency| next(Pacer::background(), latency)), [125, 800, 2000]);
+        assert_eq!(next(Pacer::new(BACKGROUND_BYTES_PER_SECOND), 100), 125);
     }
 
     #[test]

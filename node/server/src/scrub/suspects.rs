@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Scrubber;
+use super::schedule::Pacer;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Requests wait for this.
@@ -26,7 +27,7 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
             continue;
         }
         for file in scrubber.files().await.into_iter().filter(|file| suspects.contains(&file.number)) {
-            scrubber.scrub(file, BYTES_PER_SECOND).await;
+            scrubber.scrub(file, Pacer::new(BYTES_PER_SECOND)).await;
         }
         verified.extend(suspects.into_iter().map(|number| (number, Instant::now())));
     }
