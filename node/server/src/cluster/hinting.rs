@@ -24,6 +24,9 @@ use crate::telemetry::chain;
 
 /// Between two rounds. A round sends all deltas, and at most one page of one walk.
 const PAUSE: Duration = Duration::from_millis(500);
+/// While a walk advances, the pause is this many times as long as the round, so busy nodes and devices slow it down.
+const WALK_PAUSE_PER_ROUND: u32 = 3;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 /// While a shard is read, an empty message asks for its followers' state once in so many rounds.
 const PROBE_ROUNDS: u64 = 8;
 /// Hints that are not answered so soon are lost.
@@ -107,15 +110,24 @@ impl Progress {
     }
 }
 
+/// The pause after a round that `took` so long.
+fn pause_after(round: u64, took: Duration, shards: &BTreeMap<ReplicaId, Progress>) -> Duration {
+    let advances = shards.values().any(|progress| progress.paged_in == round && progress.walk.is_some())
+        && shards.values().all(|progress| progress.skipped_bytes <= BACKLOG_BYTES);
+    if advances { (took * WALK_PAUSE_PER_ROUND).clamp(SHORTEST_PAUSE, PAUSE) } else { PAUSE }
+}
+
 /// Sends hints until the token is cancelled.
 pub async fn send_hints(cluster: Arc<Cluster>, stop: CancellationToken) {
     let forever = async {
-        let mut shards = BTreeMap::new();
+        let (mut shards, mut pause) = (BTreeMap::new(), PAUSE);
         for round in 0..u64::MAX {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
+            let began = Instant::now();
             if cluster.book.require(Feature::PlacementHints).is_ok() {
                 shards = send_round(&cluster, shards, round).await;
             }
+            pause = pause_after(round, began.elapsed(), &shards);
         }
     };
     stop.run_until_cancelled(forever).await;
@@ -280,6 +292,17 @@ async fn send(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_walk_is_paced_by_the_time_of_its_pages_while_followers_keep_up() {
+        let pause = |paged_in, millis, skipped_bytes| {
+            let progress =
+                Progress { walk: Some(HintCursor::default()), paged_in, skipped_bytes, ..Progress::default() };
+            pause_after(7, Duration::from_millis(millis), &BTreeMap::from([(ReplicaId(1), progress)]))
+        };
+        assert_eq!(pause(7, 10, 0), Duration::from_millis(30));
+        assert_eq!([pause(6, 10, 0), pause(7, 900, 0), pause(7, 10, BACKLOG_BYTES + 1)], [PAUSE; 3]);
+    }
 
     #[test]
     fn a_walk_waits_until_a_follower_has_records_in_a_slower_tier() {
