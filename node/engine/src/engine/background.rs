@@ -58,7 +58,9 @@ impl Background {
                 threads.push(spawn(&format!("merger-{tier}"), &components.mover, move |mover| run_merger(mover, tier)));
             }
             if components.storage.tiers.len() > 1 {
-                threads.push(spawn("promoter", &components.mover, run_promoter));
+                for number in 0..components.storage.database.parallelism {
+                    threads.push(spawn("promoter", &components.mover, move |mover| run_promoter(mover, number == 0)));
+                }
                 threads.push(spawn("spiller", &components.reader, run_spiller));
             }
         }

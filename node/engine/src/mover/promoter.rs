@@ -23,8 +23,8 @@ const GROUP: usize = 64;
 /// A batch for a middle tier whose range is leased is halved at most this often to find parts that are free.
 const SPLITS: u32 = 3;
 
-/// Runs until the store closes.
-pub(crate) fn run_promoter(mover: &Mover) {
+/// Runs until the store closes. Promoters take turns at the queue, and one of them `tunes` the thresholds.
+pub(crate) fn run_promoter(mover: &Mover, tunes: bool) {
     let clock = &*mover.storage.environment.clock;
     let (mut tuned_at, mut reads_then) = (clock.monotonic(), 0);
     while !mover.storage.is_closing() {
@@ -36,7 +36,7 @@ pub(crate) fn run_promoter(mover: &Mover) {
             }
         }
         let (now, reads) = (clock.monotonic(), mover.storage.stats.reads.sum() + mover.row_cache.hits());
-        if now.saturating_sub(tuned_at) >= if reads == reads_then { IDLE_TUNE_EVERY } else { TUNE_EVERY } {
+        if tunes && now.saturating_sub(tuned_at) >= if reads == reads_then { IDLE_TUNE_EVERY } else { TUNE_EVERY } {
             (tuned_at, reads_then) = (now, reads);
             mover.placer.tune_placement();
         }
