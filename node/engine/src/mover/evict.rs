@@ -288,6 +288,7 @@ impl Evictor {
         let tier = SlowerTier {
             is_slowest,
             stored_bytes: below.used,
+            level0_bytes: database.level_bytes(next, 0),
             room_bytes: below.room(),
             file_bytes: occupancy.flood_mark().min(FILE_BYTES),
             imported_file_bytes: self.imported.are_unmerged().then(|| database.max_wal_bytes()),

@@ -25,6 +25,8 @@ const SEEK_BYTES: u64 = 64 << 10;
 pub(super) struct SlowerTier {
     pub(super) is_slowest: bool,
     pub(super) stored_bytes: u64,
+    /// The part of `stored_bytes` in level 0.
+    pub(super) level0_bytes: u64,
     pub(super) room_bytes: u64,
     /// The size of a file that an eviction brings.
     pub(super) file_bytes: u64,
@@ -42,14 +44,24 @@ impl SlowerTier {
         (stretch.clamp(1, IMPORT_STRETCH) - 1) * SLOWEST_LEVEL0_FILES
     }
 
-    pub(super) fn levels(&self) -> Levels {
-        let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES } + self.extra_files();
+    /// The size at which level 0 supersedes its share of the tier.
+    fn garbage_limit(&self) -> u64 {
         let garbage = (self.stored_bytes / GARBAGE_SHARE).max(self.file_bytes);
         let overwrite_share = self.overwrite_share.max(1.0 / INSERT_STRETCH);
+        let current = (garbage as f64 / overwrite_share) as u64;
+        // The limit grows with level 0. If it passed the size of the last level on the way, RocksDB would drain the base level
+        // at once, and rewrite the whole tier for one file. Such a limit therefore starts at its final value.
+        let sorted_bytes = self.stored_bytes.saturating_sub(self.level0_bytes);
+        let eventual = (sorted_bytes as f64 / overwrite_share.mul_add(GARBAGE_SHARE as f64, -1.0)) as u64;
+        if eventual > sorted_bytes { current.max(eventual) } else { current }
+    }
+
+    pub(super) fn levels(&self) -> Levels {
+        let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES } + self.extra_files();
         let collected = match self.imported_file_bytes {
             // An import ends with a merge, which frees what it overwrote.
             Some(bytes) => files * bytes.min(FILE_BYTES),
-            None => ((garbage as f64 / overwrite_share) as u64).min(files * self.file_bytes),
+            None => self.garbage_limit().min(files * self.file_bytes),
         };
         // Level 0 itself, and the output of its merge with the base level, must fit.
         let base_bytes = collected.min(self.room_bytes / 3);
@@ -72,6 +84,7 @@ mod tests {
     const TIER: SlowerTier = SlowerTier {
         is_slowest: true,
         stored_bytes: 900 * MIB,
+        level0_bytes: 800 * MIB,
         room_bytes: 9000 * MIB,
         file_bytes: 30 * MIB,
         imported_file_bytes: None,
@@ -88,6 +101,16 @@ mod tests {
             SlowerTier { room_bytes: 30 * MIB, ..TIER },
         ];
         assert_eq!(tiers.map(|tier| tier.levels().base_bytes / MIB), [100, 800, 960, 10]);
+    }
+
+    #[test]
+    fn the_target_does_not_cross_the_size_of_the_last_level_as_inserts_arrive() {
+        let targets = [0, 30 * MIB, 300 * MIB].map(|level0_bytes| {
+            let tier =
+                SlowerTier { stored_bytes: 900 * MIB + level0_bytes, level0_bytes, overwrite_share: 0.0, ..TIER };
+            tier.levels().base_bytes / MIB
+        });
+        assert_eq!(targets, [960; 3]);
     }
 
     #[test]

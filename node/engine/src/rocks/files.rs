@@ -124,7 +124,7 @@ impl Database {
     }
 
     /// The bytes of one level of a tier.
-    pub(super) fn level_bytes(&self, tier: usize, level: u64) -> u64 {
+    pub(crate) fn level_bytes(&self, tier: usize, level: u64) -> u64 {
         let mut options = ColumnFamilyMetaDataOptions::new();
         options.set_level(i32::try_from(level).unwrap_or(0));
         let levels = self.raw().get_column_family_metadata_cf_with_options(self.tier(tier), &options);
