@@ -23,6 +23,10 @@ use crate::{Call, Context, ErrorKind, PAGE_KEYS, Result};
 
 /// The calls that one read has in flight.
 const CONCURRENCY: usize = 8;
+/// A read of more than a page is divided into calls of this many keys, so that nodes go on reading while responses travel.
+const PART_KEYS: usize = 256;
+/// The keys that are divided at a time.
+const PLANNED_KEYS: usize = 4 * PAGE_KEYS;
 /// A round starts no further call once it has this much.
 const ROUND_BYTES: usize = 4 << 20;
 /// The rounds in which an atomic read tries to find all its keys stable.
@@ -108,7 +112,8 @@ impl Dispatcher {
     /// Reads the first keys, at least one, as if one after the other.
     pub(crate) async fn read_in_order(&self, keys: &[Bytes]) -> Vec<Result<Option<v1::DetailedRecord>>> {
         // A released node sends no stamps, so its further keys would be read in vain.
-        let keys = if self.node.require(Feature::RequestCore).is_ok() { keys } else { &keys[..keys.len().min(1)] };
+        let count = if self.node.require(Feature::RequestCore).is_ok() { PAGE_KEYS } else { 1 };
+        let keys = &keys[..keys.len().min(count)];
         let context = Context::unrouted();
         let mut round = Round::new(self, &context, keys);
         round.advance().await;
@@ -256,14 +261,16 @@ impl<'a> Round<'a> {
             && !self.template.watch
             && self.context.is_unrouted()
             && node.require(Feature::RequestCore).is_ok();
+        let (planned_keys, part_keys) =
+            if by_node && self.keys.len() > PAGE_KEYS { (PLANNED_KEYS, PART_KEYS) } else { (PAGE_KEYS, PAGE_KEYS) };
         let mut parts = Vec::<Part>::new();
-        for position in (0..self.keys.len()).filter(|position| self.results[*position].is_none()).take(PAGE_KEYS) {
+        for position in (0..self.keys.len()).filter(|position| self.results[*position].is_none()).take(planned_keys) {
             let key = self.keys[position].as_ref();
             let node = (by_node && key < FIRST_OWN_KEY).then(|| router.leader_of(key)).flatten();
             let changed_since = self.earlier.get(position).and_then(|found| found.valid_through);
-            match parts.iter_mut().find(|part| part.node == node && part.changed_since == changed_since) {
-                Some(part) => part.positions.push(position),
-                None => parts.push(Part { node, changed_since, positions: vec![position] }),
+            match parts.iter_mut().rfind(|part| part.node == node && part.changed_since == changed_since) {
+                Some(part) if part.positions.len() < part_keys => part.positions.push(position),
+                _ => parts.push(Part { node, changed_since, positions: vec![position] }),
             }
         }
         parts

@@ -58,3 +58,17 @@ async fn an_atomic_read_of_several_pages_sees_whole_transactions_and_keeps_uncha
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_read_of_many_calls_returns_each_record_in_its_place() {
+    let cluster = Cluster::start(&["2"]).await;
+    let (store, names) = (cluster.store(), Vec::from_iter((0..5000).map(|number| format!("{number:04}"))));
+    for name in names.iter().step_by(251) {
+        call(&store, &["SET", name, name]).await;
+    }
+    let keys = Vec::from_iter(names.into_iter().map(Bytes::from));
+    let records = store.dispatcher().read_atomically(&keys, false, &mut ReadLimit::none()).await.unwrap().unwrap();
+    let expected = keys.into_iter().enumerate().map(|(index, key)| index.is_multiple_of(251).then_some(key));
+    assert!(records.into_iter().map(|record| Some(record?.value)).eq(expected));
+    cluster.stop().await;
+}
