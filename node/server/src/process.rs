@@ -175,6 +175,7 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     descriptors::raise_limit()?;
     let budget = memory::budget(&configuration.settings);
     allocator::configure(budget.limit);
+    thermocline_shard::offload::on_hand_off(allocator::shrink_thread_cache);
     if let Some(shortfall) = thermocline_node_config::memory_shortfall(budget.limit) {
         tracing::warn!("{shortfall}");
     }
@@ -183,7 +184,10 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
         .enable_all()
         .on_thread_start(allocator::assign_arena)
         .on_thread_park(yielding::before_park)
-        .on_thread_unpark(yielding::after_unpark)
+        .on_thread_unpark(|| {
+            allocator::grow_thread_cache();
+            yielding::after_unpark();
+        })
         // Admission bounds what runs at once; the rest is for the control plane and for opening and closing.
         .max_blocking_threads(
             limits.requests.running * thermocline_engine::MAX_TIERS + limits.scans.running + 64 + REPLICA_THREADS,

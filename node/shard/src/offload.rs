@@ -3,17 +3,32 @@
 //! A node has one worker per CPU. Copying an entry of 64 MiB can take longer than an election timeout on a busy host, and no
 //! heartbeat of any shard is sent or answered while all workers copy.
 
+use std::sync::OnceLock;
+
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Entries of at least this many bytes are *large*. A batch of ordinary writes stays near 1 MiB.
 pub const LARGE_BYTES: usize = 2 << 20;
+
+static ON_HAND_OFF: OnceLock<fn()> = OnceLock::new();
+
+/// Has [`blocking`] call `hook` on its thread, which may not be a worker afterwards. Only the first call counts.
+#[doc(hidden)]
+pub fn on_hand_off(hook: fn()) {
+    ON_HAND_OFF.get_or_init(|| hook);
+}
 
 /// Runs `work` after handing the current worker's other tasks to another thread. Only the calling task waits for it.
 ///
 /// A single-threaded runtime, as in simulations, runs `work` in place.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        Ok(RuntimeFlavor::MultiThread) => {
+            if let Some(hook) = ON_HAND_OFF.get() {
+                hook();
+            }
+            tokio::task::block_in_place(work)
+        }
         _ => work(),
     }
 }
