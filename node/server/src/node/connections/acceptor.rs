@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::activity::Activity;
 use super::eviction::{self, State, Timeouts};
@@ -112,10 +113,19 @@ impl Acceptor {
     fn spawn(&mut self, activity: Arc<Activity>, served: impl Future<Output = ()> + Send + 'static) {
         let watchdog = enforce_timeouts(Arc::clone(&activity), self.timeouts, self.metrics.clone(), self.stop.clone());
         let closed = activity.closed.clone();
-        let task = self.tasks.spawn(async move {
-            // The socket may outlive both futures, because the HTTP libraries move it into a task of their own.
-            closed.run_until_cancelled(futures::future::join(served, watchdog)).await;
+        // In a task of its own, so that the connection's many wake-ups poll none of its tokens and timers.
+        let mut watching = AbortOnDropHandle::new(tokio::spawn(async move {
+            closed.run_until_cancelled(watchdog).await;
             closed.cancelled().await;
+        }));
+        let task = self.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = served => {}
+                _ = &mut watching => return,
+            }
+            // The socket may outlive `served`, because the HTTP libraries move it into a task of their own.
+            drop(watching.await);
         });
         self.open.insert(task.id(), activity);
         self.metrics.open.inc();
