@@ -26,6 +26,8 @@ const SHIFT_SPEEDUP: u64 = 4;
 const RECENT_MISSES: u64 = 8192;
 /// After this many halvings every count is zero.
 const HALVINGS_TO_ZERO: u32 = 4;
+/// A node is a mere follower if its leaders miss this many times as much as it does.
+const FOLLOWER_RATIO: u64 = 8;
 /// The recency bonuses take this part of the memory.
 const BONUS_SHARE: u64 = 4;
 /// A read adds half of the range of counts to its key's priority. That halves with each [`HORIZON`], and is gone after a turnover.
@@ -95,6 +97,8 @@ pub(super) struct Filter {
     /// The count at which a record stays when its range is demoted by age.
     retained_from: AtomicU8,
     tallies: [Tally; SPREAD],
+    /// The bytes that leaders are estimated to have missed since the last halving.
+    followed_bytes: AtomicU64,
     /// How often the counts have halved.
     pub(super) halvings: AtomicU64,
     window: Mutex<Window>,
@@ -112,6 +116,7 @@ impl Filter {
             promotes_cached: AtomicBool::new(false),
             retained_from: AtomicU8::new(NEVER),
             tallies: Default::default(),
+            followed_bytes: AtomicU64::new(0),
             halvings: AtomicU64::new(0),
             window: Mutex::new(Window { halved_at: now, ..Window::default() }),
             residents: Mutex::default(),
@@ -193,7 +198,12 @@ impl Filter {
         (before, is_due && self.promotes_cached.load(Ordering::Relaxed))
     }
 
-    pub(super) fn age_by(&self, bytes: u64) {
+    /// A second clock for the counts, of which the faster applies. Their sum would halve the history of a node that also leads.
+    pub(super) fn age_as_follower(&self, bytes: u64) {
+        self.followed_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn age_by(&self, bytes: u64) {
         self.tally().bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -283,14 +293,18 @@ impl Filter {
         let has_shifted =
             window.recent.total() as f64 * window.reads > SHIFT * window.misses * window.recent_reads as f64;
         let speed = if has_shifted { SHIFT_SPEEDUP } else { 1 };
-        let by_misses = window.new_bytes * speed >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
+        let bytes = window.new_bytes.max(self.followed_bytes.load(Ordering::Relaxed));
+        let by_misses = bytes * speed >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
             || window.new_misses * speed >= self.sketch.words() * MISSES_PER_WORD;
         let halvings = by_time.max(u32::from(by_misses)).min(HALVINGS_TO_ZERO);
         if halvings == 0 {
             return;
         }
         (0..halvings).for_each(|_| self.sketch.halve());
-        (0..by_time.min(halvings)).for_each(|_| self.bonuses.halve());
+        // A former leader has no misses of its own to age its bonuses.
+        let only_follows = window.new_bytes < bytes / FOLLOWER_RATIO;
+        (0..if only_follows { HALVINGS_TO_ZERO } else { by_time.min(halvings) }).for_each(|_| self.bonuses.halve());
+        self.followed_bytes.store(0, Ordering::Relaxed);
         self.halvings.fetch_add(u64::from(halvings), Ordering::Relaxed);
         let divisor = 1 << halvings;
         *window = Window {
@@ -393,6 +407,18 @@ mod tests {
         filter.age_by(AROUND.capacity_bytes);
         filter.tune(&AROUND, Duration::ZERO);
         assert_eq!(filter.sketch.count(hot), 4);
+    }
+
+    #[test]
+    fn own_and_followed_misses_do_not_add_up() {
+        let (filter, hot) = filter_with_a_hot_key();
+        filter.age_by(AROUND.capacity_bytes);
+        let counts = [(); 3].map(|()| {
+            filter.age_as_follower(AROUND.capacity_bytes);
+            filter.tune(&AROUND, Duration::ZERO);
+            filter.sketch.count(hot)
+        });
+        assert_eq!(counts, [8, 4, 4]);
     }
 
     #[test]

@@ -165,7 +165,7 @@ impl Placement {
 
     /// Records of so many bytes were promoted on a leader's word: they age the counts as the leader's misses did.
     pub(crate) fn followed(&self, tier: usize, bytes: u64) {
-        self.filters[tier].age_by(bytes * MISSES_PER_PROMOTION);
+        self.filters[tier].age_as_follower(bytes * MISSES_PER_PROMOTION);
     }
 
     /// The recent reads of a key that no tier faster than `tier` served.
