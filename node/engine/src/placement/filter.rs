@@ -22,6 +22,8 @@ const MISSES_PER_WORD: u64 = 2;
 /// When the recent share of misses is this many times the window's, the hot set has moved, and the counts age so much faster.
 const SHIFT: f64 = 2.0;
 const SHIFT_SPEEDUP: u64 = 4;
+/// In a steady bursty load the bonuses track recency, so the counts cover this many times as many bytes.
+const BURSTY_STRETCH: u64 = 2;
 /// The evidence covers about this many of the latest misses.
 const RECENT_MISSES: u64 = 8192;
 /// After this many halvings every count is zero.
@@ -294,7 +296,8 @@ impl Filter {
             window.recent.total() as f64 * window.reads > SHIFT * window.misses * window.recent_reads as f64;
         let speed = if has_shifted { SHIFT_SPEEDUP } else { 1 };
         let bytes = window.new_bytes.max(self.followed_bytes.load(Ordering::Relaxed));
-        let by_misses = bytes * speed >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
+        let stretch = if self.is_bursty() && !has_shifted { BURSTY_STRETCH } else { 1 };
+        let by_misses = bytes * speed / stretch >= around.capacity_bytes.saturating_mul(CAPACITIES_PER_HALVING).max(1)
             || window.new_misses * speed >= self.sketch.words() * MISSES_PER_WORD;
         let halvings = by_time.max(u32::from(by_misses)).min(HALVINGS_TO_ZERO);
         if halvings == 0 {
@@ -407,6 +410,18 @@ mod tests {
         filter.age_by(AROUND.capacity_bytes);
         filter.tune(&AROUND, Duration::ZERO);
         assert_eq!(filter.sketch.count(hot), 4);
+    }
+
+    #[test]
+    fn counts_last_longer_in_a_bursty_load() {
+        let (filter, hot) = filter_with_a_hot_key();
+        let counts = [(); 2].map(|()| {
+            filter.is_bursty.store(true, Ordering::Relaxed);
+            filter.age_by(CAPACITIES_PER_HALVING * AROUND.capacity_bytes);
+            filter.tune(&AROUND, Duration::ZERO);
+            filter.sketch.count(hot)
+        });
+        assert_eq!(counts, [8, 4]);
     }
 
     #[test]
