@@ -71,6 +71,9 @@ enum What {
     Etcd(etcd::Settings),
     /// Three nodes against one Kvrocks node on emulated devices, and the isolation of hot from cold requests.
     Peers(peers::Settings),
+    /// The training load of scripts/optimize-node.
+    #[command(hide = true)]
+    Train,
     /// What replication promises, on processes: gaps when leaders are killed, handed over and moved, restarts, lost disks.
     Promises(promises::Settings),
     /// What replicas cost: consensus for a write, and replicas that nobody writes to.
@@ -100,6 +103,7 @@ fn main() -> anyhow::Result<()> {
     match &what {
         What::ColdDevicePairs => return cold_device::print_pairs(&bench),
         What::Tiers(settings) => return tiers::run(&bench, settings, json),
+        What::Train => return peers::train(&bench),
         What::Stress(settings) => return stress::run(&bench, settings),
         What::Tuning(settings) => return tuning::run(&bench, settings, json),
         What::TiersJob { job } => return tiers::child::run(job, &bench.folder),

@@ -65,9 +65,11 @@ impl Generator {
         }
     }
 
-    /// The failures of all loads so far.
-    pub fn failures(&self) -> Failures {
-        self.failures.borrow().clone()
+    /// Fails if any load so far got an error or a wrong reply.
+    pub fn check_replies(&self) -> anyhow::Result<()> {
+        let failures = self.failures.borrow();
+        let Some(first) = &failures.first else { return Ok(()) };
+        bail!("{} replies were errors or wrong; the first: {first}", failures.count)
     }
 
     /// Sends requests for `length`, or until the keys run out, and waits for their replies.

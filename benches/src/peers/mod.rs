@@ -20,6 +20,7 @@ mod splits;
 mod steps;
 mod system;
 mod trace;
+mod training;
 mod transport;
 mod workload;
 
@@ -72,11 +73,13 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
     }
     harness.settings = settings;
     runtime.block_on(until_interrupted(Box::pin(run_parts(&mut harness))))?;
-    let failures = harness.generator.failures();
-    if let Some(first) = failures.first {
-        bail!("{} replies were errors or wrong; the first: {first}", failures.count);
-    }
-    Ok(())
+    harness.generator.check_replies()
+}
+
+/// Runs the [`training`] load.
+pub fn train(bench: &Bench) -> anyhow::Result<()> {
+    let runtime = Builder::new_current_thread().enable_all().build().context("start the runtime of the load")?;
+    runtime.block_on(until_interrupted(Box::pin(training::run(bench))))
 }
 
 /// Drops the work at Ctrl-C, which stops its servers.
