@@ -24,6 +24,8 @@ pub(crate) struct Capacity {
     policy: Arc<ArcSwap<ValidPolicy>>,
     pub(crate) backpressure: Backpressure,
     reclaim_soon: AtomicBool,
+    /// Whether the fastest tier's automatic compactions stay off until the next flood.
+    pub(crate) awaits_flood: AtomicBool,
     /// The sum of all [`Reservation`]s.
     reserved: Arc<AtomicU64>,
 }
@@ -35,6 +37,7 @@ impl Capacity {
             policy,
             backpressure: Backpressure::new(is_enforced),
             reclaim_soon: AtomicBool::new(false),
+            awaits_flood: AtomicBool::new(false),
             reserved: Arc::default(),
         }
     }
@@ -61,7 +64,7 @@ impl Capacity {
 
     /// Whether only evictions may compact a tier. In a flood, the fastest one has no room for a second copy of its level 0.
     pub(crate) fn is_left_to_eviction(&self, tier: usize) -> bool {
-        self.storage.database.is_manual(tier) && {
+        self.storage.database.is_manual(tier) && !self.awaits_flood.load(Ordering::Relaxed) && {
             let occupancy = self.occupancy(tier);
             occupancy.used >= occupancy.flood_mark()
         }

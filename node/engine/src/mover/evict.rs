@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
 use super::hand::segments;
-use super::levels::{self, SlowerTier};
+use super::levels::{self, Lull, SlowerTier};
 use super::mix::Mix;
 use super::segment::{Outcome, Scope, demote_parts, demote_segment};
 use super::stream::FILE_BYTES;
@@ -85,6 +85,8 @@ pub(crate) struct Evictor {
     stuck: Option<(Duration, Stuck)>,
     /// Since when other operations have held every segment.
     locked_out_at: Option<Duration>,
+    /// The last look during a flood.
+    flooded_at: Duration,
     inflow: Inflow,
     mix: Mix,
     /// The seeks that false positives have cost on the imported files in level 0 of the next tier.
@@ -229,7 +231,8 @@ impl Evictor {
             self.inflow.observe(now, mover.capacity.backpressure.written.sum());
         }
         self.has_filled |= self.is_over || mover.capacity.backpressure.is_flooded(now);
-        self.mix.observe(mover.storage.stats.changes(), mover.reads_reaching(0) + mover.row_cache.hits());
+        let reads = mover.reads_reaching(0) + mover.row_cache.hits() + mover.storage.database.seeks(0);
+        self.mix.observe(mover.storage.stats.changes(), reads);
         let share = if self.mix.is_mostly_writes() { UNREAD_FLOOD_SHARE } else { 1 };
         if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark() / share) {
             mover.capacity.backpressure.note_flood(now);
@@ -262,17 +265,31 @@ impl Evictor {
     fn pace_compactions(&mut self, mover: &Mover, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
         let is_small = occupancy.capacity <= LARGEST_SEGMENT;
         let evicts = (self.has_filled || in_flood) && self.stuck.is_none() && !mover.placer.policy.load().paused;
+        let (database, now) = (&mover.storage.database, mover.storage.environment.clock.monotonic());
+        if in_flood {
+            self.flooded_at = now;
+        }
+        let awaits_flood = evicts && is_small && !in_flood && database.is_manual(0) && {
+            let hot_bytes: u64 = last_level(&database.files(0)?).map(|file| file.bytes).sum();
+            let lull = Lull {
+                length: now.saturating_sub(self.flooded_at),
+                is_read: !self.mix.is_mostly_writes(),
+                level0_files: database.level0_files(0),
+                hot_share: hot_bytes as f64 / occupancy.capacity as f64,
+            };
+            lull.defers_compactions()
+        };
+        mover.capacity.awaits_flood.store(awaits_flood, Ordering::Relaxed);
         let compactions = if !evicts {
             Compactions::Usual
-        } else if in_flood && is_small {
+        } else if awaits_flood || (in_flood && is_small) {
             Compactions::Manual
         } else {
-            let largest =
-                if is_small { u64::MAX } else { mover.storage.database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
+            let largest = if is_small { u64::MAX } else { database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
             Compactions::Batched(levels::fastest(occupancy.flood_mark().min(largest)))
         };
         self.was_manual &= compactions == Compactions::Manual;
-        mover.storage.database.set_compactions(0, compactions)
+        database.set_compactions(0, compactions)
     }
 
     /// The next tier collects several evictions for one compaction.

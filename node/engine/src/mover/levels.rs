@@ -1,5 +1,7 @@
 //! The compaction triggers of each tier (docs/operations/tiering.md#compaction). Pure decisions.
 
+use std::time::Duration;
+
 use super::stream::FILE_BYTES;
 use crate::rocks::Levels;
 
@@ -19,6 +21,31 @@ const FASTEST_FANOUT: u64 = 3;
 const IMPORT_STRETCH: u64 = 8;
 /// A seek in one more file costs about as much as rewriting so many bytes.
 const SEEK_BYTES: u64 = 64 << 10;
+/// The bounds of a [`Lull`] without compactions. The files stay well under RocksDB's slowdown trigger.
+const LONGEST_LULL: Duration = Duration::from_secs(600);
+const LULL_LEVEL0_FILES: u64 = 12;
+/// A hot set under this part of its tier is cheap to rewrite.
+const SMALL_HOT_SHARE: f64 = 0.125;
+
+/// A fastest tier after a flood.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lull {
+    pub(super) length: Duration,
+    pub(super) is_read: bool,
+    pub(super) level0_files: u64,
+    /// The last level's share of the capacity.
+    pub(super) hot_share: f64,
+}
+
+impl Lull {
+    /// RocksDB would rewrite the whole hot set to drop the deletes that evictions left above it. Only reads gain from that.
+    pub(super) fn defers_compactions(&self) -> bool {
+        !self.is_read
+            && self.length < LONGEST_LULL
+            && self.level0_files <= LULL_LEVEL0_FILES
+            && self.hot_share >= SMALL_HOT_SHARE
+    }
+}
 
 /// What decides the triggers of a slower tier. The write rate does not.
 #[derive(Debug, Clone, Copy)]
@@ -91,6 +118,20 @@ mod tests {
         overwrite_share: 1.0,
         extra_seeks: 0,
     };
+
+    #[test]
+    fn a_large_hot_set_is_not_rewritten_in_a_short_lull_without_reads() {
+        let lull = Lull { length: Duration::from_secs(30), is_read: false, level0_files: 6, hot_share: 0.4 };
+        assert!(lull.defers_compactions());
+        for ended in [
+            Lull { length: LONGEST_LULL, ..lull },
+            Lull { is_read: true, ..lull },
+            Lull { level0_files: 13, ..lull },
+            Lull { hot_share: 0.05, ..lull },
+        ] {
+            assert!(!ended.defers_compactions(), "{ended:?}");
+        }
+    }
 
     #[test]
     fn a_batch_is_bounded_by_its_garbage_by_level_0_and_by_the_room() {

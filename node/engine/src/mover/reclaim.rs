@@ -7,6 +7,7 @@
 //! An older version goes only while a newer one is in a faster tier, under the range's lease, after the readers that may have
 //! passed the faster tier too early have left (I3). The WAL keeps the newer version ahead of the delete.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rocksdb::{BottommostLevelCompaction, WriteBatch};
@@ -168,7 +169,10 @@ impl<'a> Reclaimer<'a> {
             if tier + 1 < tiers || tiers == 1 {
                 self.walk(tier, &[KeyRange::all()])?;
             }
-            self.compact_deletes(tier)?;
+            // The deletes that a flood's evictions leave hide nothing.
+            if tier > 0 || !self.mover.capacity.awaits_flood.load(Ordering::Relaxed) {
+                self.compact_deletes(tier)?;
+            }
         }
         if tiers > 1 {
             self.finish_census();
