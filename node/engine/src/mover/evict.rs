@@ -37,6 +37,8 @@ const REVOKE_AFTER: Duration = Duration::from_secs(5);
 const LARGEST_SEGMENT: u64 = 512 << 20;
 /// The sample of a tier's records is renewed when the tier's size has changed by this part of its capacity.
 const RESAMPLE_SHARE: u64 = 32;
+/// A flood that had too little to evict is judged again when the size has changed by this part.
+const REPLAN_SHARE: u64 = 256;
 /// Promotions are compared with writes over this part of the capacity.
 const LEAD_SHARE: u64 = 32;
 /// A turn of the hand that frees less than this part of the tier is fruitless.
@@ -75,6 +77,8 @@ pub(crate) struct Evictor {
     was_manual: bool,
     /// The tier's size when its records were sampled last.
     sampled_at: Option<u64>,
+    /// Its size when it last had too little to evict.
+    declined_at: Option<u64>,
     /// The bytes evicted in this turn of the hand; `None` if eviction began in the middle of the turn.
     evicted_in_turn: Option<u64>,
     /// The least cutoff: raised while whole turns are fruitless, which shows that the sample is wrong.
@@ -181,13 +185,17 @@ impl Evictor {
         if self.is_over || is_flooded || occupancy.evicted_share().is_some() {
             self.sample(mover, &occupancy)?;
         }
+        self.declined_at.take_if(|then| then.abs_diff(occupancy.used) > occupancy.capacity / REPLAN_SHARE);
         if mover.placer.policy.load().paused
-            || !(self.is_over || is_flooded)
+            || !(self.is_over || (is_flooded && self.declined_at.is_none()))
             || self.is_stuck(mover, &occupancy, started)
         {
             return Ok(Step::Idle);
         }
-        let Some(plan) = self.plan(mover, occupancy, is_flooded)? else { return Ok(Step::Idle) };
+        let Some(plan) = self.plan(mover, occupancy, is_flooded)? else {
+            self.declined_at = Some(occupancy.used);
+            return Ok(Step::Idle);
+        };
         self.has_no_surplus = !plan.has_surplus;
         let _running = mover.control.run();
         let moved = if self.tier == 0 { self.evict_fastest(mover, &plan, started) } else { self.evict(mover, &plan) }?;
