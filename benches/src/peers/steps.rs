@@ -53,6 +53,7 @@ async fn tiers(harness: &mut Harness<'_>, blocks: Option<&[Block]>) -> anyhow::R
     let settings = harness.settings;
     let (length, hotspot, set) = (settings.length(), get(Keys::Hotspot), Load::new(Command::Set, Keys::New));
     let mut stores = Box::pin(Stores::load(harness, settings.sizes())).await?;
+    stores.report_fill()?;
     stores.warm_up(get(Keys::Hot).depth(16), 75).await?;
     stores.compare("hotspot-nvme", hotspot, length, NVME).await?;
     cost::report(stores.harness.report, [stores.ours.stored()?, stores.kvrocks.stored()?], settings.data_bytes());
@@ -130,6 +131,15 @@ impl<'a, 'b> Stores<'a, 'b> {
 
     const fn systems(&self) -> [&System; 2] {
         [&self.ours, &self.kvrocks]
+    }
+
+    /// Unlike a round of writes, the fill is long enough to include the slow tier's compactions.
+    fn report_fill(&mut self) -> anyhow::Result<()> {
+        let amplification =
+            |system: &System| anyhow::Ok(system.written_bytes()? as f64 / system.records as f64 / VALUE_BYTES as f64);
+        let pair = (amplification(&self.ours)?, amplification(&self.kvrocks)?);
+        self.harness.report.pair("fill: write amplification", "B/B", &[pair], "", |_| true);
+        Ok(())
     }
 
     /// Takes `seconds` on each system at the default size, and follows `--records`.

@@ -193,15 +193,18 @@ impl System {
         Ok(self.devices.traffic()?[Device::Slow as usize].reads)
     }
 
+    pub fn written_bytes(&self) -> anyhow::Result<u64> {
+        Ok(self.traffic()?.iter().map(|device| device.written_bytes).sum())
+    }
+
     /// Waits until the servers write less than 1 MiB within `quiet`. Returns false if that takes longer than `limit`.
     pub async fn settle(&self, quiet: Duration, limit: Duration) -> anyhow::Result<bool> {
-        let written = || anyhow::Ok(self.devices.traffic()?.iter().map(|device| device.written_bytes).sum::<u64>());
-        ensure!(written()? > 0, "the device shim saw no write: {} does not preload it", self.name);
+        ensure!(self.written_bytes()? > 0, "the device shim saw no write: {} does not preload it", self.name);
         let start = Instant::now();
         while start.elapsed() < limit {
-            let before = written()?;
+            let before = self.written_bytes()?;
             tokio::time::sleep(quiet).await;
-            if written()? - before < MIB {
+            if self.written_bytes()? - before < MIB {
                 return Ok(true);
             }
         }
