@@ -13,6 +13,7 @@ SHELL_SCRIPTS := $(filter-out %.md,$(wildcard scripts/*)) .ci/run
 CARGO := cargo
 DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocline-node
 RELEASE := $(DEMO) --package thermocline-benches
+OPTIMIZED := $(RELEASE) $(if $(filter no,$(PGO)),,--bin thermoctl --bin thermocline-benches; scripts/optimize-node)
 NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
 .PHONY: help bootstrap run test test-slow test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
@@ -212,10 +213,10 @@ cluster-down: ## Stop that cluster and remove its files
 
 ##@ Release
 
-# Only the operator is built with its own features, so that the node and thermoctl of `make run` are not compiled again.
-programs: ## Build the node, thermoctl and the operator in the release profile
+# Only the operator is built with its own features, so that thermoctl of `make run` is not compiled again.
+programs: ## Build thermoctl, the operator, and the node with profile-guided optimisation (PGO=no builds sooner)
 	@scripts/bootstrap
-	@$(DEMO)
+	@$(OPTIMIZED)
 	@$(DEMO) --package thermocline-operator --bin thermocline-operator
 
 package: programs ## Archive the programs and their licences in target/dist
@@ -244,17 +245,17 @@ bench-capacity: bootstrap ## A store with 20,000 table files, and index and filt
 
 bench-etcd: ## Writes to three nodes against three members of etcd, in the release profile (ARGS="--seconds 5")
 	@scripts/bootstrap --etcd
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
 		--rounds 3 etcd $(ARGS)
 
 bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--only tiers,fast,wide")
 	@scripts/bootstrap
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
 
 bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
 		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::latency
 
@@ -263,7 +264,7 @@ bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in t
 	@CRITERION_HOME=$(TARGET)/criterion $(TARGET)/release/micro --bench $(ARGS)
 
 stress: ## A checked load at half the top rate on both ports, with TTLs and a backup; fails on growth (HOURS=1, or 0.02)
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@$(TARGET)/release/thermocline-benches stress --hours $(or $(HOURS),1) $(ARGS)
 
 bench-tuning: ## Sweeps of compression, caches, write buffers and background jobs, in the release profile (ARGS="cache --plots DIR")
@@ -272,7 +273,7 @@ bench-tuning: ## Sweeps of compression, caches, write buffers and background job
 	@$(TARGET)/release/thermocline-benches tuning $(ARGS)
 
 bench-promises: ## Availability during failovers, restarts and disk loss, in the release profile (ARGS="--kills 5")
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@$(TARGET)/release/thermocline-benches promises $(ARGS)
 
 bench-consensus: ## CPU cost of consensus for a write and for an idle replica, in the release profile (ARGS="--shards 16")
@@ -280,6 +281,6 @@ bench-consensus: ## CPU cost of consensus for a write and for an idle replica, i
 	@$(TARGET)/release/thermocline-benches consensus $(ARGS)
 
 bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
-	@$(RELEASE)
+	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
 		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture ordered_operations
