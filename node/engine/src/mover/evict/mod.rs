@@ -5,23 +5,22 @@
 //! under the cutoff as large sorted files, and compacts the segment once. No table of keys is needed: the sketch is asked for
 //! each record that the hand passes.
 
-use std::sync::atomic::Ordering;
+mod pacing;
+mod plan;
+
 use std::time::Duration;
 
+use self::plan::Plan;
 use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
-use super::hand::segments;
-use super::levels::{self, Lull, SlowerTier};
 use super::mix::Mix;
-use super::segment::{Outcome, Scope, demote_parts, demote_segment};
-use super::stream::FILE_BYTES;
+use super::segment::{Outcome, demote_parts, demote_segment};
 use super::{Cancel, MoveReason, Moved, Mover};
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
-use crate::placement::{Eviction, Inflow, MAX_COUNT, Occupancy, Pressure};
+use crate::placement::{Inflow, MAX_COUNT, Occupancy};
 use crate::range::KeyRange;
-use crate::rocks::{Compactions, Levels, last_level};
 
 /// How often an evictor looks at its tier.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -43,14 +42,8 @@ const REPLAN_SHARE: u64 = 256;
 const LEAD_SHARE: u64 = 32;
 /// A turn of the hand that frees less than this part of the tier is fruitless.
 const FRUITLESS_SHARE: u64 = 50;
-/// An empty write buffer of a small tier takes less than this.
-const EMPTY_BUFFER: u64 = 256 << 10;
 /// A compaction of overwritten records frees space in about so many steps.
 const COMPACTION_STEPS: u32 = 5;
-/// The base level of a large fastest tier is this many times its usual size.
-const BASE_LEVEL_STRETCH: u64 = 4;
-/// A flood skips the last level while its cold records are under this part of it, and of the eviction.
-const SPARED_COLD_SHARE: u64 = 4;
 /// A flood leaves many files in level 0. While few reads pay for that, it begins at this part of the usual write rate.
 const UNREAD_FLOOD_SHARE: u64 = 4;
 
@@ -100,24 +93,6 @@ pub(crate) struct Evictor {
 
 /// What has to change for a stuck tier to be worth another turn: the count of writes, the target, the low mark.
 type Stuck = (u64, Option<usize>, u64);
-
-/// An eviction and where it happens.
-struct Plan {
-    eviction: Eviction,
-    segment: KeyRange,
-    /// The segment, divided among threads.
-    parts: Vec<KeyRange>,
-    scope: Scope,
-    /// `None`: every slower tier is full.
-    to: Option<usize>,
-    /// Bytes of keys and values after which the eviction ends.
-    enough: u64,
-    /// Whether the tier holds more in its last level than it is to keep, and whether it holds much above that level.
-    has_surplus: bool,
-    has_unsorted: bool,
-    /// Whether the tier is full of overwritten records and has too few cold ones to look for.
-    only_compacts: bool,
-}
 
 /// What a look at the tier came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -269,132 +244,6 @@ impl Evictor {
         })
     }
 
-    /// In a flood, a fastest tier that one eviction can pass is compacted by its evictions alone.
-    fn pace_compactions(&mut self, mover: &Mover, occupancy: &Occupancy, in_flood: bool) -> Result<()> {
-        let is_small = occupancy.capacity <= LARGEST_SEGMENT;
-        let evicts = (self.has_filled || in_flood) && self.stuck.is_none() && !mover.placer.policy.load().paused;
-        let (database, now) = (&mover.storage.database, mover.storage.environment.clock.monotonic());
-        if in_flood {
-            self.flooded_at = now;
-        }
-        let awaits_flood = evicts && is_small && !in_flood && database.is_manual(0) && {
-            let hot_bytes: u64 = last_level(&database.files(0)?).map(|file| file.bytes).sum();
-            let lull = Lull {
-                length: now.saturating_sub(self.flooded_at),
-                is_read: !self.mix.is_mostly_writes(),
-                level0_files: database.level0_files(0),
-                hot_share: hot_bytes as f64 / occupancy.capacity as f64,
-            };
-            lull.defers_compactions()
-        };
-        mover.capacity.awaits_flood.store(awaits_flood, Ordering::Relaxed);
-        let compactions = if !evicts {
-            Compactions::Usual
-        } else if awaits_flood || (in_flood && is_small) {
-            Compactions::Manual
-        } else {
-            let largest = if is_small { u64::MAX } else { database.usual_base_bytes(0) * BASE_LEVEL_STRETCH };
-            Compactions::Batched(levels::fastest(occupancy.flood_mark().min(largest)))
-        };
-        self.was_manual &= compactions == Compactions::Manual;
-        database.set_compactions(0, compactions)
-    }
-
-    /// The next tier collects several evictions for one compaction.
-    fn pace_compactions_below(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
-        let (database, next) = (&mover.storage.database, self.tier + 1);
-        let (below, is_slowest) = (mover.capacity.occupancy(next), next + 1 == mover.storage.tiers.len());
-        let seeks = if is_slowest { self.imported.observe(mover)? } else { 0 };
-        let extra_files = database.level0_files(next).checked_sub(Levels::USUAL.level0_files);
-        self.extra_seeks = extra_files.map_or(0, |files| self.extra_seeks + files * seeks);
-        if !self.has_filled && below.used < FILE_BYTES && !self.imported.are_unmerged() && !database.is_batching(next) {
-            return Ok(());
-        }
-        let tier = SlowerTier {
-            is_slowest,
-            stored_bytes: below.used,
-            level0_bytes: database.level_bytes(next, 0),
-            room_bytes: below.room(),
-            file_bytes: occupancy.flood_mark().min(FILE_BYTES),
-            imported_file_bytes: self.imported.are_unmerged().then(|| database.max_wal_bytes()),
-            overwrite_share: database.overwrite_share(next),
-            extra_seeks: if self.imported.are_due() { u64::MAX } else { self.extra_seeks },
-        };
-        if is_slowest {
-            mover.storage.extra_level0_files.store(tier.extra_files(), Ordering::Relaxed);
-        }
-        database.set_compactions(next, Compactions::Batched(tier.levels()))
-    }
-
-    /// Samples the tier's records, unless the last sample is still true to it.
-    fn sample(&mut self, mover: &Mover, occupancy: &Occupancy) -> Result<()> {
-        let is_fresh = |then: u64| then.abs_diff(occupancy.used) <= occupancy.capacity / RESAMPLE_SHARE;
-        if !self.sampled_at.is_some_and(is_fresh) {
-            mover.placer.sample_residents(self.tier, &mover.storage.database.files(self.tier)?)?;
-            self.sampled_at = Some(occupancy.used);
-        }
-        Ok(())
-    }
-
-    fn plan(&self, mover: &Mover, occupancy: Occupancy, is_flooded: bool) -> Result<Option<Plan>> {
-        let files = mover.storage.database.files(self.tier)?;
-        let sorted_bytes = last_level(&files).map(|file| file.bytes).sum();
-        let residents = mover.placer.heat.placement.residents(self.tier);
-        let is_bursty = self.is_bursty;
-        let pressure = Pressure { occupancy, sorted_bytes, residents, is_over: self.is_over, is_flooded, is_bursty };
-        let Some(mut eviction) = pressure.eviction() else { return Ok(None) };
-        eviction.cutoff = eviction.cutoff.max(self.least_cutoff);
-        let target = mover.capacity.eviction_target(self.tier);
-        if target.is_none() && occupancy.room() == 0 {
-            // In a full store, promoted copies give way to writes.
-            eviction.cutoff = MAX_COUNT + 1;
-        } else if let Some((_, before)) = self.pinned.filter(|_| !mover.capacity.backpressure.is_at_limit()) {
-            // Evicting hotter records frees nothing while a snapshot holds them.
-            eviction.cutoff = eviction.cutoff.min(before);
-        }
-        let ratio = mover.storage.database.compression_ratio(self.tier);
-        let (enough, passed) = if eviction.takes_all {
-            (u64::MAX, u64::MAX)
-        } else {
-            let bytes = eviction.bytes as f64;
-            ((bytes * ratio) as u64, (bytes / residents.share_below(eviction.cutoff)) as u64)
-        };
-        // Threads pass their parts to the end, so all records in them must be free to leave.
-        let movable = target.map_or(0, |(_, room)| eviction.bytes.min((room as f64 / ratio) as u64 / 2));
-        let threads = (movable / LARGEST_SEGMENT).clamp(1, mover.storage.database.parallelism.into());
-        let parts: Vec<_> = segments(&files, &self.hand, passed.min(LARGEST_SEGMENT)).take(threads as usize).collect();
-        let Some(segment) = parts.iter().cloned().reduce(|all, part| all.hull(&part)) else { return Ok(None) };
-        let segment = mover.locks.leases.free_part(&segment).unwrap_or(segment);
-        let has_surplus = sorted_bytes > occupancy.kept_bytes();
-        let has_unsorted =
-            occupancy.used.saturating_sub(sorted_bytes) > (occupancy.capacity / FRUITLESS_SHARE).max(EMPTY_BUFFER);
-        let cold_bytes = (sorted_bytes as f64 * residents.share_below(eviction.cutoff)) as u64;
-        let has_few_cold = self.found_little && !is_bursty && cold_bytes < occupancy.capacity / RESAMPLE_SHARE;
-        let scope = if !eviction.takes_all {
-            Scope::Excess
-        } else if has_surplus || self.found_little || cold_bytes > eviction.bytes.min(sorted_bytes) / SPARED_COLD_SHARE
-        {
-            Scope::All
-        } else {
-            Scope::NewRecords
-        };
-        Ok(Some(Plan {
-            eviction,
-            scope,
-            parts: parts.iter().filter_map(|part| part.intersection(&segment)).collect(),
-            segment,
-            to: target.map(|(to, _)| to),
-            enough: target.map_or(enough, |(_, room)| enough.min(room)),
-            has_surplus,
-            has_unsorted,
-            only_compacts: has_few_cold
-                && has_unsorted
-                && !has_surplus
-                && target.is_some()
-                && mover.storage.database.damage(self.tier).is_none(),
-        }))
-    }
-
     /// Writers pace themselves by the size and the duration of these evictions.
     fn evict_fastest(&mut self, mover: &Mover, plan: &Plan, started: Duration) -> Result<Moved> {
         // An automatic compaction rewrites the records that are leaving too, and one may outlast the switch to manual ones.
@@ -500,25 +349,6 @@ impl Evictor {
         } else {
             mover.capacity.reclaim_soon();
             self.stuck = Some((mover.storage.environment.clock.monotonic(), self.state(mover, occupancy)));
-        }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn automatic_compactions_stay_on_in_a_flood_while_tiering_is_paused() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = crate::mover::race_test::open(folder.path(), 2);
-        let mover = engine.mover();
-        let small = Occupancy { capacity: LARGEST_SEGMENT, ..mover.capacity.occupancy(0) };
-        for paused in [false, true] {
-            engine.set_policy(&crate::classify::Policy { paused, ..Default::default() }).unwrap();
-            Evictor::new(0).pace_compactions(mover, &small, true).unwrap();
-            assert_eq!(mover.storage.database.is_manual(0), !paused);
         }
     }
 }
