@@ -58,13 +58,35 @@ struct Group {
     rest: Option<KeyRange>,
 }
 
+/// The times of the writes that no pass has covered.
+struct Unreclaimed {
+    first_at: Duration,
+    last_at: Duration,
+}
+
+impl Unreclaimed {
+    /// Notes a write. `is_first` if a pass has covered all earlier ones.
+    const fn note(&mut self, now: Duration, is_first: bool) {
+        self.last_at = now;
+        if is_first {
+            self.first_at = now;
+        }
+    }
+
+    fn is_due(&self, now: Duration, passed_at: Duration) -> bool {
+        now.saturating_sub(self.last_at) >= AFTER_PAUSE
+            || now.saturating_sub(self.first_at.max(passed_at)) >= AFTER_WRITES
+    }
+}
+
 /// Runs until the store closes.
 pub(crate) fn run_reclaimer(mover: &Mover) {
     let clock = &*mover.storage.environment.clock;
     let changes = || mover.storage.stats.changes();
     // What was written before the store opened is not known to be reclaimed.
     let (mut seen, mut reclaimed) = (changes(), None);
-    let (mut changed_at, mut passed_at) = (clock.monotonic(), clock.monotonic());
+    let mut passed_at = clock.monotonic();
+    let mut unreclaimed = Unreclaimed { first_at: passed_at, last_at: passed_at };
     let mut rest = AFTER_PAUSE;
     let mut queue_due_at = clock.monotonic() + AFTER_PAUSE;
     while !mover.storage.is_closing() {
@@ -75,12 +97,11 @@ pub(crate) fn run_reclaimer(mover: &Mover) {
         }
         let now = clock.monotonic();
         if changes() != seen {
-            (seen, changed_at) = (changes(), now);
+            unreclaimed.note(now, reclaimed == Some(seen));
+            seen = changes();
         }
         let since_pass = now.saturating_sub(passed_at);
-        let is_due = now.saturating_sub(changed_at) >= AFTER_PAUSE
-            || since_pass >= AFTER_WRITES
-            || (since_pass >= AFTER_DELETES && needs_census(mover));
+        let is_due = unreclaimed.is_due(now, passed_at) || (since_pass >= AFTER_DELETES && needs_census(mover));
         let writes = seen.saturating_sub(reclaimed.unwrap_or(0));
         let is_paid = || walked_records(mover) <= affordable_records(writes, since_pass);
         let is_needed = || since_pass >= (rest / REST).max(AFTER_PAUSE) && mover.capacity.take_reclaim_soon();
@@ -381,5 +402,23 @@ impl<'a> Reclaimer<'a> {
             return Ok(());
         }
         self.mover.storage.database.compact_range(tier, range, bottom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_time_does_not_count_as_time_under_writes() {
+        let (passed_at, resumed_at) = (Duration::ZERO, 2 * AFTER_WRITES);
+        let mut writes = Unreclaimed { first_at: passed_at, last_at: passed_at };
+        writes.note(resumed_at, true);
+        assert!(!writes.is_due(resumed_at, passed_at));
+        assert!(writes.is_due(resumed_at + AFTER_PAUSE, passed_at));
+        let later = resumed_at + AFTER_WRITES;
+        writes.note(later, false);
+        assert!(writes.is_due(later, passed_at));
+        assert!(!writes.is_due(later, later));
     }
 }
