@@ -15,9 +15,8 @@ use crate::write::batch::{check_key, check_value};
 use crate::write::stripes::{Stripes, StripesGuard};
 use crate::write::versions::check_version;
 
-/// A batch reserves this much for the headers of a change, and for the caller's records, so that it rarely has to grow.
+/// A batch reserves this much for the headers of a change or of a caller's record, so that it rarely has to grow.
 const CHANGE_OVERHEAD: usize = 40;
-const RECORDS_BYTES: usize = 256;
 
 /// A put or a delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,7 +136,9 @@ impl Replicas {
         records: &[CallerRecord],
     ) -> Result<WriteBatch> {
         let bytes = changes.iter().map(|change| change.key.len() + change.added_bytes().unwrap_or(0) + CHANGE_OVERHEAD);
-        let mut batch = WriteBatch::with_capacity_bytes(bytes.sum::<usize>() + RECORDS_BYTES);
+        let record_bytes =
+            records.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + CHANGE_OVERHEAD);
+        let mut batch = WriteBatch::with_capacity_bytes(bytes.chain(record_bytes).sum());
         let (mut data_key, mut buffer) = (Vec::new(), Vec::new());
         for (position, RecordChange { key, value, version, attributes }) in changes.iter().enumerate() {
             keys::encode_into(key, &mut data_key);

@@ -4,6 +4,7 @@
 //! come 17 bytes 0xFF (no session has slot 255), a tag, and the locked key or the transaction's id.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -38,11 +39,19 @@ fn set_of(lock: &wire::Lock) -> Option<TransactionKey> {
     lock.change.as_ref().is_some_and(|change| change.step > 0).then(|| transaction_key(lock.transaction.as_ref()))
 }
 
+/// A lock that the state machine's ledger shares with the published copy.
+#[derive(Debug, Clone)]
+struct SharedLock {
+    lock: Arc<wire::Lock>,
+    /// The encoded size, with the key.
+    bytes: usize,
+}
+
 /// A shard's clock, locks and decisions, and which of them have changed since the last store write.
 #[derive(Debug, Default)]
 pub(crate) struct LedgerState {
     pub(crate) header: wire::LedgerHeader,
-    locks: BTreeMap<Bytes, wire::Lock>,
+    locks: BTreeMap<Bytes, SharedLock>,
     lock_bytes: usize,
     decisions: BTreeMap<TransactionKey, wire::Decision>,
     stored_header: wire::LedgerHeader,
@@ -88,14 +97,14 @@ impl LedgerState {
     }
 
     pub(crate) fn lock_of(&self, key: &[u8]) -> Option<&wire::Lock> {
-        self.locks.get(key)
+        self.locks.get(key).map(|shared| &*shared.lock)
     }
 
     pub(crate) fn locks_in<'a>(
         &'a self,
         range: &KeyRange,
     ) -> impl Iterator<Item = (&'a Bytes, &'a wire::Lock)> + use<'a> {
-        self.locks.range::<[u8], _>(bounds(range))
+        self.locks.range::<[u8], _>(bounds(range)).map(|(key, shared)| (key, &*shared.lock))
     }
 
     /// Whether an operation has to wait for another transaction.
@@ -107,13 +116,13 @@ impl LedgerState {
             Kind::SetExpiry(set) => is_locked(&set.key),
             Kind::Program(program) => program.keys.iter().any(is_locked),
             Kind::Resolve(wire::Resolve { key, attempt }) => {
-                self.locks.get(key).is_some_and(|lock| lock.receipts.iter().any(|staged| staged.attempt == *attempt))
+                self.lock_of(key).is_some_and(|lock| lock.receipts.iter().any(|staged| staged.attempt == *attempt))
             }
             Kind::DeleteRange(span) => range_of(span).is_some_and(|range| self.locks_in(&range).next().is_some()),
             Kind::Prepare(prepare) => {
                 let is_foreign = |lock: &wire::Lock| lock.transaction != prepare.transaction;
-                locked_by(prepare).filter_map(|key| self.locks.get(key)).any(is_foreign)
-                    || (self.lock_bytes >= MAX_LOCK_BYTES && self.locks.values().all(is_foreign))
+                locked_by(prepare).filter_map(|key| self.lock_of(key)).any(is_foreign)
+                    || (self.lock_bytes >= MAX_LOCK_BYTES && self.locks.values().all(|shared| is_foreign(&shared.lock)))
             }
             _ => false,
         }
@@ -121,7 +130,8 @@ impl LedgerState {
 
     pub(crate) fn lock(&mut self, key: Bytes, lock: wire::Lock) {
         self.note_record(&key, &lock);
-        if let Some(former) = self.set_lock(&key, Some(lock)) {
+        let bytes = key.len() + lock.encoded_len();
+        if let Some(former) = self.set_lock(&key, Some(SharedLock { lock: Arc::new(lock), bytes })) {
             self.note_record(&key, &former);
         }
         self.changed_locks.push(key);
@@ -131,7 +141,7 @@ impl LedgerState {
         let former = self.set_lock(key, None)?;
         self.note_record(key, &former);
         self.changed_locks.push(key.clone());
-        Some(former)
+        Some(Arc::unwrap_or_clone(former))
     }
 
     /// Marks the record that stores a lock as changed.
@@ -142,15 +152,14 @@ impl LedgerState {
         };
     }
 
-    fn set_lock(&mut self, key: &Bytes, lock: Option<wire::Lock>) -> Option<wire::Lock> {
-        let size = |lock: &Option<wire::Lock>| lock.as_ref().map_or(0, |lock| key.len() + lock.encoded_len());
-        self.lock_bytes += size(&lock);
+    fn set_lock(&mut self, key: &Bytes, lock: Option<SharedLock>) -> Option<Arc<wire::Lock>> {
+        self.lock_bytes += lock.as_ref().map_or(0, |shared| shared.bytes);
         let former = match lock {
             Some(lock) => self.locks.insert(key.clone(), lock),
             None => self.locks.remove(key),
-        };
-        self.lock_bytes -= size(&former);
-        former
+        }?;
+        self.lock_bytes -= former.bytes;
+        Some(former.lock)
     }
 
     pub(crate) fn decision_of(&self, transaction: &wire::TransactionId) -> Option<&wire::Decision> {
@@ -191,7 +200,7 @@ impl LedgerState {
         self.header.clock_ms = self.header.clock_ms.max(other.header.clock_ms);
         self.header.version_offset = self.header.version_offset.max(other.header.version_offset);
         self.note_expiry(other.header.last_expiry_ms);
-        other.locks.into_iter().for_each(|(key, lock)| self.lock(key, lock));
+        other.locks.into_iter().for_each(|(key, shared)| self.lock(key, Arc::unwrap_or_clone(shared.lock)));
         other.decisions.into_values().for_each(|decision| self.decide(decision));
     }
 
@@ -211,7 +220,7 @@ impl LedgerState {
         let locks = self
             .changed_lock_records
             .iter()
-            .map(|key| record(prefix, LOCK, key, self.locks.get(key).filter(|lock| set_of(lock).is_none())));
+            .map(|key| record(prefix, LOCK, key, self.lock_of(key).filter(|lock| set_of(lock).is_none())));
         let name = |(anchor, version): &TransactionKey| [&version.to_be_bytes()[..], &anchor[..]].concat();
         let held = self.held_lock_sets();
         let sets = self.changed_lock_sets.iter().map(|key| record(prefix, LOCK_SET, &name(key), held.get(key)));
@@ -226,7 +235,7 @@ impl LedgerState {
         if self.changed_lock_sets.is_empty() {
             return sets;
         }
-        for lock in self.locks.values() {
+        for lock in self.locks.values().map(|shared| &*shared.lock) {
             if let Some(transaction) = set_of(lock).filter(|transaction| self.changed_lock_sets.contains(transaction)) {
                 sets.entry(transaction).or_default().locks.push(lock.clone());
             }
