@@ -53,7 +53,7 @@ pub trait Logs: Send + Sync + 'static {
     /// Saves a small value beside a replica's entries.
     fn save_state(&self, replica: ReplicaId, key: StateKey, value: Bytes, done: Durable);
 
-    /// As [`save_state`](Self::save_state), of a value that nobody waits for: it may be lost until something after it is durable.
+    /// As [`save_state`](Self::save_state), but without a callback. A crash may lose the value until a later write is durable.
     fn note_state(&self, replica: ReplicaId, key: StateKey, value: Bytes) {
         self.save_state(replica, key, value, Box::new(drop));
     }

@@ -85,7 +85,7 @@ impl LogStore {
         }
     }
 
-    /// Changes the bytes that appends leave free on the device, as whoever owns the device decides anew.
+    /// Sets the reserve: the bytes that appends must leave free on the device.
     pub fn set_reserve(&self, bytes: u64) {
         self.shared.reserve.set(bytes);
     }

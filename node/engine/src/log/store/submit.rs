@@ -87,8 +87,8 @@ impl LogStore {
         });
     }
 
-    /// As [`save_state`](Self::save_state), of a value that nobody waits for and that may be lost with the process: it causes no sync,
-    /// and is written with whatever does next, or when the store closes.
+    /// As [`save_state`](Self::save_state), but without a sync or a completion. The value is written with the next synced
+    /// batch, or when the store closes, so a crash may lose it.
     pub fn note_state(&self, group: u64, key: StateKey, value: Bytes) {
         let bytes = value.len().saturating_add(ENTRY_OVERHEAD_BYTES);
         self.submit(group, bytes, Completion::new(drop), |state| {
