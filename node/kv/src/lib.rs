@@ -36,6 +36,7 @@ mod dispatcher;
 pub mod environment;
 mod error;
 mod evaluator;
+mod in_flight;
 pub mod limits;
 mod permit_queue;
 mod queue_depth;

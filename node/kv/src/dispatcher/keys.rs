@@ -10,8 +10,6 @@
 use std::pin::pin;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use thermocline_proto::replica::v1::{self as wire, WriteMark};
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
@@ -19,6 +17,7 @@ use thermocline_shard::operation::Outcome;
 
 use super::{Dispatcher, ReadLimit};
 use crate::environment::Feature;
+use crate::in_flight::InFlight;
 use crate::{Call, Context, ErrorKind, PAGE_KEYS, Result};
 
 /// The calls that one read has in flight.
@@ -214,7 +213,7 @@ impl<'a> Round<'a> {
 
     /// Reads the first unread key, and as many others as fit into the pages. Returns the size of their values.
     async fn advance(&mut self) -> usize {
-        let (mut parts, mut running, mut bytes) = (self.parts(), FuturesUnordered::new(), 0);
+        let (mut parts, mut running, mut bytes) = (self.parts(), InFlight::new(), 0);
         let first = parts.iter().filter_map(|part| part.positions.first().copied()).min();
         self.note_marks(&parts);
         loop {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use thermocline_engine::{Probe, Record};
 
 use super::{ReadPlan, Reader, RunPlan, value_bytes};
 use crate::Result;
+use crate::in_flight::InFlight;
 
 /// The keys that one page reads.
 pub const PAGE_KEYS: usize = 1024;
@@ -67,12 +66,12 @@ impl Reader {
         mut misses: BTreeMap<usize, Route>,
         records: &mut Vec<Option<Record>>,
     ) -> Result<()> {
-        let (mut running, mut bytes, mut last_read) = (FuturesUnordered::new(), 0, 0);
+        let (mut running, mut bytes, mut last_read) = (InFlight::new(), 0, 0);
         let mut largest = self.pool.value_sizes().expected();
         let mut window = if largest > 0 { 1 } else { FIRST_WINDOW };
         // An idle node spreads the misses for latency. On a busy one, other requests keep the device occupied.
-        let run_keys =
-            misses.len().div_ceil(MAX_WINDOW.saturating_sub(self.pool.running_on_fastest()).max(1)).min(RUN_KEYS);
+        let runs = MAX_WINDOW / (1 + 2 * self.pool.running_on_fastest());
+        let run_keys = misses.len().div_ceil(runs.max(1)).min(RUN_KEYS);
         loop {
             // A full page still closes its gaps, or the records behind them would have been read in vain.
             while running.len() < window
