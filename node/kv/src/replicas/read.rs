@@ -13,10 +13,10 @@ use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::host::Consistency;
 use thermocline_shard::operation::{self, Kind, Outcome, detailed, is_expired, span_of};
-use thermocline_shard::program;
+use thermocline_shard::{ShardId, program};
 
 use super::{Permit, Replicas, Served};
-use crate::{Call, Context, ErrorKind, ReadPlan, Result, tick};
+use crate::{Call, Context, ErrorKind, KvError, ReadPlan, Result, tick};
 
 /// A page of a scan ends once it has read this much.
 const SCAN_PAGE_BYTES: usize = 1 << 20;
@@ -27,6 +27,16 @@ const OVERHEAD_BYTES: usize = 256;
 type Read = (Outcome, u64);
 /// The positions of consecutive keys in one shard, and the index of their permit.
 type Run = (Range<usize>, usize);
+
+/// The permits for keys of several shards.
+struct Permits {
+    /// From before the first permit.
+    mark: wire::WriteMark,
+    granted: Vec<Permit>,
+    runs: Vec<Run>,
+    /// The positions of the keys that have no permit yet.
+    waiting: BTreeMap<ShardId, Vec<Range<usize>>>,
+}
 
 impl Replicas {
     /// Reads by this node's trusted clock. If that hides a record which the shard's clock does not, logs the time and reads again, so
@@ -207,8 +217,7 @@ impl Replicas {
     /// Reads keys of any shards that this node leads. After an error, the caller reads them shard by shard.
     pub(crate) async fn read_led_keys(&self, context: &Context, read: &wire::ReadKeys) -> Result<Outcome> {
         let _admitted = self.pass_fence(context, |fenced| fenced.contains_any(&read.keys))?;
-        let mark = self.mark();
-        let (permits, runs) = self.permits(context, &read.keys).await?;
+        let Permits { mark, granted: permits, runs, .. } = self.permits(context, &read.keys).await?;
         let withdrawal = async {
             tick::next().await;
             select_all(permits.iter().map(|permit| Box::pin(permit.withdrawal()))).await.0
@@ -238,13 +247,24 @@ impl Replicas {
     }
 
     /// Permits for keys of several shards. The shards without a lease confirm together.
-    async fn permits(&self, context: &Context, keys: &[Bytes]) -> Result<(Vec<Permit>, Vec<Run>)> {
-        let not_led = |key: &[u8]| self.router.unavailable("the node is not the shard's leader", key);
+    async fn permits(&self, context: &Context, keys: &[Bytes]) -> Result<Permits> {
+        let mut permits = self.try_permits(keys)?;
+        if permits.waiting.is_empty() {
+            return Ok(permits);
+        }
+        Box::pin(self.await_permits(context, keys, &mut permits)).await?;
+        // A transaction that held locks has written since the mark, so an atomic read would fetch its keys twice.
+        Ok(self.try_permits(keys).ok().filter(|later| later.waiting.is_empty()).unwrap_or(permits))
+    }
+
+    /// Takes the permits that need no wait.
+    fn try_permits(&self, keys: &[Bytes]) -> Result<Permits> {
+        let mark = self.mark();
         let (mut permits, mut runs, mut next) = (Vec::new(), Vec::new(), 0);
         let mut waiting = BTreeMap::<_, Vec<Range<usize>>>::new();
         let may_be_fenced = self.router.topology().may_be_fenced();
         while let Some((first, rest)) = keys[next..].split_first() {
-            let resident = self.router.topology().resident(first).ok_or_else(|| not_led(first))?;
+            let resident = self.router.topology().resident(first).ok_or_else(|| self.not_led(first))?;
             let view = resident.view();
             let is_owned = |key: &&Bytes| view.descriptor.as_ref().is_some_and(|shard| shard.range.contains(key));
             let positions = next..next + 1 + rest.iter().take_while(is_owned).count();
@@ -258,19 +278,28 @@ impl Replicas {
                 waiting.entry(resident.shard()).or_default().push(positions);
             }
         }
-        let confirmations = waiting.into_values().map(|positions| async {
+        Ok(Permits { mark, granted: permits, runs, waiting })
+    }
+
+    async fn await_permits(&self, context: &Context, keys: &[Bytes], permits: &mut Permits) -> Result<()> {
+        let confirmations = std::mem::take(&mut permits.waiting).into_values().map(|positions| async {
             let keys: Vec<Bytes> = positions.iter().cloned().flatten().map(|index| keys[index].clone()).collect();
             let range = operation::hull(keys.iter()).unwrap_or_else(KeyRange::all);
             match self.permit(context, &range, Some(&keys), Consistency::Leader).await? {
                 Served::Here(permit) => Ok((positions, permit)),
-                Served::Elsewhere(_) => Err(not_led(range.start())),
+                Served::Elsewhere(_) => Err(self.not_led(range.start())),
             }
         });
         for (positions, permit) in try_join_all(confirmations).await? {
-            runs.extend(positions.into_iter().map(|positions| (positions, permits.len())));
-            permits.push(permit);
+            let index = permits.granted.len();
+            permits.runs.extend(positions.into_iter().map(|positions| (positions, index)));
+            permits.granted.push(permit);
         }
-        Ok((permits, runs))
+        Ok(())
+    }
+
+    fn not_led(&self, key: &[u8]) -> KvError {
+        self.router.unavailable("the node is not the shard's leader", key)
     }
 }
 
