@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use thermocline_structures::{Protocol, Reply};
 
 use crate::error::{Error, Result};
@@ -106,6 +107,20 @@ impl Output {
         if !self.is_muted {
             self.buffer.extend_from_slice(reply);
         }
+    }
+
+    /// Appends an encoded reply if the pool has room. A large one replaces an empty buffer, which saves a copy.
+    pub(crate) fn try_push_encoded(&mut self, reply: Bytes) -> bool {
+        let is_adopted = self.buffer.is_empty() && !self.is_muted && reply.len() > 2 * ALLOWANCE;
+        if is_adopted && self.memory.try_resize(reply.len() + FRAMING_BYTES) {
+            self.count(reply.strip_prefix(b"-"));
+            self.buffer = reply.into();
+        } else if self.try_reserve(reply.len()) {
+            self.push_encoded(&reply);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Appends the encoded reply of a command that cannot run again.

@@ -167,11 +167,10 @@ impl Session {
             let reply = replies.take();
             let bytes = reply.len();
             self.batching.reply_bytes = self.batching.reply_bytes.max(Some(bytes));
-            if (index > 0 && exceeds_budget(&reply)) || !self.output.try_reserve(bytes) {
-                drop((reply, replies));
+            if (index > 0 && exceeds_budget(&reply)) || !self.output.try_push_encoded(reply) {
+                drop(replies);
                 return if index > 0 { index } else { self.wait_for_room(bytes).await };
             }
-            self.output.push_encoded(&reply);
         }
         length
     }
