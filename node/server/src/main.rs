@@ -13,8 +13,9 @@ static ALLOCATOR: GatedAllocator = GatedAllocator;
 
 /// By default jemalloc has four arenas for each CPU of the host, whatever the container's limits are, and keeps free pages for 10 s.
 /// The node adds arenas once it knows its limits. The thread caches are small because every blocking thread has one.
+/// The slabs for typical values are larger than the default, which holds only four blocks of 1 KiB.
 const ALLOCATOR_OPTIONS: &CStr =
-    c"narenas:2,dirty_decay_ms:300,cache_oblivious:false,tcache_max:16384,tcache_ncached_max:1-256:64|257-4096:8|4097-16384:2";
+    c"narenas:2,dirty_decay_ms:300,cache_oblivious:false,slab_sizes:512-4096:8,tcache_max:16384,tcache_ncached_max:1-256:64|257-1280:32|1281-4096:8|4097-16384:2";
 
 // SAFETY: jemalloc declares this symbol weak, and reads it as a pointer to a C string.
 #[allow(unsafe_code)]
