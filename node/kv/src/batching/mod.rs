@@ -4,6 +4,7 @@
 //! Any job may still hang, so a watchdog runs while a job or a result waits for another job.
 
 mod lane;
+mod parked;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -15,14 +16,22 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::lane::{Actions, Lane};
+use self::parked::ParkedThreads;
 
 /// Bounds the contention for a lane's mutex.
 const CORES_PER_LANE: usize = 4;
 const WATCHDOG_TICK: Duration = Duration::from_millis(1);
+/// An idle thread returns to the runtime after this long.
+const KEEP_ALIVE: Duration = Duration::from_millis(20);
 
 type Delivery = Box<dyn FnOnce() + Send>;
 type Job = Box<dyn FnOnce() -> Delivery + Send>;
-type SharedLane = Arc<Mutex<Lane<Job, Delivery>>>;
+type SharedLane = Arc<Shared>;
+
+struct Shared {
+    lane: Mutex<Lane<Job, Delivery>>,
+    parked: ParkedThreads,
+}
 
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
@@ -36,7 +45,8 @@ pub(crate) struct BatchingWorkers(Vec<SharedLane>);
 impl BatchingWorkers {
     /// `cores` is at least 1.
     pub(crate) fn new(cores: usize) -> Self {
-        Self((0..cores.div_ceil(CORES_PER_LANE)).map(|_| Arc::new(Mutex::new(Lane::new(cores)))).collect())
+        let shared = || Shared { lane: Mutex::new(Lane::new(cores)), parked: ParkedThreads::default() };
+        Self((0..cores.div_ceil(CORES_PER_LANE)).map(|_| Arc::new(shared())).collect())
     }
 
     /// The result is missing if `call` panics.
@@ -48,7 +58,7 @@ impl BatchingWorkers {
             Box::new(move || drop(sender.send(result)))
         });
         let shared = &self.0[THREAD_NUMBER.with(|number| number % self.0.len())];
-        let mut lane = shared.lock();
+        let mut lane = shared.lane.lock();
         lane.push(job);
         let mut actions = unlock(lane);
         if std::mem::take(&mut actions.wake_thread) {
@@ -92,25 +102,32 @@ fn perform(shared: &SharedLane, mut actions: Actions<Delivery>) {
 }
 
 fn tick(shared: &SharedLane) -> bool {
-    let mut lane = shared.lock();
+    let mut lane = shared.lane.lock();
     let goes_on = lane.tick();
     perform(shared, unlock(lane));
     goes_on
 }
 
 fn wake_thread(shared: SharedLane) {
-    tokio::task::spawn_blocking(move || drain(&shared));
+    if !shared.parked.wake_latest() {
+        tokio::task::spawn_blocking(move || {
+            drain(&shared);
+            while shared.parked.park(KEEP_ALIVE) {
+                drain(&shared);
+            }
+        });
+    }
 }
 
 fn drain(shared: &SharedLane) {
-    let mut lane = shared.lock();
+    let mut lane = shared.lane.lock();
     lane.thread_woke();
     loop {
         let next = lane.start();
         perform(shared, unlock(lane));
         let Some((job, started)) = next else { return };
         let (delivery, now) = (catch_unwind(AssertUnwindSafe(job)).ok(), Instant::now());
-        lane = shared.lock();
+        lane = shared.lane.lock();
         lane.finish(started, delivery, now);
     }
 }
