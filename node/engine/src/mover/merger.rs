@@ -1,4 +1,5 @@
-//! Merges the sorted runs of a tier when reads have paid for it, and after a bulk load (docs/operations/tiering.md#compaction).
+//! Merges the sorted runs of a tier when reads have paid for it, and after a bulk load or a warm-up
+//! (docs/operations/tiering.md#compaction).
 //!
 //! RocksDB compacts only in response to writes, so a tier that is only read would keep all its runs.
 
@@ -47,6 +48,9 @@ struct Merger<'a> {
     tier: usize,
     traffic: Traffic,
     costs: ReadCosts,
+    /// The cost of one run since the last writes. Meanwhile only promotions add runs.
+    read_only_cost: u64,
+    merges_when_idle: bool,
     /// The tier's size before the current load.
     settled_bytes: u64,
     is_merging_load: bool,
@@ -61,6 +65,8 @@ impl<'a> Merger<'a> {
             tier,
             traffic: Traffic::new(tier),
             costs: ReadCosts::default(),
+            read_only_cost: 0,
+            merges_when_idle: false,
             settled_bytes: mover.storage.database.file_bytes(tier),
             is_merging_load: false,
             interruptions: 0,
@@ -98,15 +104,21 @@ impl<'a> Merger<'a> {
         {
             (self.settled_bytes, self.interruptions) = (stored, 0);
         }
+        if is_written {
+            (self.read_only_cost, self.merges_when_idle) = (0, false);
+        }
         let cost = self.traffic.take_cost(stored / CHARGED_SHARE);
         if stored < SMALLEST_TIER || !self.may_compact() {
             return Ok(None);
         }
         if let Some(cost) = cost {
-            let merges = self.merges()?;
-            self.costs.charge(&merges, cost);
+            let files = self.mover.storage.database.files(self.tier)?;
+            self.costs.charge(&runs::merges(&files, self.base_level()), cost);
+            self.read_only_cost += cost;
+            self.merges_when_idle |= self.tier == 0 && runs::pays_when_idle(&files, self.read_only_cost);
         }
-        if is_written || !self.has_taken_load(stored) {
+        let has_warmed_up = self.merges_when_idle && self.traffic.is_idle(now);
+        if is_written || !(has_warmed_up || self.has_taken_load(stored)) {
             return Ok(self.costs.paid().filter(|_| self.traffic.is_read()));
         }
         let next = self.merges()?.first().copied();
@@ -135,9 +147,11 @@ impl<'a> Merger<'a> {
     }
 
     fn merges(&self) -> Result<Vec<Merge>> {
-        let database = &self.mover.storage.database;
-        let files = database.files(self.tier)?;
-        Ok(runs::merges(&files, database.property(self.tier, "rocksdb.base-level") as i32))
+        Ok(runs::merges(&self.mover.storage.database.files(self.tier)?, self.base_level()))
+    }
+
+    fn base_level(&self) -> i32 {
+        self.mover.storage.database.property(self.tier, "rocksdb.base-level") as i32
     }
 
     fn room(&self) -> u64 {
@@ -175,7 +189,7 @@ impl<'a> Merger<'a> {
 
     /// Drops all reasons for a merge.
     fn forget(&mut self) {
-        self.costs = ReadCosts::default();
+        (self.costs, self.read_only_cost, self.merges_when_idle) = (ReadCosts::default(), 0, false);
         (self.settled_bytes, self.interruptions) = (self.mover.storage.database.file_bytes(self.tier), 0);
     }
 }

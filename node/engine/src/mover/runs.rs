@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::rocks::FileFacts;
+use crate::rocks::{FileFacts, last_level};
+
+/// A merge in idle time delays no client, so it may cost this many times as much as its reasons.
+const IDLE_DISCOUNT: u64 = 8;
 
 /// The merge of a level into the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +37,13 @@ pub(super) fn merges(files: &[FileFacts], base_level: i32) -> Vec<Merge> {
         Some(Merge { from, to, runs: depth(upper), bytes })
     };
     levels.keys().copied().filter_map(merge).collect()
+}
+
+/// Whether to merge all runs in idle time. It takes both reads and new bytes, so that the rewrites are proportional to each.
+pub(super) fn pays_when_idle(files: &[FileFacts], cost_per_run: u64) -> bool {
+    let stored: u64 = files.iter().map(|file| file.bytes).sum();
+    let sorted: u64 = last_level(files).map(|file| file.bytes).sum();
+    cost_per_run.min(stored - sorted) > stored / IDLE_DISCOUNT
 }
 
 /// The most files that span one key.
@@ -87,6 +97,14 @@ mod tests {
     fn a_merge_rewrites_its_level_and_the_files_that_it_overlaps() {
         let expected = [Merge { from: 0, to: 4, runs: 2, bytes: 40 }, Merge { from: 4, to: 6, runs: 1, bytes: 20 }];
         assert_eq!(merges(&files(), 4), expected);
+    }
+
+    #[test]
+    fn an_idle_merge_needs_both_reads_and_new_bytes() {
+        assert_eq!([8, 9].map(|cost| pays_when_idle(&files(), cost)), [false, true]);
+        let mut nearly_sorted = files();
+        nearly_sorted[6].bytes = 1000;
+        assert!(!pays_when_idle(&nearly_sorted, u64::MAX));
     }
 
     #[test]

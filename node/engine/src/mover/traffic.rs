@@ -13,6 +13,8 @@ const LEAST_READS_PER_SECOND: f64 = 80.0;
 const LEAST_WRITTEN_BYTES_PER_SECOND: f64 = 256e3;
 /// Writes have ended after a pause of this length.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A tier is idle after this long without clients' reads and writes.
+const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// Counts since the store opened.
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,6 +30,7 @@ pub(super) struct Traffic {
     totals: Totals,
     observed_at: Duration,
     written_at: Duration,
+    busy_at: Duration,
     /// The reads and scans of about the last second, or 0 if they have just stopped.
     recent_reads: f64,
     cost: u64,
@@ -47,6 +50,9 @@ impl Traffic {
         let (reads, seeks) = (totals.reads.saturating_sub(before.reads), totals.seeks.saturating_sub(before.seeks));
         let count = (reads + seeks) as f64;
         self.recent_reads = if count > 0.0 { (self.recent_reads + count) / (1.0 + seconds) } else { 0.0 };
+        if self.is_busy() {
+            self.busy_at = now;
+        }
         self.cost += (reads * PROBE_BYTES + seeks * self.seek_bytes).min((MOST_BYTES_PER_SECOND * seconds) as u64);
     }
 
@@ -62,6 +68,10 @@ impl Traffic {
 
     pub(super) fn is_written(&self, now: Duration) -> bool {
         now < self.written_at + PAUSE
+    }
+
+    pub(super) fn is_idle(&self, now: Duration) -> bool {
+        now >= self.busy_at.max(self.written_at) + IDLE_AFTER
     }
 
     /// The cost of one run since the last result, once it exceeds `least`.
