@@ -24,7 +24,7 @@ pub(crate) type StripeIndex = u32;
 /// The stamp of a stripe while it is being written.
 pub(crate) const WRITING: u64 = u64::MAX;
 
-/// 16 bytes, so that all stripes fit in a core's second cache.
+/// 16 bytes, so all stripes take 1 MiB.
 #[derive(Default)]
 struct Stripe {
     lock: Mutex<()>,
@@ -200,6 +200,15 @@ mod tests {
         let stripes = Stripes::new();
         drop(stripes.write_many(&mut vec![9, 3, 9]));
         assert_eq!((stripes.sequence(9), stripes.sequence(3)), (Sequence(2), Sequence(2)));
+    }
+
+    #[test]
+    fn a_large_batch_locks_few_unrelated_keys() {
+        let stripes = Stripes::new();
+        let stripe_of = |key: u32| Stripes::of(&key.to_be_bytes());
+        let _writer = stripes.write_many(&mut (0..1000).map(stripe_of).collect());
+        let locked = (1000..2000).filter(|&key| stripes.try_hold(stripe_of(key)).is_none()).count();
+        assert!(locked < 50, "{locked} of 1000 unrelated keys are locked");
     }
 
     #[test]
