@@ -31,6 +31,8 @@ use crate::telemetry::{self, TelemetryError};
 
 /// What is still under way when the node has stopped may take so long.
 const LAST_CALLS: Duration = Duration::from_secs(2);
+/// Idle blocking threads take turns, so the pool keeps as many as it gets jobs in this time. Each holds a stack and allocator caches.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// The grace period before a restart. It is short, because the node accepts no writes meanwhile.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
@@ -182,6 +184,7 @@ fn try_run(args: &Args) -> Result<(), ProcessError> {
     let limits = args.request_limits_within(&budget);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
         .on_thread_start(allocator::assign_arena)
         .on_thread_park(yielding::before_park)
         .on_thread_unpark(|| {
