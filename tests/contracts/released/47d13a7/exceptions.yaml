@@ -1,9 +1,9 @@
 # Deliberate changes since 47d13a7, by contract. `change` is the line that the test reports.
 flags:
   - change: "thermocline-node --max-request-mebibytes | defaults-to [256] -> [auto]"
-    reason: A fixed 256 MiB could exceed the memory limit. `auto` is still 256 on a large node (docs/upgrade.md).
+    reason: A fixed 256 MiB could exceed the memory limit. `auto` is still 256 on a large node (docs/operations/upgrade.md).
   - change: "thermocline-node --max-scans | defaults-to [32] -> [auto]"
-    reason: 32 scans could exceed the memory limit. `auto` is still 32 on a large node (docs/upgrade.md).
+    reason: 32 scans could exceed the memory limit. `auto` is still 32 on a large node (docs/operations/upgrade.md).
 
 # Sizes and durations take more notations. crds/tests/released_values_test.rs checks that released values keep their meaning,
 # and crds/tests/corpus/good/released-*.yaml holds each field at its released bounds.
