@@ -1,7 +1,7 @@
 # Thermocline: every command for developers and CI. `make help` lists it.
 #
-# `test` and `verify` share the dev profile (dependencies and the engine are optimised in it). `run`, the benches and `image`
-# use the release profile. RocksDB is compiled once for each profile.
+# `test` and `verify` share the dev profile (dependencies and the engine are optimised in it). `run` and the benches use the
+# release profile. `package`, `image` and the cluster benches also rebuild the node with LTO and PGO, unless PGO=no.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
