@@ -3,6 +3,7 @@
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rocksdb::BottommostLevelCompaction;
 
 use super::*;
 use crate::mover::race_test::open;
@@ -65,4 +66,42 @@ fn other_runs_are_merged_only_while_they_are_read() {
     let scans =
         || (0..20).for_each(|_| assert_eq!(engine.snapshot().unwrap().scan(&KeyRange::all(), options).count(), 1));
     assert!(is_merged_within(&mut merger, 30..6000, scans));
+}
+
+#[test]
+fn the_fast_tier_is_merged_when_it_idles_after_reads_but_not_after_writes() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let database = &engine.storage().database;
+    let levels = Levels { level0_files: 32, base_bytes: 64 << 20, fanout: 10 };
+    database.set_compactions(0, Compactions::Batched(levels)).unwrap();
+    let write_every = |step: usize| {
+        let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(step as u64), vec![0; 10_000]);
+        for key in (0..2000_u32).step_by(step) {
+            random.fill_bytes(&mut value);
+            engine.put(&key.to_be_bytes(), &value, Durability::Wal).unwrap();
+        }
+    };
+    // A run of 5 MB above one of 20 MB.
+    write_every(1);
+    database.compact_range(0, &KeyRange::all(), BottommostLevelCompaction::Skip).unwrap();
+    write_every(4);
+    database.flush(0).unwrap();
+    // Enough to pay for a merge in idle time, and too few for one under load.
+    let options = ScanOptions { limit: Some(1), ..ScanOptions::default() };
+    let scans =
+        || (0..1000).for_each(|_| assert_eq!(engine.snapshot().unwrap().scan(&KeyRange::all(), options).count(), 1));
+
+    let mut merger = Merger::new(engine.mover(), 0);
+    let mut waits =
+        |seconds: std::ops::Range<u64>| !is_merged_within(&mut merger, seconds, || ()) && !merger.is_merging_load;
+    assert!(waits(1..40), "without reads");
+    scans();
+    assert!(waits(40..41), "during reads");
+    write_every(40);
+    assert!(waits(41..80), "after writes");
+    scans();
+    assert!(waits(80..110), "within 30 s of the reads");
+    assert!(!waits(110..111));
+    assert!(is_merged_within(&mut merger, 111..6000, || ()));
 }
