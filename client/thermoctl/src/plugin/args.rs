@@ -13,6 +13,8 @@ These thermoctl commands run in one of the cluster's pods:
   kubectl thermocline heat                 show the hottest keys and ranges
   kubectl thermocline explain KEY          show which tiers hold a key, and why
   kubectl thermocline scrub                verify all SST files, and report damage
+  kubectl thermocline clocks               show the nodes' clocks; also clocks reset
+  kubectl thermocline authority status     show the validators; also authority get KEY and authority history KEY
   kubectl thermocline backup URL           back up to S3 with your AWS_* variables; also restore URL and verify URL
   kubectl thermocline get KEY | put KEY VALUE | del KEY | scan | tiers | shards | move | moves | bench | top | stats
   kubectl thermocline import - < FILE      and export - > FILE";

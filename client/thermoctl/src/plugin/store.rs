@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use serde_json::Value;
 use thermocline_backup::Location;
+use thermocline_crds::v1alpha1::LAYER_LABEL;
 
 use super::kubectl::Kubectl;
 use crate::cli::AnyCommand;
@@ -20,9 +21,29 @@ pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: boo
 }
 
 /// Commands that speak to a store alone. The others are about files of this machine or fleets on it.
-const IN_POD: [&str; 20] = [
-    "get", "put", "del", "scan", "import", "export", "heat", "explain", "tiers", "shards", "move", "moves", "bench",
-    "top", "stats", "recover", "scrub", "backup", "restore", "verify",
+const IN_POD: [&str; 22] = [
+    "get",
+    "put",
+    "del",
+    "scan",
+    "import",
+    "export",
+    "heat",
+    "explain",
+    "tiers",
+    "shards",
+    "move",
+    "moves",
+    "bench",
+    "top",
+    "stats",
+    "recover",
+    "scrub",
+    "backup",
+    "restore",
+    "verify",
+    "clocks",
+    "authority",
 ];
 
 /// Runs a command of `thermoctl` where the nodes can be reached, with this terminal.
@@ -47,13 +68,17 @@ pub(super) fn run_in_pod(
             "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} - {sign} {file}"
         )));
     }
-    let relayed = match crate::parse(std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect()) {
-        Ok((parsed, _)) => relayed_settings(parsed.command)?,
-        Err(error) if ["backup", "restore", "verify"].contains(&command.as_str()) => {
-            return Ok(crate::explained(&error));
-        }
-        Err(_) => None,
-    };
+    let (relayed, authority) =
+        match crate::parse(std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect()) {
+            Ok((parsed, _)) => match parsed.command {
+                AnyCommand::Authority(arguments) => (None, Some(arguments)),
+                other => (relayed_settings(other)?, None),
+            },
+            Err(error) if ["backup", "restore", "verify", "authority"].contains(&command.as_str()) => {
+                return Ok(crate::explained(&error));
+            }
+            Err(_) => (None, None),
+        };
     let store = chosen(&kubectl.json(&["get", "storageclusters.thermocline.dev"])?, store)?;
     let label = format!("thermocline.dev/cluster={store},thermocline.dev/node");
     let pods = kubectl.json(&["get", "pods", "-l", &label])?;
@@ -62,8 +87,12 @@ pub(super) fn run_in_pod(
         detail: "no pod is ready; `kubectl thermocline status` shows why".to_owned(),
         code: ExitCode::Unavailable,
     })?;
-    // All of them: figures are of each node.
-    let endpoints = endpoints(&kubectl.json(&["get", "storagenodes.thermocline.dev"])?, &store);
+    let nodes = kubectl.json(&["get", "storagenodes.thermocline.dev"])?;
+    let endpoints = match authority {
+        Some(arguments) => validators(&nodes, &store, arguments.pool.as_deref())?,
+        // All of them: figures are of each node.
+        None => endpoints(&nodes, &store),
+    };
     // A terminal for `top` and for progress; a pipe stays a pipe. A terminal would echo the relayed keys.
     let terminal = relayed.is_none() && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     // A service mesh may inject its proxy as the first container, which kubectl would choose.
@@ -98,10 +127,34 @@ fn relayed_settings(command: AnyCommand) -> Result<Option<(Settings, bool)>, Com
     Ok(Some((Settings::local(&repository)?, asks)))
 }
 
-/// `host:kvport:adminport,...` of the store's nodes, as they tell it.
+fn nodes_of<'a>(nodes: &'a Value, store: &'a str) -> impl Iterator<Item = &'a Value> {
+    nodes["items"].as_array().into_iter().flatten().filter(move |node| node["spec"]["cluster"] == store)
+}
+
+/// The endpoints of the store's Active nodes.
 fn endpoints(nodes: &Value, store: &str) -> String {
-    let ours = nodes["items"].as_array().into_iter().flatten().filter(|node| node["spec"]["cluster"] == store);
-    let reached = ours.filter(is_active).filter_map(|node| {
+    addresses(nodes_of(nodes, store).filter(is_active))
+}
+
+/// The endpoints of the named Authority pool, or else of the only one.
+fn validators(nodes: &Value, store: &str, pool: Option<&str>) -> Result<String, CommandError> {
+    let cell: Vec<&Value> = nodes_of(nodes, store)
+        .filter(|node| node["metadata"]["labels"][LAYER_LABEL] == "Authority")
+        .filter(|node| pool.is_none_or(|pool| node["spec"]["pool"] == pool))
+        .collect();
+    let Some(first) = cell.first() else {
+        let named = pool.map(|pool| format!(" named {pool:?}")).unwrap_or_default();
+        return Err(CommandError::Usage(format!("{store} has no Authority pool{named}")));
+    };
+    if cell.iter().any(|node| node["spec"]["pool"] != first["spec"]["pool"]) {
+        return Err(CommandError::Usage(format!("{store} has several Authority pools; select one with --pool")));
+    }
+    Ok(addresses(cell.into_iter()))
+}
+
+/// `host:kvport:adminport,...` of these nodes, as they tell it.
+fn addresses<'a>(nodes: impl Iterator<Item = &'a Value>) -> String {
+    let reached = nodes.filter_map(|node| {
         let admin = node["status"]["adminAddress"].as_str()?.rsplit_once(':')?.1;
         Some(format!("{}:{admin}", node["status"]["kvAddress"].as_str()?))
     });
@@ -132,7 +185,7 @@ fn chosen(clusters: &Value, named: Option<&str>) -> Result<String, CommandError>
 
 /// Whether a pod or a StorageNode belongs to the Active layer.
 fn is_active(object: &&Value) -> bool {
-    object["metadata"]["labels"][thermocline_crds::v1alpha1::LAYER_LABEL].is_null()
+    object["metadata"]["labels"][LAYER_LABEL].is_null()
 }
 
 /// The first pod that is ready, or else the first that has started: the survivor of a lost quorum may not be ready.
@@ -177,6 +230,36 @@ mod tests {
         let nodes =
             json!({"items": [node("a", "demo"), node("b", "other"), node("c", "demo"), {"spec": {"cluster": "demo"}}]});
         assert_eq!(endpoints(&nodes, "demo"), "a.demo:7400:7401,c.demo:7400:7401");
+    }
+
+    #[test]
+    fn the_commands_of_the_runbooks_run_in_a_pod() {
+        for command in ["clocks", "authority", "recover", "scrub"] {
+            assert!(IN_POD.contains(&command), "{command}");
+        }
+    }
+
+    #[test]
+    fn authority_asks_the_validators_of_one_pool() {
+        let node = |name: &str, cluster: &str, pool: &str, layer: Option<&str>| {
+            json!({
+                "metadata": {"labels": {"thermocline.dev/layer": layer}},
+                "spec": {"cluster": cluster, "pool": pool},
+                "status": {"kvAddress": format!("{name}:1"), "adminAddress": format!("{name}:2")},
+            })
+        };
+        let nodes = json!({"items": [
+            node("a", "one", "main", None),
+            node("b", "one", "edge", Some("Edge")),
+            node("c", "one", "cell", Some("Authority")),
+            node("d", "one", "cell", Some("Authority")),
+            node("e", "two", "east", Some("Authority")),
+            node("f", "two", "west", Some("Authority")),
+        ]});
+        assert_eq!(validators(&nodes, "one", None).unwrap(), "c:1:2,d:1:2");
+        assert_eq!(validators(&nodes, "two", Some("west")).unwrap(), "f:1:2");
+        assert!(validators(&nodes, "two", None).unwrap_err().to_string().contains("--pool"));
+        assert!(validators(&nodes, "one", Some("main")).unwrap_err().to_string().contains("no Authority pool"));
     }
 
     #[test]
