@@ -21,6 +21,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct Totals {
     pub(super) reads: u64,
     pub(super) seeks: u64,
+    /// These need no run, but a merge would compete with them for the CPU.
+    pub(super) cached_reads: u64,
     pub(super) written_bytes: u64,
 }
 
@@ -50,7 +52,8 @@ impl Traffic {
         let (reads, seeks) = (totals.reads.saturating_sub(before.reads), totals.seeks.saturating_sub(before.seeks));
         let count = (reads + seeks) as f64;
         self.recent_reads = if count > 0.0 { (self.recent_reads + count) / (1.0 + seconds) } else { 0.0 };
-        if self.is_busy() {
+        let cached_reads = totals.cached_reads.saturating_sub(before.cached_reads) as f64;
+        if self.is_busy() || cached_reads > LEAST_READS_PER_SECOND * seconds {
             self.busy_at = now;
         }
         self.cost += (reads * PROBE_BYTES + seeks * self.seek_bytes).min((MOST_BYTES_PER_SECOND * seconds) as u64);
@@ -77,5 +80,20 @@ impl Traffic {
     /// The cost of one run since the last result, once it exceeds `least`.
     pub(super) fn take_cost(&mut self, least: u64) -> Option<u64> {
         (self.cost > least).then(|| std::mem::take(&mut self.cost))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tier_is_not_idle_while_the_row_cache_serves_clients() {
+        let (mut traffic, totals) = (Traffic::new(0), Totals { cached_reads: 100_000, ..Totals::default() });
+        let is_idle = [IDLE_AFTER, 2 * IDLE_AFTER].map(|now| {
+            traffic.observe(now, totals);
+            traffic.is_idle(now)
+        });
+        assert_eq!(is_idle, [false, true]);
     }
 }
