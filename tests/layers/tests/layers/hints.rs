@@ -68,7 +68,8 @@ fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
 fn followers_promote_cached_records_without_reading_their_slow_tier() -> Result<()> {
     const SHARDS: [&str; 2] = ["a", "p"];
     const HOT: usize = 60;
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    // The planner is paused: a replica move after the split would read every record.
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split(SHARDS[1])?;
     let mut clients = Vec::new();
     for node in NODES {
