@@ -51,12 +51,12 @@ test-slow: bootstrap ## The simulations and the slow cluster tests; CI runs them
 
 test-faults: bootstrap ## Failovers, repairs, outages, overload, moves under load, bad disks and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all -E \
+	@scripts/nextest run --locked --workspace --test cluster --ignore-default-filter --run-ignored all -E \
 		'test(/^(failover|repairs|outages|overload|moves|last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)' $(ARGS)
 
 test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length (ARGS=FILTER)
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --ignore-default-filter --run-ignored all --no-capture \
+	@scripts/nextest run --locked --workspace --test cluster --ignore-default-filter --run-ignored all --no-capture \
 		-E 'test(/^recovery::/)' $(ARGS)
 
 test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires (ARGS=FILTER)
@@ -72,22 +72,22 @@ test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster
 		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
 		--profile long --test rolling --run-ignored only --no-capture; done
 	@released=$$(scripts/released aa60114) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
-		--test layers --run-ignored only credentials::upgrade
+		--test cluster --run-ignored only credentials::upgrade
 
 test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (ARGS=FILTER)
 	@scripts/build
-	@scripts/nextest run --locked --workspace --test layers --profile long --run-ignored all --no-capture \
+	@scripts/nextest run --locked --workspace --test cluster --profile long --run-ignored all --no-capture \
 		-E 'test(/^edge::staleness::/)' $(ARGS)
 
 test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive (ARGS=FILTER)
 	@scripts/build
-	@scripts/nextest run --locked --workspace --lib --test layers --ignore-default-filter --run-ignored all -E \
+	@scripts/nextest run --locked --workspace --lib --test cluster --ignore-default-filter --run-ignored all -E \
 		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)' $(ARGS)
 
 test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
 	@scripts/build
 	@programs=$$(scripts/peer-programs) && THERMOCLINE_PEER_PROGRAMS=$$programs VALKEY_SEEDS=$${VALKEY_SEEDS:-100} \
-		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture structures::
+		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture structures::
 
 test-mobile: bootstrap ## Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000 MOBILE_SEED=0)
 	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
@@ -183,7 +183,7 @@ fuzz: ## Fuzz the parsers with libFuzzer (SECONDS=60 for each target, TARGETS="r
 
 balance: ## Each trigger on real nodes: growth, health, repair, surges, zones, overload, and a steady load (BALANCE_QUIET_SECONDS=600, ARGS=FILTER)
 	@scripts/build
-	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/nextest run --locked --workspace --test layers --test thermoctl \
+	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/nextest run --locked --workspace --test cluster --test thermoctl \
 		--profile long --run-ignored only --no-capture -E 'test(/^(balance|local_fleet::(balance|effects))::/)' $(ARGS)
 
 mutation: ## Switch every guard of the engine off, one by one; fails where no test notices (ARGS="-g GUARD FILTER")
@@ -257,7 +257,7 @@ bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--onl
 bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
 	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
-		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture edge::latency
+		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture edge::latency
 
 bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
 	@$(RELEASE)
@@ -283,4 +283,4 @@ bench-consensus: ## CPU cost of consensus for a write and for an idle replica, i
 bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
 	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
-		$(CARGO) test --locked --workspace --test layers -- --ignored --nocapture ordered_operations
+		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture ordered_operations

@@ -1,4 +1,4 @@
-//! Tests against a model of the cluster. `tests/layers` has those against real nodes.
+//! Tests against a model of the cluster. `tests/cluster` has those against real nodes.
 
 #![allow(clippy::unwrap_in_result)]
 

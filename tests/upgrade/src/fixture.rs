@@ -1,7 +1,7 @@
 //! A state directory that the release wrote: recording it, and unpacking it at another site.
 //!
 //! The archive holds `state/`, `manifests.yaml`, the [`Site`] of the recording in `site.json`, and its records in `expected.json`.
-//! [`record`] writes format version 1. The recorder of version 2 is in `tests/layers`, because it needs the client libraries.
+//! [`record`] writes format version 1. The recorder of version 2 is in `tests/cluster`, because it needs the client libraries.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,4 +1,4 @@
-//! Tests through [`run`]. Replies are compared with Valkey's in `tests/layers`.
+//! Tests through [`run`]. Replies are compared with Valkey's in `tests/cluster`.
 
 mod databases;
 mod format;

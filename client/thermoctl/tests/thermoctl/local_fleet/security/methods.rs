@@ -181,7 +181,7 @@ async fn users_are_confined(fleet: &Fleet, address: &str, paths: &BTreeSet<Strin
     let [alice, root] = ["alice", "root"].map(|user| channel(address, &fleet.login(user)));
     let plain = v1::RequestHeader::default;
     for path in paths {
-        // Only validators serve these. tests/layers checks their keys.
+        // Only validators serve these. tests/cluster checks their keys.
         if path.ends_with(".Authority/Describe") || path.ends_with(".Authority/Read") {
             assert_eq!(status(&alice, path, ()).await, Code::Unimplemented, "{path}");
             continue;
