@@ -7,7 +7,6 @@ mod data;
 mod health;
 mod lifecycle;
 mod limits;
-mod modules;
 mod observability;
 mod overload;
 mod resources;
