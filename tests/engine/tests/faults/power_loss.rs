@@ -2,7 +2,6 @@
 //! of a faster one, and the store works on.
 //!
 //! `POWER_LOSS_CYCLES` sets the number of cycles (52: one round of [`crashes`]), `CRASH_SEED` the seed that a failure names.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,11 +12,11 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tempfile::TempDir;
 use thermocline_engine::{CrashPoint, Durability, Engine, Environment, KeyRange};
+use thermocline_engine_tests::crash::check::{Ending, Model};
+use thermocline_engine_tests::crash::process::{Scenario, Task};
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::crash::zone::Zone;
 use thermocline_power_loss::{Options, PowerLoss, Survival};
-use thermocline_tests::crash::check::{Ending, Model};
-use thermocline_tests::crash::process::{Scenario, Task};
-use thermocline_tests::crash::store;
-use thermocline_tests::crash::zone::Zone;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_engine-crash-writer");
 const CYCLES_PER_STORE: u64 = 12;

@@ -15,10 +15,10 @@ use thermocline_engine::{
     Attributes, Batch, Cancel, Condition, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange,
     MoveRequest, RecordChange, WriteOutcome,
 };
-use thermocline_tests::crash::history::{Change, HistoryWriter, Step, value_of};
-use thermocline_tests::crash::process::{RUNNING, Scenario, Task, WRITERS, history_path, phases_path};
-use thermocline_tests::crash::store;
-use thermocline_tests::crash::zone::{self, Phase, PhaseWriter};
+use thermocline_engine_tests::crash::history::{Change, HistoryWriter, Step, value_of};
+use thermocline_engine_tests::crash::process::{RUNNING, Scenario, Task, WRITERS, history_path, phases_path};
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::crash::zone::{self, Phase, PhaseWriter};
 
 /// Keys of each writer.
 const KEYS: usize = 160;

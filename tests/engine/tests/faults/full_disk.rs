@@ -1,6 +1,5 @@
 //! Full devices: each tier's and the log's. Under the reserve writes are refused before anything is started; without a
 //! reserve RocksDB itself runs into the end of the device. Nothing acknowledged is lost, and when space returns writes go on.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -10,9 +9,9 @@ use anyhow::Result;
 use thermocline_engine::{
     Batch, Cancel, Durability, Engine, EngineError, Environment, Health, KeyRange, MoveRequest, Moved, chain,
 };
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
-use thermocline_tests::devices::{Devices, Kind, on_devices};
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::devices::{Devices, Kind, on_devices};
 
 const DEVICES: [&str; 4] = ["hot", "warm", "cold", "log"];
 const LENGTH: usize = 2000;
@@ -226,26 +225,22 @@ fn no_reserve(devices: &Devices) -> Result<()> {
 
 #[test]
 fn under_its_reserve_a_small_file_system_refuses_writes_and_nothing_else() {
-    let name = "under_its_reserve_a_small_file_system_refuses_writes_and_nothing_else";
-    on_devices(name, Kind::Mounted, &DEVICES, a_reserve).unwrap();
+    on_devices(Kind::Mounted, &DEVICES, a_reserve).unwrap();
 }
 
 #[test]
 fn under_its_reserve_an_injected_device_refuses_writes_and_nothing_else() {
-    let name = "under_its_reserve_an_injected_device_refuses_writes_and_nothing_else";
-    on_devices(name, Kind::Injected, &DEVICES, a_reserve).unwrap();
+    on_devices(Kind::Injected, &DEVICES, a_reserve).unwrap();
 }
 
 #[test]
 fn a_small_file_system_that_fills_up_loses_nothing_and_goes_on() {
-    let name = "a_small_file_system_that_fills_up_loses_nothing_and_goes_on";
-    on_devices(name, Kind::Mounted, &DEVICES, no_reserve).unwrap();
+    on_devices(Kind::Mounted, &DEVICES, no_reserve).unwrap();
 }
 
 #[test]
 fn an_injected_device_that_fills_up_loses_nothing_and_goes_on() {
-    let name = "an_injected_device_that_fills_up_loses_nothing_and_goes_on";
-    on_devices(name, Kind::Injected, &DEVICES, no_reserve).unwrap();
+    on_devices(Kind::Injected, &DEVICES, no_reserve).unwrap();
 }
 
 #[test]
@@ -270,7 +265,7 @@ fn a_sync_of_a_full_log_does_not_fail_the_store() {
             assert!(start.elapsed() < LIMIT, "no sync of the full log failed");
         }
     };
-    on_devices("a_sync_of_a_full_log_does_not_fail_the_store", Kind::Injected, &DEVICES, sync_when_full).unwrap();
+    on_devices(Kind::Injected, &DEVICES, sync_when_full).unwrap();
 }
 
 #[test]
@@ -296,6 +291,5 @@ fn a_store_that_cannot_create_a_wal_fails_and_asks_to_be_reopened_when_it_can() 
         check(&engine, &acknowledged);
         Ok(())
     };
-    let name = "a_store_that_cannot_create_a_wal_fails_and_asks_to_be_reopened_when_it_can";
-    on_devices(name, Kind::Mounted, &DEVICES, without_inodes).unwrap();
+    on_devices(Kind::Mounted, &DEVICES, without_inodes).unwrap();
 }

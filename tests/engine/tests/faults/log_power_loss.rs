@@ -1,9 +1,8 @@
 //! Power losses while the log store switches to segments, recycles them and writes checkpoints.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use bytes::Bytes;
 use thermocline_engine::log::{Completion, LogOptions, LogStore, StateKey};
@@ -64,8 +63,8 @@ fn acknowledged_entries_votes_and_purges_survive_power_losses() {
     let directory = roots[0].join("raft-log");
     let power = PowerLoss::new(&scratch.path().join("log"), &roots, &[scratch.path().join("graveyard")]).unwrap();
     for cycle in 1..=24_u64 {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.arg("--nocapture").env(DIRECTORY, &directory).stdout(Stdio::piped());
+        let mut command = thermocline_engine_tests::this_test().unwrap();
+        command.env(DIRECTORY, &directory).stdout(Stdio::piped());
         let mut writer = power.command(&mut command).unwrap().spawn().unwrap();
         let lines = BufReader::new(writer.stdout.take().unwrap()).lines();
         let mut steps = lines.filter_map(|line| line.unwrap().split_once(ACKNOWLEDGED)?.1.parse::<u64>().ok());

@@ -1,5 +1,4 @@
 //! Steps of moves that a device fails: a log that is full for a moment, a folder that cannot be synced.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -9,9 +8,9 @@ use anyhow::Result;
 use thermocline_engine::{
     Cancel, CrashPoint, Durability, Engine, EngineError, Environment, Health, KeyRange, MoveRequest, Moved, chain,
 };
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
-use thermocline_tests::devices::{Devices, Kind, on_devices};
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::devices::{Devices, Kind, on_devices};
 
 const DEVICES: [&str; 4] = ["hot", "warm", "cold", "log"];
 const KEYS: usize = 300;
@@ -111,8 +110,7 @@ fn a_log_that_is_full_for_a_moment(devices: &Devices) -> Result<()> {
 
 #[test]
 fn what_came_into_a_range_after_its_move_ended_on_a_full_log_is_there_after_an_opening() {
-    let name = "what_came_into_a_range_after_its_move_ended_on_a_full_log_is_there_after_an_opening";
-    on_devices(name, Kind::Injected, &DEVICES, a_log_that_is_full_for_a_moment).unwrap();
+    on_devices(Kind::Injected, &DEVICES, a_log_that_is_full_for_a_moment).unwrap();
 }
 
 fn a_folder_that_cannot_be_synced(devices: &Devices) -> Result<()> {
@@ -143,6 +141,5 @@ fn a_folder_that_cannot_be_synced(devices: &Devices) -> Result<()> {
 
 #[test]
 fn after_a_folder_could_not_be_synced_nothing_moves_and_nothing_is_written_until_the_store_is_reopened() {
-    let name = "after_a_folder_could_not_be_synced_nothing_moves_and_nothing_is_written_until_the_store_is_reopened";
-    on_devices(name, Kind::Injected, &DEVICES, a_folder_that_cannot_be_synced).unwrap();
+    on_devices(Kind::Injected, &DEVICES, a_folder_that_cannot_be_synced).unwrap();
 }

@@ -1,6 +1,5 @@
 //! Damaged table files: the range they hold answers `Corrupt`, naming tier and key; everything else serves, writes go on
 //! and a compaction that meets the damage stops nothing.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -10,8 +9,8 @@ use std::time::{Duration, Instant};
 use thermocline_engine::{
     Cancel, Durability, Engine, EngineError, Environment, Health, KeyRange, MoveRequest, Moved, ScanOptions,
 };
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
 
 const KEYS: usize = 300;
 const LENGTH: usize = 2000;

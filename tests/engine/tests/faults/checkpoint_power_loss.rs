@@ -1,13 +1,11 @@
 //! A power loss after a checkpoint was told to be whole: it opens and holds everything.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use thermocline_engine::{Cancel, Durability, Engine, EngineOptions, Environment, KeyRange, MoveRequest, chain};
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
 use thermocline_power_loss::{Options, PowerLoss};
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
 
 /// Tells the process that makes the checkpoint where to.
 const BASE: &str = "THERMOCLINE_TEST_CHECKPOINT";
@@ -44,7 +42,6 @@ fn checkpoint_and_die(base: &Path) -> ! {
 
 #[test]
 fn a_checkpoint_that_was_told_to_be_whole_survives_a_power_loss() {
-    let name = "a_checkpoint_that_was_told_to_be_whole_survives_a_power_loss";
     if let Some(base) = std::env::var_os(BASE) {
         checkpoint_and_die(Path::new(&base));
     }
@@ -52,8 +49,8 @@ fn a_checkpoint_that_was_told_to_be_whole_survives_a_power_loss() {
     let base = scratch.path().join("base");
     let roots = [base.clone()];
     let power = PowerLoss::new(&scratch.path().join("log"), &roots, &[scratch.path().join("graveyard")]).unwrap();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([name, "--exact", "--nocapture", "--test-threads=1"]).env(BASE, &base);
+    let mut command = thermocline_engine_tests::this_test().unwrap();
+    command.env(BASE, &base);
     let output = power.command(&mut command).unwrap().output().unwrap();
     assert!(!output.status.success(), "the process did not die");
     // As on file systems where a synced file keeps the name it was made or linked under alone if its folder was synced.

@@ -1,6 +1,5 @@
 //! A cold device of 1 MB/s: while data moves down onto it no write waits for it, the log stays in its bound, and what was
 //! moved away does not slow seeks down.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::path::Path;
@@ -11,9 +10,9 @@ use anyhow::Result;
 use thermocline_engine::{
     Cancel, Durability, Engine, EngineError, EngineStats, Environment, KeyRange, MoveRequest, ScanOptions, chain,
 };
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
-use thermocline_tests::devices::{Devices, Kind, on_devices};
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::devices::{Devices, Kind, on_devices};
 
 const RATE: u64 = 1_000_000;
 const LENGTH: usize = 1000;
@@ -128,8 +127,7 @@ fn writes_do_not_wait(devices: &Devices) -> Result<()> {
 
 #[test]
 fn no_write_waits_for_a_slow_device_that_data_moves_onto() {
-    let name = "no_write_waits_for_a_slow_device_that_data_moves_onto";
-    on_devices(name, Kind::Injected, &store::TIERS, writes_do_not_wait).unwrap();
+    on_devices(Kind::Injected, &store::TIERS, writes_do_not_wait).unwrap();
 }
 
 /// What RocksDB stepped over on the way to the records that it returned.

@@ -1,6 +1,5 @@
 //! Tiers whose compactions cannot read a file: the store goes on, says which tier is damaged, and where it can take no
 //! more it refuses by name. Nothing waits for a compaction that never succeeds.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,9 +10,9 @@ use anyhow::Result;
 use thermocline_engine::{
     Cancel, Durability, Engine, EngineError, Environment, Health, KeyRange, MoveRequest, Moved, chain,
 };
-use thermocline_tests::crash::history::value_of;
-use thermocline_tests::crash::store;
-use thermocline_tests::devices::{Devices, Kind, on_devices};
+use thermocline_engine_tests::crash::history::value_of;
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::devices::{Devices, Kind, on_devices};
 
 const KEYS: usize = 300;
 const LENGTH: usize = 2000;
@@ -179,8 +178,7 @@ fn the_fastest_tier(devices: &Devices) -> Result<()> {
 
 #[test]
 fn an_unreadable_file_of_the_fastest_tier_stops_no_write_before_level_0_is_full() {
-    let name = "an_unreadable_file_of_the_fastest_tier_stops_no_write_before_level_0_is_full";
-    on_devices(name, Kind::Injected, &store::TIERS, the_fastest_tier).unwrap();
+    on_devices(Kind::Injected, &store::TIERS, the_fastest_tier).unwrap();
 }
 
 fn a_slower_tier(devices: &Devices) -> Result<()> {
@@ -236,6 +234,5 @@ fn a_slower_tier(devices: &Devices) -> Result<()> {
 
 #[test]
 fn a_slower_tier_that_cannot_be_compacted_refuses_moves_instead_of_holding_them_up() {
-    let name = "a_slower_tier_that_cannot_be_compacted_refuses_moves_instead_of_holding_them_up";
-    on_devices(name, Kind::Injected, &store::TIERS, a_slower_tier).unwrap();
+    on_devices(Kind::Injected, &store::TIERS, a_slower_tier).unwrap();
 }

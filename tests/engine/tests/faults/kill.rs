@@ -2,7 +2,6 @@
 //!
 //! `CRASH_CYCLES` sets the number of cycles (by default, each crash point once and as many random moments),
 //! `CRASH_SEED` the seed that a failure names.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::path::Path;
@@ -11,10 +10,10 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_engine::{CrashPoint, Engine, Environment, KeyRange};
-use thermocline_tests::crash::check::{Ending, Model};
-use thermocline_tests::crash::process::{Scenario, Task};
-use thermocline_tests::crash::store;
-use thermocline_tests::crash::zone::Zone;
+use thermocline_engine_tests::crash::check::{Ending, Model};
+use thermocline_engine_tests::crash::process::{Scenario, Task};
+use thermocline_engine_tests::crash::store;
+use thermocline_engine_tests::crash::zone::Zone;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_engine-crash-writer");
 /// Cycles on one store before the next one is made: old crashes must not make new ones harmless.

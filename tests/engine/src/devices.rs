@@ -38,20 +38,20 @@ pub struct Devices {
     faults: DeviceFaults,
 }
 
-/// Runs the body of the test `name` in a process of its own with these devices. `body` gets them there.
+/// Runs the body of the calling test in a process of its own with these devices. `body` gets them there.
 ///
 /// # Errors
 /// When the process cannot be started, or what the body answered.
-pub fn on_devices(name: &str, kind: Kind, devices: &[&str], body: impl FnOnce(&Devices) -> Result<()>) -> Result<()> {
+pub fn on_devices(kind: Kind, devices: &[&str], body: impl FnOnce(&Devices) -> Result<()>) -> Result<()> {
     if let Some(base) = std::env::var_os(BASE) {
         let kind = if std::env::var(KIND)? == "mounted" { Kind::Mounted } else { Kind::Injected };
         return body(&Devices::here(Path::new(&base), kind, devices)?);
     }
     let scratch = tempfile::tempdir()?;
     let base = fs::canonicalize(scratch.path())?;
-    let program = std::env::current_exe()?;
+    let test = crate::this_test()?;
     let kind = if kind == Kind::Mounted && !mounts_are_allowed(&base) {
-        println!("{name}: mounting loop devices is not allowed here, so errors are injected instead");
+        println!("mounting loop devices is not allowed here, so errors are injected instead");
         Kind::Injected
     } else {
         kind
@@ -59,22 +59,21 @@ pub fn on_devices(name: &str, kind: Kind, devices: &[&str], body: impl FnOnce(&D
     let mut command = match kind {
         Kind::Mounted => {
             let mut command = Command::new("unshare");
-            command.args(["--mount", "--propagation", "private", "--"]).arg(program);
+            command.args(["--mount", "--propagation", "private", "--"]).arg(test.get_program()).args(test.get_args());
             command
         }
-        Kind::Injected => Command::new(program),
+        Kind::Injected => test,
     };
-    command.args([name, "--exact", "--nocapture", "--test-threads=1"]).env(BASE, &base);
-    command.env(KIND, if kind == Kind::Mounted { "mounted" } else { "injected" });
+    command.env(BASE, &base).env(KIND, if kind == Kind::Mounted { "mounted" } else { "injected" });
     let folders = folders(&base, devices);
     folders.iter().try_for_each(fs::create_dir)?;
     if kind == Kind::Injected {
         DeviceFaults::new(&base.join("control"), &folders)?.command(&mut command);
     }
-    let output = command.output().with_context(|| format!("start {name} on its own devices"))?;
+    let output = command.output().context("start the test on its own devices")?;
     print!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if !output.status.success() || !String::from_utf8_lossy(&output.stdout).contains("1 passed") {
-        bail!("{name} on its own devices: {}", output.status);
+        bail!("the test on its own devices: {}", output.status);
     }
     Ok(())
 }
