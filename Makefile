@@ -1,4 +1,4 @@
-# Thermocline: every command for developers and CI. `make help` lists it.
+# Thermocline: every command for developers and CI. `make help` lists those marked ##, and with ALL=1 also ###.
 #
 # `test` and `verify` share the dev profile (dependencies and the engine are optimised in it). `run` and the benches use the
 # release profile. `package`, `image` and the cluster benches also rebuild the node with LTO and PGO, unless PGO=no.
@@ -14,18 +14,14 @@ CARGO := cargo
 DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocline-node
 RELEASE := $(DEMO) --package thermocline-benches
 OPTIMIZED := $(RELEASE) $(if $(filter no,$(PGO)),,--bin thermoctl --bin thermocline-benches; scripts/optimize-node)
-NEED_VALIDATORS := ^(authority|archive|demo)::|^pools::authority|^credentials::validators|with_an_archive|archived_keys|authority_store
 
-.PHONY: help bootstrap run test test-slow test-faults test-leases test-upgrade test-mobile check verify format lint docs deny semver examples generated shell fix test-long soak random \
-	fuzz mutation coverage leaks balance bench bench-tiers bench-etcd bench-peers bench-micro bench-tuning stress bench-promises bench-consensus checker \
-	test-authority bench-authority test-edge test-recovery test-redis test-valkey bench-edge bench-capacity \
-	e2e e2e-full cluster-up cluster-down features programs package test-install image alerts dashboards
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' $(MAKEFILE_LIST))
 
 ##@ Getting started
 
-help: ## List the targets
-	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } \
-		/^[a-z0-9-]+:.*## / { printf "  %-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## List the main targets (ALL=1: every target)
+	@awk -F ':.* ##+ ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } \
+		/^[a-z0-9-]+:.* ##$(if $(ALL),+) / { printf "  %-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 bootstrap: ## Install missing build and test dependencies (Debian, Ubuntu), or list them
 	@scripts/bootstrap --tests
@@ -46,109 +42,111 @@ endif
 test: bootstrap ## Tests and doctests with short soaks, and a smoke test on Kubernetes
 	@scripts/test
 
-test-slow: bootstrap ## The simulations and the slow cluster tests; CI runs them after make test
-	@scripts/test --slow
+test-slow: bootstrap ## The simulations and the slow cluster tests; CI runs them after make test (ARGS=FILTER)
+	@scripts/test --suite slow $(ARGS)
 
-test-faults: bootstrap ## Failovers, repairs, outages, overload, moves under load, bad disks and wrong clocks, with their time limits; needs an idle machine (ARGS=FILTER)
-	@scripts/build
-	@scripts/nextest run --locked --workspace --test cluster --ignore-default-filter --run-ignored all -E \
-		'test(/^(failover|repairs|outages|overload|moves|last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)::/)' $(ARGS)
+test-long: bootstrap ## The long and the timed tests; needs an idle machine (ARGS=FILTER)
+	@scripts/test --suite long,timed $(ARGS)
 
-test-recovery: bootstrap ## Backups under faults, point-in-time restores and a lost quorum, at full length (ARGS=FILTER)
-	@scripts/build
-	@scripts/nextest run --locked --workspace --test cluster --ignore-default-filter --run-ignored all --no-capture \
-		-E 'test(/^recovery::/)' $(ARGS)
-
-test-leases: bootstrap ## Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires (ARGS=FILTER)
-	@scripts/build
-	@SIMULATION_SEEDS=$${SIMULATION_SEEDS:-30} HISTORY_SECONDS=$${HISTORY_SECONDS:-150} \
-		scripts/nextest run --locked --workspace --profile long -E \
-		'package(thermocline-simulation-tests) | test(/^(raft::lease|group::lease|leases)::|^a_cluster_stays_linearizable/)' $(ARGS)
+test-slice: bootstrap ### The slice of the long tests that CI runs for this commit (SLICE=1)
+	@scripts/test --slice $(SLICE)
 
 test-upgrade: bootstrap ## Build each released commit, and roll a loaded cluster from it to this build (COMMITS=aa60114)
-	@scripts/build
 	@$(CARGO) build --locked --workspace --bin histories
 	@for commit in $(or $(COMMITS),$$(scripts/released --list)); do released=$$(scripts/released $$commit); \
-		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
-		--profile long --test rolling --run-ignored only --no-capture; done
-	@released=$$(scripts/released aa60114) && THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/nextest run --locked --workspace \
-		--test cluster --run-ignored only credentials::upgrade
-
-test-edge: bootstrap ## The edge's staleness bound under long partitions, pauses, crashes and shard changes (ARGS=FILTER)
-	@scripts/build
-	@scripts/nextest run --locked --workspace --test cluster --profile long --run-ignored all --no-capture \
-		-E 'test(/^edge::staleness::/)' $(ARGS)
-
-test-authority: bootstrap ## The tests that need validators: Byzantine faults, rebuilds and the archive (ARGS=FILTER)
-	@scripts/build
-	@scripts/nextest run --locked --workspace --lib --test cluster --ignore-default-filter --run-ignored all -E \
-		'package(=thermocline-authority) | binary(=layers) & test(/$(NEED_VALIDATORS)/) - test(ordered_operations)' $(ARGS)
-
-test-valkey: bootstrap ## Compare Redis replies with Valkey's, and import from it (VALKEY_SEED=0 VALKEY_SEEDS=100)
-	@scripts/build
-	@programs=$$(scripts/peer-programs) && THERMOCLINE_PEER_PROGRAMS=$$programs VALKEY_SEEDS=$${VALKEY_SEEDS:-100} \
-		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture structures::
-
-test-mobile: bootstrap ## Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000 MOBILE_SEED=0)
-	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
-		scripts/nextest run --locked --workspace --lib --profile long --no-capture -E 'package(=thermocline-mobile)'
+		THERMOCLINE_RELEASED_PROGRAMS=$$released scripts/test --suite upgrade --no-capture \
+		$$([ $$commit = aa60114 ] || echo --test rolling); done
 
 test-redis: bootstrap ## Redis clients, job queues and locks, also under faults, and linearizability (needs Node.js, Maven, micromamba; ARGS=redis-py)
 	@scripts/bootstrap --redis
 	@scripts/build
 	@scripts/redis-clients --lint
 	@scripts/redis-clients $(ARGS)
-	@$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture the_redis_port
+	@scripts/test the_redis_port_stays_linearizable
+
+# Shortcuts to one feature's tests in every suite. ARGS=FILTER narrows them.
+cluster_tests = package(thermocline-cluster-tests) & test(/^($(1))::/)
+
+test-faults: bootstrap ### Failovers, repairs, outages, overload, moves under load, bad disks and wrong clocks
+	@scripts/test -E '$(call cluster_tests,failover|repairs|outages|overload|moves|last_copy|lost_state|sick_disk|damage|clocks|transfer::restore)' $(ARGS)
+
+test-recovery: bootstrap ### Backups under faults, point-in-time restores and a lost quorum
+	@scripts/test -E '$(call cluster_tests,recovery)' $(ARGS)
+
+test-edge: bootstrap ### The edge, and its staleness bound under faults
+	@scripts/test -E '$(call cluster_tests,edge)' $(ARGS)
+
+test-authority: bootstrap ### Validators under Byzantine faults, rebuilds and the archive
+	@scripts/test -E 'package(thermocline-authority) | test(/authority|archive|validator|^demo::/)' $(ARGS)
+
+balance: bootstrap ### Each rebalancing trigger on real nodes (BALANCE_QUIET_SECONDS=600)
+	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/test -E '$(call cluster_tests,balance|local_fleet::(balance|effects))' $(ARGS)
+
+test-leases: bootstrap ### Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires
+	@SIMULATION_SEEDS=$${SIMULATION_SEEDS:-30} HISTORY_SECONDS=$${HISTORY_SECONDS:-150} scripts/test -E \
+		'package(thermocline-simulation-tests) | test(/(^|::)leases?::|^a_cluster_stays_linearizable/)' $(ARGS)
+
+test-valkey: bootstrap ### Compare Redis replies with Valkey's, and import from it (VALKEY_SEEDS=100)
+	@VALKEY_SEEDS=$${VALKEY_SEEDS:-100} scripts/test -E '$(call cluster_tests,structures)' $(ARGS)
+
+test-mobile: bootstrap ### Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000)
+	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} scripts/test --lib -E 'package(thermocline-mobile)' $(ARGS)
 
 ##@ Static checks
 
-check: bootstrap format features lint generated examples ## The static checks of CI: formatters, linters and generated files
+check: bootstrap format features imports lint generated suites examples ## The static checks of CI: formatters, linters, imports, test suites and generated files
 
 verify: check semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
-format: ## rustfmt, checking only
+format: ### rustfmt, checking only
 	@$(CARGO) fmt --all --check
 
-features: ## The authority feature recompiles no crate but the node, and the benchmarks none
+features: ### The authority feature recompiles no crate but the node, and the benchmarks none
 	@scripts/features
 
-lint: ## clippy, with and without validators; a warning fails
+imports: ### Imports point down, without cycles
+	@scripts/imports
+
+suites: ### Every test is in exactly one suite
+	@scripts/suites
+
+lint: ### clippy, with and without validators; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 	@$(CARGO) clippy --workspace --test core --test alone --quiet -- -D warnings
 	@$(CARGO) clippy --workspace --no-default-features --bin thermocline-node --quiet -- -D warnings
 
-docs: ## rustdoc; fails on a warning, and on a test name in the docs that does not exist
+docs: ### rustdoc; fails on a warning, and on a test name in the docs that does not exist
 	@RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps --document-private-items --quiet
 	@for test in $$(grep -rohE --include='*.md' '`[a-z0-9]+(_[a-z0-9]+){5,}' docs | tr -d '`' | sort -u); do \
 		grep -rqw --include='*.rs' "$$test" client node operator tests || { echo "docs name no test: $$test"; exit 1; }; done
 
-deny: ## cargo-deny: licences, duplicates, sources; advisories where their database can be fetched
+deny: ### cargo-deny: licences, duplicates, sources; advisories where their database can be fetched
 	@scripts/deny
 
-semver: ## The library crates keep the public API of each released commit (COMMITS=aa60114)
+semver: ### The library crates keep the public API of each released commit (COMMITS=aa60114)
 	@scripts/semver $(COMMITS)
 
-examples: ## ruff, mypy, gofmt and go vet on the examples and the Python package
+examples: ### ruff, mypy, gofmt and go vet on the examples and the Python package
 	@scripts/grpc-examples --lint
 	@scripts/mobile-python --lint
 
-generated: ## Check that generated files are up to date
+generated: ### Check that generated files are up to date
 	@scripts/build
 	@$(TARGET)/debug/crdgen --check
 	@$(TARGET)/debug/thermocline-operator --rights | diff -u charts/thermocline/files/rights.yaml -
 	@scripts/chart-readme --check
 
-shell: ## ShellCheck on the scripts
+shell: ### ShellCheck on the scripts
 	@programs=$$(scripts/tools shellcheck) && "$$programs/shellcheck" $(SHELL_SCRIPTS) tests/fuzz/rustc-wrapper
 
-checker: ## gofmt and go vet on the history checker
+checker: ### gofmt and go vet on the history checker
 	@scripts/checker
 
-alerts: ## Test the alert rules, and check that each has a runbook
+alerts: ### Test the alert rules, and check that each has a runbook
 	@scripts/alerts
 
-dashboards: ## Validate the Grafana dashboards against Grafana's schema (needs Node.js)
+dashboards: ### Validate the Grafana dashboards against Grafana's schema (needs Node.js)
 	@scripts/dashboards
 
 fix: bootstrap ## Format, apply clippy's suggestions, write the generated files again
@@ -161,38 +159,30 @@ fix: bootstrap ## Format, apply clippy's suggestions, write the generated files 
 	@THERMOCLINE_UPDATE_GENERATED=1 scripts/nextest run --locked --workspace --lib --test-threads 1 \
 		-E 'test(/reference_is_up_to_date|outline_of_the_command_line/)'
 
-##@ Long tests
+##@ Soaks and test quality
 
-test-long: bootstrap soak test-faults test-recovery test-authority test-edge random mutation coverage leaks balance ## Hours: the long tests, faults, validators, random runs, mutation, coverage, leaks, balance
+test-all: test-long soak random mutation coverage leaks ## Hours: test-long, soak, random, mutation, coverage and leaks
 
 soak: bootstrap ## The default and the long tests off Kubernetes, with the soaks and crash cycles at full length (ARGS=placement::)
 	@CRASH_CYCLES=$${CRASH_CYCLES:-100} POWER_LOSS_CYCLES=$${POWER_LOSS_CYCLES:-104} POWER_LOSS_CASES=$${POWER_LOSS_CASES:-40} \
 		HISTORY_SECONDS=$${HISTORY_SECONDS:-150} SIMULATION_FIXED_SEEDS=$${SIMULATION_FIXED_SEEDS:-10} \
 		ENGINE_MODEL_RUNS=$${ENGINE_MODEL_RUNS:-3} MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} \
-		scripts/test --workspace --profile long $(ARGS)
-ifeq ($(ARGS),)
-	@scripts/test --workspace --profile long --run-ignored only -E 'test(=demo_json_is_kept)'
-endif
+		scripts/test -E 'not test(/::timed$$/)' $(ARGS)
 
-random: ## The random tests with many more cases (RANDOM_FACTOR=20, ARGS=FILTER)
+random: ### The random tests with many more cases (RANDOM_FACTOR=20, ARGS=FILTER)
 	@scripts/random $(ARGS)
 
 fuzz: ## Fuzz the parsers with libFuzzer (SECONDS=60 for each target, TARGETS="record quantity", JOBS=2)
 	@scripts/bootstrap
 	@FUZZ_SECONDS=$(SECONDS) FUZZ_JOBS=$(JOBS) scripts/fuzz $(TARGETS)
 
-balance: ## Each trigger on real nodes: growth, health, repair, surges, zones, overload, and a steady load (BALANCE_QUIET_SECONDS=600, ARGS=FILTER)
-	@scripts/build
-	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/nextest run --locked --workspace --test cluster --test thermoctl \
-		--profile long --run-ignored only --no-capture -E 'test(/^(balance|local_fleet::(balance|effects))::/)' $(ARGS)
-
-mutation: ## Switch every guard of the engine off, one by one; fails where no test notices (ARGS="-g GUARD FILTER")
+mutation: ### Switch every guard of the engine off, one by one; fails where no test notices (ARGS="-g GUARD FILTER")
 	@scripts/mutation $(ARGS)
 
-coverage: ## Line coverage of node/engine; fails under 90 % (COVERAGE_MINIMUM=90, ARGS=FILTER)
+coverage: ### Line coverage of node/engine; fails under 90 % (COVERAGE_MINIMUM=90, ARGS=FILTER)
 	@scripts/coverage $(ARGS)
 
-leaks: ## A short run of the engine under a leak checker (ARGS=FILTER)
+leaks: ### A short run of the engine under a leak checker (ARGS=FILTER)
 	@scripts/leaks $(ARGS)
 
 ##@ Kubernetes
@@ -200,7 +190,7 @@ leaks: ## A short run of the engine under a leak checker (ARGS=FILTER)
 e2e: ## The tests on Kubernetes, on a cluster made on this host or the one that KUBECONFIG names (ARGS=backup::)
 	@scripts/e2e $(ARGS)
 
-e2e-full: ## As e2e, plus lost Kubernetes nodes, operator outages and the upgrade (over an hour; ARGS=upgrade:: E2E_SOAK_SECONDS=10)
+e2e-full: ### As e2e, plus lost Kubernetes nodes, operator outages and the upgrade (over an hour; ARGS=upgrade:: E2E_SOAK_SECONDS=10)
 	@scripts/e2e --full $(ARGS)
 
 cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says how to reach it
@@ -214,7 +204,7 @@ cluster-down: ## Stop that cluster and remove its files
 ##@ Release
 
 # Only the operator is built with its own features, so that thermoctl of `make run` is not compiled again.
-programs: ## Build thermoctl, the operator, and the node with profile-guided optimisation (PGO=no builds sooner)
+programs: ### Build thermoctl, the operator, and the node with profile-guided optimisation (PGO=no builds sooner)
 	@scripts/bootstrap
 	@$(OPTIMIZED)
 	@$(DEMO) --package thermocline-operator --bin thermocline-operator
@@ -226,7 +216,7 @@ image: programs ## Build the container image in target/image.tar, without Docker
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@NOTICES=yes PROGRAMS=$(TARGET)/release scripts/image "thermocline/thermocline:$$(scripts/version)" $(TARGET)/image.tar
 
-test-install: package ## Run the demo outside the checkout, from the archive and after cargo install --git
+test-install: package ### Run the demo outside the checkout, from the archive and after cargo install --git
 	@scripts/test-install archive "$(TARGET)/dist/thermocline-$$(scripts/version)-linux-$$(uname -m).tar.gz"
 	@scripts/test-install cargo
 
@@ -240,10 +230,10 @@ bench-tiers: bootstrap ## Tiering against plain RocksDB on emulated devices, in 
 	@$(RELEASE)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches tiers $(ARGS)
 
-bench-capacity: bootstrap ## A store with 20,000 table files, and index and filter bytes per record
-	@$(CARGO) test --locked --workspace --test engine -- --ignored --nocapture --test-threads 1 capacity::
+bench-capacity: bootstrap ### A store with 20,000 table files, and index and filter bytes per record
+	@scripts/test --suite manual --no-capture --test engine capacity::
 
-bench-etcd: ## Writes to three nodes against three members of etcd, in the release profile (ARGS="--seconds 5")
+bench-etcd: ### Writes to three nodes against three members of etcd, in the release profile (ARGS="--seconds 5")
 	@scripts/bootstrap --etcd
 	@$(OPTIMIZED)
 	@GLIBC_TUNABLES=$${GLIBC_TUNABLES-glibc.malloc.hugetlb=1} $(TARGET)/release/thermocline-benches \
@@ -254,12 +244,12 @@ bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--onl
 	@$(OPTIMIZED)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
 
-bench-edge: bootstrap ## Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
+bench-edge: bootstrap ### Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
 	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
-		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture edge::latency
+		scripts/test --suite manual --no-capture --test cluster edge::latency
 
-bench-micro: bootstrap ## The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
+bench-micro: bootstrap ### The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
 	@$(RELEASE)
 	@CRITERION_HOME=$(TARGET)/criterion $(TARGET)/release/micro --bench $(ARGS)
 
@@ -267,20 +257,20 @@ stress: ## A checked load at half the top rate on both ports, with TTLs and a ba
 	@$(OPTIMIZED)
 	@$(TARGET)/release/thermocline-benches stress --hours $(or $(HOURS),1) $(ARGS)
 
-bench-tuning: ## Sweeps of compression, caches, write buffers and background jobs, in the release profile (ARGS="cache --plots DIR")
+bench-tuning: ### Sweeps of compression, caches, write buffers and background jobs, in the release profile (ARGS="cache --plots DIR")
 	@scripts/bootstrap --data
 	@$(RELEASE)
 	@$(TARGET)/release/thermocline-benches tuning $(ARGS)
 
-bench-promises: ## Availability during failovers, restarts and disk loss, in the release profile (ARGS="--kills 5")
+bench-promises: ### Availability during failovers, restarts and disk loss, in the release profile (ARGS="--kills 5")
 	@$(OPTIMIZED)
 	@$(TARGET)/release/thermocline-benches promises $(ARGS)
 
-bench-consensus: ## CPU cost of consensus for a write and for an idle replica, in the release profile (ARGS="--shards 16")
+bench-consensus: ### CPU cost of consensus for a write and for an idle replica, in the release profile (ARGS="--shards 16")
 	@$(RELEASE)
 	@$(TARGET)/release/thermocline-benches consensus $(ARGS)
 
-bench-authority: bootstrap ## Ordered operations per second and idle CPU of an Authority cell, in the release profile
+bench-authority: bootstrap ### Ordered operations per second and idle CPU of an Authority cell, in the release profile
 	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
-		$(CARGO) test --locked --workspace --test cluster -- --ignored --nocapture ordered_operations
+		scripts/test --suite manual --no-capture --test cluster ordered_operations

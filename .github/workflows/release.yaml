@@ -20,8 +20,11 @@ jobs:
       - run: scripts/package check "${GITHUB_REF_NAME#v}"
       - run: .ci/run
 
+  long:
+    uses: ./.github/workflows/nightly.yaml
+
   build:
-    needs: test
+    needs: [test, long]
     strategy:
       matrix:
         include:
