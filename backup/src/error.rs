@@ -96,8 +96,13 @@ pub(crate) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// An error and its causes on one line, without repetitions.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
+/// An error and its causes on one line, without repetitions. A cause that only dumps its own source, as kube's API error does, is
+/// left out.
+#[must_use]
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source()).filter_map(|cause| {
+        let message = cause.to_string();
+        cause.source().is_none_or(|source| !message.contains(&format!("{source} ({source:?})"))).then_some(message)
+    });
     causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
 }

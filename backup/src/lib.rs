@@ -44,7 +44,7 @@ mod window;
 pub use backing_up::{BackupRequest, back_up};
 pub use change_log::{Shipper, ShipperStatus, Window};
 pub use cluster::Cluster;
-pub use error::{Error, Result};
+pub use error::{Error, Result, chain};
 pub use location::{Location, S3Access};
 pub use manifest::{BackupName, Summary};
 pub use progress::{Monitor, Progress};

@@ -32,7 +32,7 @@ use thermocline_proto::v1;
 use tokio::time::Instant;
 
 use crate::backups::Backups;
-use crate::chain::chain;
+use crate::chain;
 use crate::desired::{self, Desired};
 use crate::event::Event;
 use crate::held_tiers::held_tiers;

@@ -22,7 +22,6 @@
 mod backups;
 mod begin;
 mod capacity;
-mod chain;
 pub mod controller;
 mod copies;
 pub mod desired;
@@ -55,4 +54,4 @@ mod status_codec;
 mod tier_settings;
 pub mod watch;
 
-pub use chain::chain;
+pub use thermocline_backup::chain;

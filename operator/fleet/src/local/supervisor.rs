@@ -11,7 +11,7 @@ use tokio::time::MissedTickBehavior;
 use super::home::{LocalHome, LocalHomeError};
 use super::layout::Layout;
 use super::lock::{LockError, SupervisorLock};
-use crate::chain::chain;
+use crate::chain;
 use crate::controller::Controller;
 
 /// Between two rounds where nothing is heard.

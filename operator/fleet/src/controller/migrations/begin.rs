@@ -10,7 +10,7 @@ use thermocline_planner::fleet::OpenPhase;
 use thermocline_planner::{Change, Forecast, Priority, RefusalKind, forecast_again};
 
 use super::{Controller, Scene};
-use crate::chain::chain;
+use crate::chain;
 use crate::home::Home;
 use crate::migrations::{self, Held, Item, Verdict, Waiting};
 use crate::rebalance;

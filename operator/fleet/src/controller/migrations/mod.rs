@@ -23,7 +23,7 @@ use thermocline_proto::v1;
 use tokio::time::Instant;
 
 use super::Controller;
-use crate::chain::chain;
+use crate::chain;
 use crate::desired::Desired;
 use crate::home::{Home, Observed};
 use crate::migrations::{self, Item};

@@ -9,7 +9,7 @@ use thermocline_planner::{Plan, RefusalKind};
 use tokio::time::Instant;
 
 use super::{Controller, Scene};
-use crate::chain::chain;
+use crate::chain;
 use crate::home::Home;
 use crate::migrations;
 use crate::rebalance::{self, Balance};
