@@ -167,7 +167,7 @@ pub enum EngineError {
     Cancelled,
     /// The policy does not fit the store.
     #[error("invalid policy")]
-    Policy(#[from] crate::classify::PolicyError),
+    Policy(#[from] crate::policy::PolicyError),
     /// RocksDB refused.
     #[error("cannot {attempt}")]
     Rocks {

@@ -38,6 +38,9 @@ pub mod heat;
 pub mod log;
 
 mod aside;
+mod batch;
+mod bucket;
+mod cancel;
 mod capacity;
 mod compat;
 mod descriptors;
@@ -55,25 +58,34 @@ mod manifest_mark;
 mod mover;
 mod options;
 mod placement;
-mod prefetch;
+mod placer;
+mod policy;
 mod quarantine;
 mod range;
 mod read;
 mod replica;
 mod rocks;
+mod row_cache;
 mod scrub;
 mod space;
 mod spread;
 mod stats;
 mod storage;
+mod stripes;
 mod synced_mark;
 mod tier;
 mod tuning;
+mod value;
 mod write;
 
 pub use aside::give_way;
+pub use batch::{Batch, Condition, Mutation, RecordChange, WriteOutcome};
+pub use cancel::Cancel;
 pub use descriptors::{TableFileLimits, is_out_of_descriptors};
-pub use engine::{CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, is_in_use};
+pub use engine::{
+    BulkLoad, BulkMode, CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, Savepoint,
+    Transaction, is_in_use,
+};
 pub use environment::{Clock, CrashHook, CrashPoint, DeviceProbe, DeviceSpace, Environment, SystemClock, SystemProbe};
 pub use error::{EngineError, Result, chain, printable_key};
 pub use forecast::{ForecastPoint, TierForecast};
@@ -85,32 +97,28 @@ pub use limits::{
     MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_QUEUED_BYTES, MAX_QUEUED_ENTRIES, MAX_TIERS, MAX_VALUE_BYTES, MAX_VERSION,
 };
 pub use loss::Loss;
-pub use mover::{
-    Backlog, Cancel, HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, MoveReason, MoveStep, Moved,
-};
+pub use mover::{HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
 pub use quarantine::LostRange;
 pub use range::KeyRange;
 #[doc(hidden)]
 pub use read::elastic::ElasticCache;
 pub use read::held::{HeldSnapshot, RangeSnapshot};
-pub use read::point::Record;
-#[doc(hidden)]
-pub use read::probe::Probe;
 pub use read::range_size::RangeSize;
 pub use read::scan::{Scan, ScanOptions, Snapshot};
-pub use read::value::Value;
 pub use replica::{
     ApplyBatch, ApplyEntry, CallerRecord, Effort, Export, ExportFile, ExportManifest, ExportPart, LogicalHash, Patch,
-    RecordChange, SalvagedPage, StagedExport, TieredPage, TieredRecord, WriteObserver, checksum,
+    SalvagedPage, StagedExport, TieredPage, TieredRecord, checksum,
 };
-pub use scrub::{FileDamage, SstFile};
+pub use rocks::SstFile;
+pub use scrub::FileDamage;
 pub use stats::{
-    CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveTotal, TierReport,
+    CompactionTotals, EngineStats, Health, LATENCY_LIMITS, LatencySummary, LsmStats, MoveReason, MoveTotal, TierReport,
 };
 pub use storage::AuditReport;
-pub use tier::{Codec, Codecs, Compression, Medium, Profile, TierId, TierSettings, TierSpec};
+#[doc(hidden)]
+pub use storage::probe::Probe;
+pub use tier::{Backlog, Codec, Codecs, Compression, Medium, Profile, TierId, TierSettings, TierSpec};
 pub use tuning::{BackgroundJobs, Tuning};
-pub use write::batch::{Batch, Condition, Mutation, WriteOutcome};
-pub use write::bulk::{BulkLoad, BulkMode};
-pub use write::transaction::{Savepoint, Transaction};
+pub use value::{Record, Value};
+pub use write::observer::WriteObserver;

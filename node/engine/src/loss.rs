@@ -2,9 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::engine::OpenError;
 use crate::error::EngineError;
-use crate::log::{FormatError, LogError, StorageFailure};
 use crate::tier::identity;
 
 /// How a store has lost what it once had.
@@ -18,19 +16,6 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// Of a store that does not open.
-    #[must_use]
-    pub fn of_open(error: &OpenError) -> Option<Self> {
-        match error {
-            OpenError::RootElsewhere { .. } | OpenError::TierMissing { .. } | OpenError::DatabaseLost { .. } => {
-                Some(Self::Missing)
-            }
-            OpenError::SyncedWritesLost { .. } | OpenError::ManifestDamaged { .. } => Some(Self::Damaged),
-            OpenError::Engine(error) => Self::of_engine(error),
-            _ => None,
-        }
-    }
-
     /// Of a store that cannot read its own metadata.
     #[must_use]
     pub fn of_engine(error: &EngineError) -> Option<Self> {
@@ -38,35 +23,6 @@ impl Loss {
             EngineError::Rocks { source, .. } => Self::of_rocks(source),
             EngineError::Io { source, .. } => Self::of_io(source),
             other => identity::is_corrupt(other).then_some(Self::Damaged),
-        }
-    }
-
-    /// Of the log store.
-    #[must_use]
-    pub fn of_log(error: &LogError) -> Option<Self> {
-        match error {
-            // A newer build wrote it.
-            LogError::CorruptRecord { source: FormatError::Version { .. }, .. } => None,
-            LogError::Lost { .. }
-            | LogError::CorruptRecord { .. }
-            | LogError::CorruptEntry { .. }
-            | LogError::MissingEntry { .. } => Some(Self::Damaged),
-            LogError::Open { source, .. } | LogError::Read { source, .. } | LogError::ReadRecords(source) => {
-                Self::of_rocks(source)
-            }
-            LogError::Folder { source, .. } => Self::of_io(source),
-            LogError::Failed(failure) => Self::of_log_failure(failure),
-            _ => None,
-        }
-    }
-
-    /// Of a log store that has stopped. RocksDB refuses writes once a compaction has met a corrupt block.
-    #[must_use]
-    pub fn of_log_failure(failure: &StorageFailure) -> Option<Self> {
-        match failure {
-            StorageFailure::Write(source) => Self::of_rocks(source),
-            StorageFailure::Mark(source) => Self::of_io(source),
-            _ => None,
         }
     }
 
@@ -80,7 +36,7 @@ impl Loss {
         }
     }
 
-    fn of_rocks(error: &rocksdb::Error) -> Option<Self> {
+    pub(crate) fn of_rocks(error: &rocksdb::Error) -> Option<Self> {
         Self::of_message(error.as_ref())
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::classify::Policy;
+use crate::policy::Policy;
 use crate::tier::TierSpec;
 
 /// How safe a write is when it is acknowledged.

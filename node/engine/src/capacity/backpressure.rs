@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::Capacity;
 use super::relief::{self, Pacer};
+use crate::bucket::Bucket;
 use crate::error::{EngineError, Result};
-use crate::mover::Bucket;
 use crate::placement::{Occupancy, WritePace};
 use crate::spread::SpreadCounter;
 

@@ -11,8 +11,8 @@ use arc_swap::ArcSwap;
 
 use self::backpressure::Backpressure;
 pub(crate) use self::reservation::Reservation;
-use crate::classify::ValidPolicy;
 use crate::placement::Occupancy;
+use crate::policy::ValidPolicy;
 use crate::storage::Storage;
 
 /// A tier takes evicted records while it has room for this part of its capacity.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::heat::KeyHeat;
 
 use super::input::{RangeInput, TierState};
-use super::policy::{ValidPolicy, ValidTemperature};
 use super::survey::rest_of;
 use super::thresholds::{Warmth, class_of, demotion_target, unread_limit};
+use crate::policy::{ValidPolicy, ValidTemperature};
 
 /// What is known of a key.
 #[derive(Debug, Clone)]

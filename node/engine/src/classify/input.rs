@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::heat::{KeyHeat, RangeHeat};
 
-use super::policy::ValidPolicy;
+use crate::policy::ValidPolicy;
 
 /// A tier as it is now.
 #[derive(Debug, Clone, PartialEq)]

@@ -9,7 +9,6 @@
 pub(crate) mod age;
 mod explain;
 mod input;
-mod policy;
 pub(crate) mod survey;
 pub(crate) mod thresholds;
 
@@ -17,12 +16,12 @@ pub use age::{EVEN, StuckRange};
 pub use explain::{ExplainInput, Explanation, range_class};
 pub(crate) use explain::{explain_key, retained};
 pub use input::{ClassifierInput, KeyInput, RangeInput, TierState};
-pub use policy::{Policy, PolicyError, Temperature, ValidPolicy, ValidTemperature};
 pub(crate) use thresholds::is_hot;
 
 pub use crate::compat::choice::{Classification, MoveChoice, MoveReason};
 pub use crate::compat::classifier::classify;
 pub use crate::compat::explain::explain;
+pub use crate::policy::{Policy, PolicyError, Temperature, ValidPolicy, ValidTemperature};
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::policy::ValidPolicy;
+use crate::policy::ValidPolicy;
 
 /// How often and how lately one thing is read, on average for one key.
 #[derive(Debug, Clone, Copy, PartialEq)]

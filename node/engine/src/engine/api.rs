@@ -6,25 +6,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Components, Engine};
-use crate::classify::{ExplainInput, Policy, explain_key, is_hot, retained};
+use super::{BulkLoad, BulkMode, Components, Engine, Transaction};
+use crate::batch::{Batch, Condition, WriteOutcome};
+use crate::bucket::Bucket;
+use crate::cancel::Cancel;
+use crate::classify::{ExplainInput, explain_key, is_hot, retained};
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::heat::{KeyHeat, RangeHeat};
 use crate::lease::{Holder, RangeLease};
-use crate::mover::{Bucket, Cancel, Course, Demotion, Lookups, MoveReason, MoveStep, Moved, Pace, Part, Promotion};
+use crate::mover::{Course, Demotion, Lookups, MoveStep, Moved, Pace, Part, Promotion};
 use crate::options::Durability;
+use crate::policy::Policy;
 use crate::range::KeyRange;
-use crate::read::point::Record;
 use crate::read::range_size::RangeSize;
 use crate::read::scan::Snapshot;
-use crate::stats::{EngineStats, Health};
+use crate::stats::{EngineStats, Health, MoveReason};
 use crate::storage::AuditReport;
 use crate::tier::TierSettings;
-use crate::write::batch::{Batch, Condition, WriteOutcome};
-use crate::write::bulk::{BulkLoad, BulkMode};
-use crate::write::transaction::Transaction;
+use crate::value::Record;
 
 /// How long a range operation waits for another one on the same range.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -290,7 +291,7 @@ impl Engine {
     /// # Errors
     /// When the key is not allowed or its tier cannot be read.
     pub fn explain(&self, key: &[u8]) -> Result<Explanation> {
-        crate::write::batch::check_key(key)?;
+        crate::batch::check_key(key)?;
         self.components.explain(key)
     }
 

@@ -13,12 +13,12 @@ use super::Components;
 use crate::error::{EngineError, chain};
 use crate::mover::{run_evictor, run_merger, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
-use crate::prefetch::run_prefetch;
 use crate::read::held::run_spiller;
 use crate::read::part_readers::run_part_reader;
+use crate::read::prefetch::run_prefetch;
 use crate::rocks::perf;
 use crate::storage::Storage;
-use crate::write::buffered::MAX_AGE;
+use crate::storage::buffered::MAX_AGE;
 
 /// Once so much was logged space is looked at before its time: a fast writer fills a small device within an interval.
 const BYTES_PER_LOOK: u64 = 4 << 20;

@@ -5,6 +5,7 @@
 
 mod api;
 mod background;
+mod bulk;
 mod checkpoint;
 mod devices;
 mod forecast;
@@ -19,19 +20,23 @@ mod profiles;
 mod reopen;
 mod replica_api;
 mod report;
+mod scrub_api;
+pub(crate) mod transaction;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 pub use api::{CopyReport, Explanation, HeatReport, MoveRequest};
+pub use bulk::{BulkLoad, BulkMode};
 pub use open::is_in_use;
 pub use open_error::{OpenError, Same};
+pub use transaction::{Savepoint, Transaction};
 
 use crate::capacity::Capacity;
 use crate::locks::Locks;
 use crate::mover::Mover;
-use crate::placement::Placer;
+use crate::placer::Placer;
 use crate::read::Reader;
 use crate::replica::Replicas;
 use crate::scrub::Scrubber;
@@ -67,10 +72,6 @@ impl Engine {
 
     pub(crate) fn writer(&self) -> &Writer {
         &self.components.writer
-    }
-
-    pub(crate) fn scrubber(&self) -> &Scrubber {
-        &self.components.scrubber
     }
 }
 

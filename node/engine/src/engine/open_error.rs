@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::classify::PolicyError;
 use crate::error::EngineError;
+use crate::loss::Loss;
+use crate::policy::PolicyError;
 use crate::tier::TierId;
 use crate::tier::identity::{EXTENDED_FORMAT, FORMAT};
 
@@ -174,6 +175,21 @@ impl std::fmt::Display for Same {
         match self {
             Self::Folder => f.write_str("both paths resolve to the same directory"),
             Self::Identity(id) => write!(f, "both have the identity of tier {id}, so one is a copy"),
+        }
+    }
+}
+
+impl Loss {
+    /// Of a store that does not open.
+    #[must_use]
+    pub fn of_open(error: &OpenError) -> Option<Self> {
+        match error {
+            OpenError::RootElsewhere { .. } | OpenError::TierMissing { .. } | OpenError::DatabaseLost { .. } => {
+                Some(Self::Missing)
+            }
+            OpenError::SyncedWritesLost { .. } | OpenError::ManifestDamaged { .. } => Some(Self::Damaged),
+            OpenError::Engine(error) => Self::of_engine(error),
+            _ => None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The reads of the request core, which are internal to Thermocline. See [`crate::read::probe`] for `reach`.
+//! The reads of the request core, which are internal to Thermocline. See [`crate::storage::probe`] for `reach`.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::Engine;
 use crate::error::Result;
 use crate::range::KeyRange;
-use crate::read::point::Record;
-use crate::read::probe::Probe;
+use crate::storage::probe::Probe;
+use crate::value::Record;
 
 #[doc(hidden)]
 impl Engine {

@@ -7,17 +7,18 @@ use bytes::Bytes;
 
 use super::Engine;
 use super::api::PATIENCE;
+use crate::batch::{RecordChange, WriteOutcome, check_key};
 use crate::error::Result;
 use crate::lease::{Holder, RangeLease};
 use crate::options::Durability;
 use crate::range::KeyRange;
 use crate::read::held::HeldSnapshot;
-use crate::read::point::Record;
 use crate::replica::{
-    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, Patch, RecordChange, SalvagedPage,
-    StagedExport, TieredRecord, WriteObserver,
+    ApplyBatch, ApplyEntry, CallerRecord, Effort, ExportManifest, LogicalHash, Patch, SalvagedPage, StagedExport,
+    TieredRecord,
 };
-use crate::write::batch::{WriteOutcome, check_key};
+use crate::value::Record;
+use crate::write::observer::WriteObserver;
 
 impl Engine {
     /// Applies replicated entries and the caller's own records, atomically.
@@ -214,7 +215,7 @@ impl Engine {
     /// # Errors
     /// When a tier cannot be read.
     pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.components.reader.logical_hash(range)
+        self.components.reader.snapshot()?.logical_hash(range)
     }
 
     /// How hot a range is and its hottest keys, to be told to its other replicas: those that are not read learn from it what

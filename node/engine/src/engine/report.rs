@@ -6,8 +6,7 @@ use std::time::Duration;
 use rocksdb::statistics::Ticker;
 
 use super::{Components, Engine};
-use crate::mover::MoveReason;
-use crate::stats::{EngineStats, Health, LsmStats, MoveTotal, TierReport};
+use crate::stats::{EngineStats, Health, LsmStats, MoveReason, MoveTotal, TierReport};
 
 /// RocksDB's default number of levels, which every tier has.
 const LEVELS: usize = 7;

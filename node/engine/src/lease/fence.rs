@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use crate::error::{EngineError, Result, printable_key};
 use crate::guard::Guard;
 use crate::range::KeyRange;
-use crate::write::stripes::Stripes;
+use crate::stripes::Stripes;
 
 type Fenced = (u64, KeyRange, &'static str);
 

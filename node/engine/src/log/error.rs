@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::format::FormatError;
+use crate::loss::Loss;
 
 /// Why a request was refused or failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -186,4 +187,35 @@ pub enum StorageFailure {
     /// The writer thread ended by a panic, for example in a completion.
     #[error("the log store's writer thread panicked")]
     Panicked,
+}
+
+impl Loss {
+    /// Of the log store.
+    #[must_use]
+    pub fn of_log(error: &LogError) -> Option<Self> {
+        match error {
+            // A newer build wrote it.
+            LogError::CorruptRecord { source: FormatError::Version { .. }, .. } => None,
+            LogError::Lost { .. }
+            | LogError::CorruptRecord { .. }
+            | LogError::CorruptEntry { .. }
+            | LogError::MissingEntry { .. } => Some(Self::Damaged),
+            LogError::Open { source, .. } | LogError::Read { source, .. } | LogError::ReadRecords(source) => {
+                Self::of_rocks(source)
+            }
+            LogError::Folder { source, .. } => Self::of_io(source),
+            LogError::Failed(failure) => Self::of_log_failure(failure),
+            _ => None,
+        }
+    }
+
+    /// Of a log store that has stopped. RocksDB refuses writes once a compaction has met a corrupt block.
+    #[must_use]
+    pub fn of_log_failure(failure: &StorageFailure) -> Option<Self> {
+        match failure {
+            StorageFailure::Write(source) => Self::of_rocks(source),
+            StorageFailure::Mark(source) => Self::of_io(source),
+            _ => None,
+        }
+    }
 }

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 use super::race_test::{linger, move_all, open};
-use super::throttle::Backlog;
 use crate::Durability;
+use crate::tier::Backlog;
 
 #[test]
 fn a_move_waits_until_its_target_has_caught_up() {

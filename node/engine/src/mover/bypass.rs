@@ -7,15 +7,15 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::levels::SLOWEST_LEVEL0_FILES;
+use super::Mover;
 use super::stream::FILE_BYTES;
-use super::{Backlog, Mover};
+use crate::batch::RecordChange;
 use crate::error::Result;
 use crate::format::keys;
 use crate::lease::{Holder, RangeLease};
 use crate::range::KeyRange;
-use crate::replica::RecordChange;
 use crate::rocks::Levels;
+use crate::tier::{Backlog, SLOWEST_LEVEL0_FILES};
 
 /// Beyond this, records take the fastest tier and its backpressure. Evictions get the rest of level 0.
 const BACKLOG_LIMIT: Backlog = Backlog { level0_files: SLOWEST_LEVEL0_FILES * 3 / 2, ..Backlog::BATCHED_LIMIT };
@@ -54,7 +54,7 @@ impl Mover {
             keys::encode_into(&change.key, &mut data_key);
             let bypasses = bulk.binary_search(&position).is_ok()
                 && change.put_bytes() > 0
-                && !self.row_cache.holds(&change.key)
+                && !self.reader.row_cache.holds(&change.key)
                 && self.is_absent_above(slowest, &data_key);
             if bypasses {
                 self.has_bypassed.store(true, Ordering::Relaxed);

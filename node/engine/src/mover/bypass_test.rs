@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::classify::Policy;
 use crate::mover::race_test::{move_all, open};
+use crate::policy::Policy;
 use crate::rocks::Compactions;
 use crate::{Attributes, Cancel, Engine};
 

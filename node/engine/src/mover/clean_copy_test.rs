@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use super::demote::{Demotion, Lookups};
 use super::race_test::{move_all, open};
-use super::{Cancel, MoveReason, Moved, Reclaimer};
+use super::{Moved, Reclaimer};
+use crate::cancel::Cancel;
 use crate::environment::CrashPoint;
+use crate::stats::MoveReason;
 use crate::{Durability, Engine, EngineOptions, Environment, KeyRange, Medium, TierSpec};
 
 const DROPPED: Moved = Moved { records: 1, bytes: 0 };

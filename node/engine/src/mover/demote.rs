@@ -6,15 +6,16 @@ use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
 use super::deletes::Left;
 use super::journal::JournalEntry;
-use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace, Part};
+use super::{Interrupts, Moved, Mover, Pace, Part};
+use crate::cancel::Cancel;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::range::KeyRange;
-use crate::stats::MoveKey;
-use crate::write::stripes::Stripes;
+use crate::stats::{MoveKey, MoveReason};
+use crate::stripes::Stripes;
 
 /// Keys dropped under their stripes at a time: short enough that no writer notices.
 const GROUP: usize = 128;

@@ -7,14 +7,15 @@ use rocksdb::WriteBatch;
 
 use super::chunk::Candidate;
 use super::demote::{Demotion, Lookups};
-use super::{Cancel, Interrupts, MoveReason, Moved, Mover};
+use super::{Interrupts, Moved, Mover};
+use crate::cancel::Cancel;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
 use crate::format::record::RecordKind;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
-use crate::stats::MoveKey;
-use crate::write::stripes::Stripes;
+use crate::stats::{MoveKey, MoveReason};
+use crate::stripes::Stripes;
 
 impl Mover {
     /// Moves everything out of a tier. The lease is on the whole key space.

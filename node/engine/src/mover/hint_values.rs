@@ -15,8 +15,8 @@ use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
 use crate::placement::{Hints, TierRead};
 use crate::range::KeyRange;
-use crate::read::point::{Found, Record};
-use crate::write::stripes::Stripes;
+use crate::stripes::Stripes;
+use crate::value::{Found, Record};
 
 /// A page ends with the value that reaches this size. A larger value is left out: its seek is the smaller part of its cost.
 const PAGE_BYTES: usize = 512 << 10;
@@ -56,7 +56,7 @@ impl Mover {
     fn encoded_within(&self, last: usize, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let mut encoded = Vec::new();
         // A copy needs the stored version, and a row keeps only the visible one.
-        if let Some(Record { value, version }) = self.row_cache.get(key).map(Record::of_row)
+        if let Some(Record { value, version }) = self.reader.row_cache.get(key).map(Record::of_row)
             && value.attributes().visible_version == 0
         {
             record::encode_with(RecordKind::Value, version, value.attributes(), &value, &mut encoded);

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::stream::FILE_BYTES;
 use crate::rocks::Levels;
+use crate::tier::SLOWEST_LEVEL0_FILES;
 
-/// The files that the slowest tier collects in level 0.
-pub(super) const SLOWEST_LEVEL0_FILES: u64 = 32;
 /// The other tiers serve more reads, and their flushed files have ordinary filters.
 const FASTER_LEVEL0_FILES: u64 = 8;
 /// Level 0 and the base level of a slower tier may each supersede this part of it.

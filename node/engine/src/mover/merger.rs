@@ -80,7 +80,7 @@ impl<'a> Merger<'a> {
         let database = &mover.storage.database;
         let totals = Totals {
             reads: mover.reads_reaching(tier),
-            cached_reads: mover.row_cache.hits(),
+            cached_reads: mover.reader.row_cache.hits(),
             seeks: database.seeks(tier),
             written_bytes: mover.capacity.backpressure.written.sum(),
         };

@@ -64,22 +64,23 @@ pub(crate) use promote::Promotion;
 pub(crate) use promoter::run_promoter;
 pub(crate) use reclaim::{Reclaimer, run_reclaimer};
 pub(crate) use sweep::{forget_swept, run_sweep};
-pub use throttle::Backlog;
-pub(crate) use throttle::{Bucket, Pace};
+pub(crate) use throttle::Pace;
 pub(crate) use worker::{MoverControl, run_mover};
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::bucket::Bucket;
+use crate::cancel::Cancel;
 use crate::capacity::Capacity;
-use crate::error::{EngineError, Result};
+use crate::error::Result;
 use crate::lease::RangeLease;
 use crate::locks::Locks;
-use crate::placement::Placer;
-use crate::read::row_cache::RowCache;
+use crate::placer::Placer;
+use crate::read::Reader;
 use crate::stats::LiveKeys;
 use crate::storage::Storage;
 
@@ -89,7 +90,7 @@ pub(crate) struct Mover {
     locks: Arc<Locks>,
     capacity: Arc<Capacity>,
     placer: Arc<Placer>,
-    row_cache: Arc<RowCache>,
+    reader: Arc<Reader>,
     pub(crate) control: MoverControl,
     pub(crate) live_keys: Mutex<LiveKeys>,
     pub(crate) classified_at: Mutex<Option<Duration>>,
@@ -106,7 +107,7 @@ impl Mover {
         locks: &Arc<Locks>,
         capacity: &Arc<Capacity>,
         placer: &Arc<Placer>,
-        row_cache: &Arc<RowCache>,
+        reader: &Arc<Reader>,
         memory_bytes: u64,
     ) -> Self {
         let tiers = storage.tiers.len();
@@ -116,7 +117,7 @@ impl Mover {
             locks: Arc::clone(locks),
             capacity: Arc::clone(capacity),
             placer: Arc::clone(placer),
-            row_cache: Arc::clone(row_cache),
+            reader: Arc::clone(reader),
             control: MoverControl::new(tiers),
             live_keys: Mutex::new(LiveKeys::new(&records)),
             classified_at: Mutex::new(None),
@@ -143,37 +144,6 @@ impl Mover {
     }
 }
 
-/// Why data moved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MoveReason {
-    /// Hot keys, by the policy.
-    Promote,
-    /// Ranges that cooled, by the policy.
-    Demote,
-    /// A tier over its high watermark.
-    Watermark,
-    /// Fetched ahead of a run of reads.
-    Prefetch,
-    /// Asked for.
-    Manual,
-    /// A tier that is being emptied.
-    Drain,
-}
-
-impl std::fmt::Display for MoveReason {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Promote => "promote",
-            Self::Demote => "demote",
-            Self::Watermark => "watermark",
-            Self::Prefetch => "prefetch",
-            Self::Manual => "manual",
-            Self::Drain => "drain",
-        })
-    }
-}
-
 /// What a move did.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Moved {
@@ -197,22 +167,4 @@ pub(crate) struct Interrupts<'a> {
     pub(crate) cancel: &'a Cancel,
     /// Its lease, where it has one: a range operation may take it.
     pub(crate) lease: Option<&'a RangeLease>,
-}
-
-/// Asks a move or a scan to end.
-#[derive(Debug, Default)]
-pub struct Cancel(AtomicBool);
-
-impl Cancel {
-    /// Asks; it ends at its next step. A move undoes nothing: what was moved stays moved.
-    pub fn cancel(&self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-
-    pub(crate) fn check(&self) -> Result<()> {
-        if self.0.load(Ordering::SeqCst) {
-            return Err(EngineError::Cancelled);
-        }
-        Ok(())
-    }
 }

@@ -8,7 +8,7 @@ use rocksdb::WriteBatch;
 
 use super::race_test::{linger, move_all, open};
 use crate::format::keys;
-use crate::write::stripes::Stripes;
+use crate::stripes::Stripes;
 use crate::{BulkMode, Durability, KeyRange};
 
 #[test]

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
-use super::{Cancel, Interrupts, MoveReason, Moved, Mover, Pace, Part};
+use super::{Interrupts, Moved, Mover, Pace, Part};
+use crate::cancel::Cancel;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
@@ -12,9 +13,9 @@ use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::limits::MAX_TIERS;
 use crate::placement::TierRead;
-use crate::read::point::Found;
-use crate::stats::MoveKey;
-use crate::write::stripes::{Sequence, StripeIndex, Stripes};
+use crate::stats::{MoveKey, MoveReason};
+use crate::stripes::{Sequence, StripeIndex, Stripes};
+use crate::value::Found;
 
 /// Keys copied up under their stripes at a time.
 const GROUP: usize = 64;

@@ -6,11 +6,13 @@
 use std::time::Duration;
 
 use super::promote::Rising;
-use super::{Cancel, Interrupts, MoveReason, Moved, Mover};
+use super::{Interrupts, Moved, Mover};
+use crate::cancel::Cancel;
 use crate::error::{EngineError, Result, chain};
 use crate::lease::Holder;
 use crate::placement::Admitted;
 use crate::range::KeyRange;
+use crate::stats::MoveReason;
 
 /// How often the thresholds are set while users read.
 const TUNE_EVERY: Duration = Duration::from_millis(50);
@@ -35,7 +37,7 @@ pub(crate) fn run_promoter(mover: &Mover, tunes: bool) {
                 Err(error) => tracing::warn!(error = %chain(&error), "cannot promote a batch of records"),
             }
         }
-        let (now, reads) = (clock.monotonic(), mover.storage.stats.reads.sum() + mover.row_cache.hits());
+        let (now, reads) = (clock.monotonic(), mover.storage.stats.reads.sum() + mover.reader.row_cache.hits());
         if tunes && now.saturating_sub(tuned_at) >= if reads == reads_then { IDLE_TUNE_EVERY } else { TUNE_EVERY } {
             (tuned_at, reads_then) = (now, reads);
             mover.placer.tune_placement();

@@ -85,7 +85,7 @@ impl Mover {
     fn detach_snapshots(&self) {
         // Otherwise no spiller bounds the files that a detached snapshot pins.
         if self.capacity.backpressure.enforced {
-            self.locks.held_snapshots.detach();
+            self.reader.held_snapshots.detach();
         }
     }
 

@@ -8,10 +8,11 @@ use super::purge::Source;
 use super::race_test::open;
 use super::segment::{Scope, demote_parts, demote_segment};
 use super::stream::Streamed;
-use super::{Cancel, MoveReason};
+use crate::cancel::Cancel;
 use crate::format::record::RecordKind;
 use crate::lease::RangeLease;
 use crate::rocks::Compactions;
+use crate::stats::MoveReason;
 use crate::{Durability, Engine, KeyRange};
 
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"kept"];

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
-use crate::write::stripes::Stripes;
+use crate::stripes::Stripes;
 use crate::{
     Batch, Cancel, Clock, Condition, Durability, Engine, EngineOptions, Environment, KeyRange, Medium, MoveRequest,
     SystemClock, TierSpec, WriteOutcome,

@@ -13,7 +13,8 @@ use std::time::Duration;
 use rocksdb::{BottommostLevelCompaction, WriteBatch};
 
 use super::chunk::Candidate;
-use super::{Cancel, Interrupts, Mover};
+use super::{Interrupts, Mover};
+use crate::cancel::Cancel;
 use crate::error::{EngineError, Result, chain};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};

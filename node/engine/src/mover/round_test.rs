@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::race_test::{move_all, open};
+use crate::classify::StuckRange;
 use crate::classify::age::ColdRange;
-use crate::classify::{Policy, StuckRange};
+use crate::policy::Policy;
 use crate::{Cancel, Durability, Engine, EngineError, KeyRange};
 
 /// Makes a key hot that was read from a tier, whether or not it is there.

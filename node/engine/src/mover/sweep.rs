@@ -10,7 +10,8 @@ use std::time::Duration;
 use rocksdb::WriteBatch;
 
 use super::chunk::Candidate;
-use super::{Cancel, Interrupts, Mover};
+use super::{Interrupts, Mover};
+use crate::cancel::Cancel;
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::{self, RecordKind};
 use crate::format::{keys, meta};

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use super::deletes::Deletes;
 use super::demote::{Demotion, Lookups};
 use super::evict::{Evictor, Step};
-use super::{Cancel, MoveReason, Moved, Mover};
+use super::{Moved, Mover};
+use crate::cancel::Cancel;
 use crate::classify::age::{self, ColdRange, Plan};
 use crate::classify::survey::warmth;
 use crate::classify::thresholds::class_of;
@@ -20,6 +21,7 @@ use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
 use crate::placement::{Admitted, Rule};
 use crate::range::KeyRange;
+use crate::stats::MoveReason;
 
 /// How often the mover looks whether there is something to do.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use crate::format::attributes::Attributes;
-use crate::write::stripes::Sequence;
+use crate::stripes::Sequence;
 
 /// The memory of an entry beside its key and value.
 const ENTRY_BYTES: usize = 128;

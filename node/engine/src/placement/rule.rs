@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::classify::{Policy, ValidPolicy};
+use crate::policy::{Policy, ValidPolicy};
 
 /// The counts of a key that is read at the policy's rate grow by at most this much between two halvings, so that 4 bits can
 /// tell it from a hotter key.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use super::row_cache::RowCache;
+use crate::row_cache::RowCache;
 
 /// The row cache of a store that was opened with [`Tuning::is_elastic`](crate::Tuning::is_elastic). Its methods never wait for a
 /// device, and it does not keep the store open. Internal to Thermocline.

@@ -95,7 +95,7 @@ impl DuplicateRead<'_> {
 mod tests {
     use super::*;
     use crate::mover::race_test::{linger, move_all, open};
-    use crate::read::probe::ALL_TIERS;
+    use crate::storage::probe::ALL_TIERS;
 
     #[test]
     fn only_reads_of_one_key_and_reach_are_coalesced() {

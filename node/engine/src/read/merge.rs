@@ -6,10 +6,11 @@ use rocksdb::DBRawIteratorWithThreadMode;
 
 use crate::format::attributes::Attributes;
 use crate::format::keys;
-use crate::format::record::{self, RecordError, RecordKind, RecordRef};
+use crate::format::record::{self, RecordKind, RecordRef};
 use crate::guard::Guard;
 use crate::quarantine::{LostRange, QuarantineView};
 use crate::range::KeyRange;
+use crate::storage::MergeError;
 
 pub(super) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
 
@@ -69,23 +70,6 @@ impl Merged {
         let RecordRef { kind, version, attributes, payload } = record;
         Self { data_key: data_key.to_vec(), kind, version, attributes, payload: payload.to_vec(), tier }
     }
-}
-
-/// Why the merge could not go on.
-#[derive(Debug)]
-pub(crate) enum MergeError {
-    /// `near`: the data key before the place, empty at the beginning.
-    Rocks {
-        tier: usize,
-        near: Vec<u8>,
-        source: rocksdb::Error,
-    },
-    Record {
-        tier: usize,
-        data_key: Vec<u8>,
-        source: RecordError,
-    },
-    Lost(Box<LostRange>),
 }
 
 impl<'a> TierMerge<'a> {

@@ -1,4 +1,4 @@
-//! Reading: the row cache, point reads over the tiers, scans at one snapshot.
+//! Reading: point reads over the tiers, prefetch, scans at one snapshot.
 
 pub(crate) mod cache_split;
 pub(crate) mod elastic;
@@ -8,35 +8,30 @@ pub(crate) mod merge;
 mod multi;
 pub(crate) mod part_readers;
 pub(crate) mod point;
-pub(crate) mod probe;
+pub(crate) mod prefetch;
 pub(crate) mod range_size;
 #[cfg(test)]
 mod readahead_test;
-pub(crate) mod readers;
-mod row;
-pub(crate) mod row_cache;
-mod row_log;
-mod row_table;
 pub(crate) mod scan;
 mod slab;
-pub(crate) mod value;
 
 use std::sync::Arc;
 
 use self::cache_split::CacheSplit;
-use self::held::HeldRanges;
+use self::held::{HeldRanges, HeldSnapshots};
 use self::in_flight::InFlight;
 use self::part_readers::PartReaders;
-use self::row_cache::RowCache;
+use self::prefetch::Prefetch;
 use crate::locks::Locks;
-use crate::placement::Placer;
-use crate::prefetch::Prefetch;
+use crate::placer::Placer;
+use crate::row_cache::RowCache;
 use crate::storage::Storage;
 
 /// The read path: point reads, snapshots and prefetch.
 pub(crate) struct Reader {
     pub(crate) storage: Arc<Storage>,
     pub(crate) locks: Arc<Locks>,
+    pub(crate) held_snapshots: HeldSnapshots,
     pub(crate) placer: Arc<Placer>,
     pub(crate) row_cache: Arc<RowCache>,
     pub(crate) prefetch: Prefetch,
@@ -57,6 +52,7 @@ impl Reader {
         Self {
             storage: Arc::clone(storage),
             locks: Arc::clone(locks),
+            held_snapshots: HeldSnapshots::default(),
             placer: Arc::clone(placer),
             row_cache: Arc::clone(row_cache),
             prefetch: Prefetch::default(),

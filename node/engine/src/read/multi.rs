@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use super::Reader;
 use super::in_flight::Turn;
-use super::point::{Found, Record};
-use super::row_cache::BeforeRead;
+use crate::batch::check_key;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::limits::MAX_VALUE_BYTES;
-use crate::write::batch::check_key;
+use crate::row_cache::BeforeRead;
+use crate::value::{Found, Record};
 
 /// What RocksDB is told of the keys it is asked for.
 const SORTED: bool = true;

@@ -6,56 +6,15 @@ use bytes::Bytes;
 
 use super::Reader;
 use super::in_flight::Turn;
-use super::probe::{ALL_TIERS, Probe};
-use super::row::Row;
-use super::row_cache::BeforeRead;
-use super::value::Value;
+use crate::batch::check_key;
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::placement::{Admitted, TierRead};
-use crate::write::batch::check_key;
-
-/// A record as a reader gets it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    /// The value.
-    pub value: Value,
-    /// Its version: higher than that of every earlier write of the key.
-    pub version: u64,
-}
-
-impl Record {
-    pub(crate) const fn of_stored(value: Bytes, version: u64, attributes: Attributes) -> Self {
-        Self { version: attributes.version_or(version), value: Value::with_attributes(value, attributes) }
-    }
-
-    pub(crate) fn of_row(row: Row) -> Self {
-        Self { version: row.version, value: Value::with_attributes(row.value, row.attributes) }
-    }
-}
-
-/// A record found in a tier, tombstones included.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) tier: usize,
-    pub(crate) kind: RecordKind,
-    pub(crate) version: u64,
-    pub(crate) attributes: Attributes,
-    pub(crate) value: Bytes,
-}
-
-impl Found {
-    /// `None` for a tombstone.
-    pub(super) fn into_live(self) -> Option<Record> {
-        (self.kind != RecordKind::Tombstone).then(|| self.into_record())
-    }
-
-    pub(crate) fn into_record(self) -> Record {
-        Record::of_stored(self.value, self.version, self.attributes)
-    }
-}
+use crate::row_cache::BeforeRead;
+use crate::storage::probe::{ALL_TIERS, Probe};
+use crate::value::{Found, Record};
 
 impl Reader {
     /// Reads one key.

@@ -3,7 +3,6 @@
 //! A snapshot pins versions that compaction would drop, so its life is bounded: a scan that outlives it answers
 //! [`EngineError::ScanExpired`] and is resumed from the last key.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,19 +11,19 @@ use rocksdb::SnapshotWithThreadMode;
 
 use super::Reader;
 use super::held::Cursor;
-use super::merge::{Barrier, MergeError, RawIterator, TierMerge};
-use super::point::Record;
-use super::probe::{ALL_TIERS, Probe, is_out_of_reach, read_options};
+use super::merge::{Barrier, RawIterator, TierMerge};
 use super::slab::Slab;
-use crate::error::{EngineError, Result};
-use crate::format::keys;
+use crate::cancel::Cancel;
+use crate::error::{EngineError, Result, RocksContext};
 use crate::format::record::{RecordKind, RecordRef};
+use crate::format::{keys, meta};
 use crate::guard::Guard;
 use crate::limits::READAHEAD_BYTES;
-use crate::mover::Cancel;
 use crate::quarantine::{Entry, QuarantineView};
 use crate::range::KeyRange;
-use crate::replica::{Effort, ExportManifest, LogicalHash};
+use crate::storage::MergeError;
+use crate::storage::probe::{ALL_TIERS, Probe, is_out_of_reach, read_options};
+use crate::value::Record;
 
 /// How a scan goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +84,7 @@ impl Reach {
 
 /// The store as it was at one moment.
 pub struct Snapshot<'a> {
-    reader: &'a Reader,
+    pub(crate) reader: &'a Reader,
     quarantine: QuarantineView<'a>,
     snapshot: SnapshotWithThreadMode<'a, rocksdb::DB>,
     taken: Duration,
@@ -229,23 +228,7 @@ impl<'a> Snapshot<'a> {
     /// When they cannot be read.
     pub fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
         let records = self.snapshot.raw_iterator_cf(self.reader.storage.database.meta());
-        crate::replica::caller_records(records, prefix)
-    }
-
-    /// Writes what the range held into a new folder, as [`Engine::export`](crate::Engine::export) does.
-    ///
-    /// # Errors
-    /// When the folder exists or cannot be written.
-    pub fn export(&self, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        self.reader.export_at(self, range, folder)
-    }
-
-    /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
-    ///
-    /// # Errors
-    /// When a tier cannot be read.
-    pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.reader.logical_hash_at(self, range, Effort::Full)
+        caller_records(records, prefix)
     }
 
     /// Lets reads pass the lost ranges within `range`, and returns them.
@@ -397,4 +380,17 @@ impl Iterator for Scan<'_> {
             }
         }
     }
+}
+
+/// The caller's own records of an iterator over `meta`, those whose keys begin with `prefix`.
+pub(crate) fn caller_records(mut iterator: RawIterator<'_>, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
+    let full = meta::caller(prefix);
+    let mut records = Vec::new();
+    iterator.seek(&full);
+    while let Some((key, value)) = iterator.item().filter(|(key, _)| key.starts_with(&full)) {
+        records.push((Bytes::copy_from_slice(&key[1..]), Bytes::copy_from_slice(value)));
+        iterator.next();
+    }
+    iterator.status().attempting("read the caller's records")?;
+    Ok(records)
 }

@@ -1,19 +1,18 @@
 //! Replicated apply: entries with given versions and the caller's own records, in one atomic batch.
 
-use std::collections::BTreeSet;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::Replicas;
-use crate::error::{EngineError, Result, RocksContext};
+use crate::batch::{Condition, Mutation, WriteOutcome, check_key, check_value, check_version, put_bytes};
+use crate::error::{EngineError, Result};
 use crate::format::{keys, meta};
 use crate::options::Durability;
+use crate::read::scan::caller_records;
 use crate::stats::Timer;
-use crate::write::batch::{Condition, Mutation, WriteOutcome, check_key, check_value, put_bytes};
-use crate::write::stripes::{StripeIndex, Stripes};
-use crate::write::versions::check_version;
+use crate::stripes::{StripeIndex, Stripes};
 
 /// One entry of a replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,17 +162,4 @@ impl Replicas {
     pub(crate) fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
         caller_records(self.storage.database.raw().raw_iterator_cf(self.storage.database.meta()), prefix)
     }
-}
-
-/// The caller's own records of an iterator over `meta`, those whose keys begin with `prefix`.
-pub(crate) fn caller_records(mut iterator: DBRawIterator<'_>, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-    let full = meta::caller(prefix);
-    let mut records = Vec::new();
-    iterator.seek(&full);
-    while let Some((key, value)) = iterator.item().filter(|(key, _)| key.starts_with(&full)) {
-        records.push((Bytes::copy_from_slice(&key[1..]), Bytes::copy_from_slice(value)));
-        iterator.next();
-    }
-    iterator.status().attempting("read the caller's records")?;
-    Ok(records)
 }

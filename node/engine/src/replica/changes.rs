@@ -5,57 +5,16 @@ use rocksdb::WriteBatch;
 
 use super::Replicas;
 use super::apply::CallerRecord;
+use crate::batch::RecordChange;
 use crate::error::Result;
-use crate::format::attributes::{Attributes, RecordType};
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::range::KeyRange;
 use crate::stats::Timer;
-use crate::write::batch::{check_key, check_value};
-use crate::write::stripes::{Stripes, StripesGuard};
-use crate::write::versions::check_version;
+use crate::stripes::{Stripes, StripesGuard};
 
 /// A batch reserves this much for the headers of a change or of a caller's record, so that it rarely has to grow.
 const CHANGE_OVERHEAD: usize = 40;
-
-/// A put or a delete.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecordChange {
-    /// The key.
-    pub key: Bytes,
-    /// `None` deletes the key.
-    pub value: Option<Bytes>,
-    /// The stored version. It must be above those that earlier batches gave the key.
-    pub version: u64,
-    /// A delete ignores them.
-    pub attributes: Attributes,
-}
-
-impl RecordChange {
-    pub(super) fn check(&self) -> Result<()> {
-        check_key(&self.key)?;
-        check_value(self.value.as_deref().unwrap_or_default())?;
-        check_version(self.version)
-    }
-
-    const fn stored_attributes(&self) -> Attributes {
-        if self.value.is_some() { self.attributes } else { Attributes::NONE }
-    }
-
-    fn is_stub(&self) -> bool {
-        self.stored_attributes().record_type == RecordType::Archived
-    }
-
-    /// The length of the value that it adds. Deletes and stubs free space, so they neither stall nor add heat.
-    fn added_bytes(&self) -> Option<usize> {
-        self.value.as_ref().filter(|_| !self.is_stub()).map(Bytes::len)
-    }
-
-    /// The bytes of key and value that it adds.
-    pub(crate) fn put_bytes(&self) -> u64 {
-        self.added_bytes().map_or(0, |bytes| (self.key.len() + bytes) as u64)
-    }
-}
 
 impl Replicas {
     pub(crate) fn apply_changes(&self, changes: &[RecordChange], records: &[CallerRecord]) -> Result<()> {

@@ -9,7 +9,7 @@ use rocksdb::WriteBatch;
 
 use super::Replicas;
 use super::apply::CallerRecord;
-use super::changes::RecordChange;
+use crate::batch::RecordChange;
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;

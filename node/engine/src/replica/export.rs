@@ -15,7 +15,6 @@ use super::manifest::{ExportManifest, FILE};
 use super::packing::Packing;
 use crate::error::{IoContext, Result};
 use crate::range::KeyRange;
-use crate::read::Reader;
 use crate::read::held::{Cursor, RangeSnapshot};
 use crate::read::scan::{Reach, Snapshot};
 use crate::tier::identity;
@@ -101,16 +100,6 @@ impl fmt::Debug for Export {
     }
 }
 
-impl Reader {
-    /// Writes what the range held at the moment of a snapshot into a new folder.
-    pub(crate) fn export_at(&self, snapshot: &Snapshot<'_>, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
-        let (mut packing, mut merge) = (Packing::new(self, range.clone()), snapshot.merge(range, false, Reach::Whole));
-        write_parts(folder, || {
-            packing.next_part(self, || merge.next(true).map_err(|error| self.storage.merge_error(error)))
-        })
-    }
-}
-
 /// The manifest is there only once all else is synced.
 fn write_parts(folder: &Path, mut next_part: impl FnMut() -> Result<Option<ExportPart>>) -> Result<ExportManifest> {
     fs::create_dir(folder).on("create the export directory", folder)?;
@@ -127,4 +116,18 @@ fn write_parts(folder: &Path, mut next_part: impl FnMut() -> Result<Option<Expor
         }
     }
     ExportManifest::read(folder)
+}
+
+impl Snapshot<'_> {
+    /// Writes what the range held into a new folder, as [`Engine::export`](crate::Engine::export) does.
+    ///
+    /// # Errors
+    /// When the folder exists or cannot be written.
+    pub fn export(&self, range: &KeyRange, folder: &Path) -> Result<ExportManifest> {
+        let reader = self.reader;
+        let (mut packing, mut merge) = (Packing::new(reader, range.clone()), self.merge(range, false, Reach::Whole));
+        write_parts(folder, || {
+            packing.next_part(reader, || merge.next(true).map_err(|error| reader.storage.merge_error(error)))
+        })
+    }
 }

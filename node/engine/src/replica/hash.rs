@@ -9,6 +9,7 @@ use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::range::KeyRange;
 use crate::read::Reader;
+use crate::read::held::RangeSnapshot;
 use crate::read::merge::Merged;
 use crate::read::scan::{Reach, Snapshot};
 
@@ -61,27 +62,8 @@ impl RangeHasher {
 }
 
 impl Reader {
-    pub(crate) fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
-        self.logical_hash_at(&self.snapshot()?, range, Effort::Full)
-    }
-
-    /// The hash of what the range held at the moment of a snapshot.
-    pub(crate) fn logical_hash_at(
-        &self,
-        snapshot: &Snapshot<'_>,
-        range: &KeyRange,
-        effort: Effort,
-    ) -> Result<LogicalHash> {
-        let mut merge = snapshot.merge(range, false, Reach::Whole);
-        self.hash_records(|| merge.next(true).map_err(|error| self.storage.merge_error(error)), effort)
-    }
-
     /// The hash of merged records in key order.
-    pub(crate) fn hash_records(
-        &self,
-        mut next: impl FnMut() -> Result<Option<Merged>>,
-        effort: Effort,
-    ) -> Result<LogicalHash> {
+    fn hash_records(&self, mut next: impl FnMut() -> Result<Option<Merged>>, effort: Effort) -> Result<LogicalHash> {
         let (mut hasher, mut breaks) = (RangeHasher::default(), Breaks::new(&self.storage, effort));
         while let Some(merged) = next()? {
             if merged.kind != RecordKind::Tombstone {
@@ -91,5 +73,27 @@ impl Reader {
             breaks.after(merged.data_key.len() + merged.payload.len())?;
         }
         Ok(hasher.finish())
+    }
+}
+
+impl Snapshot<'_> {
+    /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    pub fn logical_hash(&self, range: &KeyRange) -> Result<LogicalHash> {
+        let (reader, mut merge) = (self.reader, self.merge(range, false, Reach::Whole));
+        reader.hash_records(|| merge.next(true).map_err(|error| reader.storage.merge_error(error)), Effort::Full)
+    }
+}
+
+impl RangeSnapshot {
+    /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
+    ///
+    /// # Errors
+    /// When a tier cannot be read.
+    pub fn logical_hash(&self, effort: Effort) -> Result<LogicalHash> {
+        let mut cursor = self.cursor(self.range().clone());
+        self.reader().hash_records(|| cursor.next_record(), effort)
     }
 }

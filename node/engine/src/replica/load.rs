@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use super::{RecordChange, Replicas, TieredRecord};
+use super::{Replicas, TieredRecord};
+use crate::batch::{RecordChange, check_key, check_value};
 use crate::error::{EngineError, Result};
 use crate::format::keys;
 use crate::format::record::RecordKind;
@@ -13,7 +14,6 @@ use crate::lease::{Holder, RangeLease};
 use crate::mover::{Candidate, CopyAs};
 use crate::placement::MAX_COUNT;
 use crate::range::KeyRange;
-use crate::write::batch::{check_key, check_value};
 
 /// A replica cannot refuse a committed load. Without a lease after this long, the records go to the fastest tier.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(10);

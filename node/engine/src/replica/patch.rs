@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Replicas;
-use super::changes::RecordChange;
 use super::watches::Watch;
+use crate::batch::RecordChange;
 use crate::error::{EngineError, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keys;

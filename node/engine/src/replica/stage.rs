@@ -13,6 +13,7 @@ use super::Replicas;
 use super::checksum::checksum_in_steps;
 use super::effort::{Breaks, Effort};
 use super::manifest::{ExportFile, ExportManifest, HEAT_FILE};
+use crate::batch::check_version;
 use crate::capacity::Reservation;
 use crate::error::{EngineError, IoContext, Result, printable_key};
 use crate::format::attributes::Attributes;
@@ -21,7 +22,6 @@ use crate::format::record::{self, RecordKind};
 use crate::lease::Leases;
 use crate::quarantine::Entry;
 use crate::rocks::TableFile;
-use crate::write::versions::check_version;
 
 /// Summing bytes takes this part of the time that looking through them does.
 const SUMS_FASTER: usize = 4;

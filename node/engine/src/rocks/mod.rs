@@ -38,5 +38,6 @@ pub(crate) use listener::is_out_of_space;
 pub(crate) use record_set::RecordSet;
 #[cfg(test)]
 pub(crate) use scale::Scale;
+pub use sst_files::SstFile;
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

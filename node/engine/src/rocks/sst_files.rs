@@ -1,6 +1,6 @@
 //! The live SST files one by one, for the scrub.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rocksdb::{CompactionOptions, LiveFile};
 
@@ -9,7 +9,24 @@ use super::database::{Database, META};
 use crate::error::{EngineError, Result, RocksContext};
 use crate::format::keys;
 use crate::range::KeyRange;
-use crate::scrub::SstFile;
+
+/// A live SST file.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SstFile {
+    /// RocksDB's file number. Newer files have higher ones.
+    pub number: u64,
+    /// Where it is.
+    pub path: PathBuf,
+    /// Its size.
+    pub bytes: u64,
+    /// Its keys. `None` for a file of the store's metadata.
+    pub range: Option<KeyRange>,
+    /// The index of its tier. `None` for a file of the store's metadata.
+    pub(crate) tier: Option<usize>,
+    pub(crate) level: i32,
+}
 
 impl Database {
     /// By ascending number.

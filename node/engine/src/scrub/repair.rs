@@ -18,12 +18,12 @@ use rocksdb::{ErrorKind, ReadOptions};
 use super::direct_file::DirectFile;
 use super::table_format::{BlockKind, Checksums, DataBlock, Extent, Footer, Properties};
 use super::verify::{BadBlock, Findings, verify};
-use super::{FileDamage, Scrubber, SstFile};
+use super::{FileDamage, Scrubber};
 use crate::error::{EngineError, IoContext, Result, chain};
 use crate::format::{keys, record};
 use crate::quarantine::{Entry, LostRange, Outdated};
 use crate::range::KeyRange;
-use crate::rocks::is_unreadable;
+use crate::rocks::{SstFile, is_unreadable};
 
 /// The search for a wrong byte takes 255 checksums for each byte. At this size, it mistakes other damage for one wrong byte in about
 /// one of 4000 blocks.
@@ -35,7 +35,7 @@ const BUSY_ATTEMPTS: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Scrubber {
-    pub(super) fn scrub_file(&self, file: &SstFile, pace: &mut dyn FnMut(u64) -> bool) -> Result<Option<FileDamage>> {
+    pub(crate) fn scrub_file(&self, file: &SstFile, pace: &mut dyn FnMut(u64) -> bool) -> Result<Option<FileDamage>> {
         let findings = match verify(&file.path, file.bytes, pace) {
             Ok(findings) if findings.bad.is_empty() => return Ok(None),
             Err(EngineError::Cancelled) => return Err(EngineError::Cancelled),

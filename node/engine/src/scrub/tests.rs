@@ -9,11 +9,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::FileDamage;
 use super::repair::empty_blocks;
 use super::table_format::BlockKind;
 use super::verify::verify;
-use super::{FileDamage, SstFile};
-use crate::rocks::Scale;
+use crate::rocks::{Scale, SstFile};
 use crate::{
     Attributes, Cancel, Codec, Codecs, Durability, Engine, EngineError, EngineOptions, Environment, KeyRange, Medium,
     MoveRequest, Profile, RecordChange, ScanOptions, TierSpec,

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::MoveReason;
 use super::latency::{LatencyHistogram, LatencySummary};
 use super::live_keys::Changes;
+use crate::batch::Mutation;
 use crate::environment::Environment;
-use crate::mover::MoveReason;
 use crate::spread::SpreadCounter;
-use crate::write::batch::Mutation;
 
 /// One in so many operations of a thread is timed: asking the clock twice costs as much as a cached read. A read starts up to
 /// five timers, one of its own and one for each tier, so a larger prime gives each of them its turn.

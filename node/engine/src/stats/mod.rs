@@ -11,4 +11,4 @@ pub use latency::{LATENCY_LIMITS, LatencySummary};
 pub(crate) use live_keys::{Census, LiveKeys};
 pub(crate) use lsm::JobCounters;
 pub use lsm::{CompactionTotals, LsmStats};
-pub use report::{EngineStats, Health, MoveTotal, TierReport};
+pub use report::{EngineStats, Health, MoveReason, MoveTotal, TierReport};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::latency::LatencySummary;
-use crate::mover::{Backlog, MoveReason};
-use crate::tier::{Medium, TierId, TierSettings};
+use crate::tier::{Backlog, Medium, TierId, TierSettings};
 
 /// Whether the store serves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,4 +150,35 @@ pub struct EngineStats {
     pub moves_running: u64,
     /// Since the last classification.
     pub last_classified: Option<Duration>,
+}
+
+/// Why data moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MoveReason {
+    /// Hot keys, by the policy.
+    Promote,
+    /// Ranges that cooled, by the policy.
+    Demote,
+    /// A tier over its high watermark.
+    Watermark,
+    /// Fetched ahead of a run of reads.
+    Prefetch,
+    /// Asked for.
+    Manual,
+    /// A tier that is being emptied.
+    Drain,
+}
+
+impl std::fmt::Display for MoveReason {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Promote => "promote",
+            Self::Demote => "demote",
+            Self::Watermark => "watermark",
+            Self::Prefetch => "prefetch",
+            Self::Manual => "manual",
+            Self::Drain => "drain",
+        })
+    }
 }

@@ -4,13 +4,29 @@ use bytes::Bytes;
 use rocksdb::ReadOptions;
 
 use super::Storage;
+use super::probe::{ALL_TIERS, Probe, is_out_of_reach};
 use crate::error::{EngineError, Result, printable_key};
 use crate::format::keys;
-use crate::format::record::{self, RecordKind, RecordRef};
-use crate::quarantine::QuarantineView;
-use crate::read::merge::MergeError;
-use crate::read::point::Found;
-use crate::read::probe::{ALL_TIERS, Probe, is_out_of_reach};
+use crate::format::record::{self, RecordError, RecordKind, RecordRef};
+use crate::quarantine::{LostRange, QuarantineView};
+use crate::value::Found;
+
+/// Why the merge could not go on.
+#[derive(Debug)]
+pub(crate) enum MergeError {
+    /// `near`: the data key before the place, empty at the beginning.
+    Rocks {
+        tier: usize,
+        near: Vec<u8>,
+        source: rocksdb::Error,
+    },
+    Record {
+        tier: usize,
+        data_key: Vec<u8>,
+        source: RecordError,
+    },
+    Lost(Box<LostRange>),
+}
 
 impl Storage {
     /// Probes the tiers from the fastest down, until one has the key or needs its device.

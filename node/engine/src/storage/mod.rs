@@ -1,26 +1,32 @@
 //! The tiers of an open store, and the operations on one tier. [`Storage`] depends on no other component.
 
 mod audit;
+mod backlog;
+pub(crate) mod buffered;
 mod format;
 mod ingest;
 mod lookup;
+pub(crate) mod probe;
 mod ranges;
+mod suspects;
+mod tier_state;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub use audit::AuditReport;
 pub(crate) use format::{StoreFormat, copy_identity};
+pub(crate) use lookup::MergeError;
+pub(crate) use tier_state::TierState;
 
+use self::buffered::Buffered;
+use self::suspects::ScrubState;
 use crate::environment::Environment;
 use crate::error::{EngineError, Result};
 use crate::quarantine::Quarantine;
 use crate::rocks::Database;
-use crate::scrub::ScrubState;
 use crate::space::Space;
 use crate::stats::Stats;
-use crate::tier::TierState;
 use crate::tier::lock::FolderLock;
-use crate::write::buffered::Buffered;
 
 /// The database, its devices and their health.
 pub(crate) struct Storage {

@@ -1,15 +1,17 @@
 //! Tiers: their media, profiles, identities and places on disk.
 
+mod backlog;
 mod codec;
 mod layout;
 mod medium;
 mod place;
 mod profile;
 mod specification;
-mod state;
 
 pub(crate) mod identity;
 pub(crate) mod lock;
+pub use backlog::Backlog;
+pub(crate) use backlog::SLOWEST_LEVEL0_FILES;
 pub use codec::{Codec, Codecs};
 pub(crate) use identity::{StoreIdentity, TierIdentity};
 pub(crate) use layout::{RootLayout, TierLayout};
@@ -17,7 +19,6 @@ pub use medium::Medium;
 pub(crate) use place::same_folder;
 pub use profile::{Compression, Profile};
 pub use specification::{TierSettings, TierSpec};
-pub(crate) use state::TierState;
 
 /// What identifies a tier over restarts and renames: random, kept in `meta` and on the tier's device.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]

@@ -1,14 +1,11 @@
-//! Writing: stripes, versions, batches, conditions, the buffered queue.
+//! Writing: versions, conditional batches, group sync and bulk loads.
 
-pub(crate) mod batch;
-pub(crate) mod buffered;
 pub(crate) mod bulk;
 pub(crate) mod group_sync;
 pub(crate) mod loads;
-pub(crate) mod stripes;
+pub(crate) mod observer;
 #[cfg(test)]
 mod sync_test;
-pub(crate) mod transaction;
 pub(crate) mod versions;
 pub(crate) mod writer;
 
@@ -17,19 +14,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::group_sync::GroupSync;
 use self::loads::Loads;
+use self::observer::ObserverSlot;
 use self::versions::Versions;
 use crate::capacity::Capacity;
 use crate::error::Result;
 use crate::locks::Locks;
-use crate::placement::Placer;
+use crate::placer::Placer;
 use crate::read::Reader;
-use crate::replica::ObserverSlot;
 use crate::storage::Storage;
 
 /// The write path: puts, deletes, batches and bulk loads, all into the fastest tier (I1).
 pub(crate) struct Writer {
-    storage: Arc<Storage>,
-    locks: Arc<Locks>,
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) locks: Arc<Locks>,
     capacity: Arc<Capacity>,
     placer: Arc<Placer>,
     reader: Arc<Reader>,

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::batch::check_version;
 use crate::error::{EngineError, Result};
 use crate::format::meta;
 use crate::guard::Guard;
@@ -30,14 +31,6 @@ pub(crate) struct Versions {
     raising: Mutex<()>,
     /// The first version written without the log and not in a file yet.
     unlogged: AtomicU64,
-}
-
-/// Whether a version that comes from outside may be a record's.
-pub(crate) const fn check_version(version: u64) -> Result<()> {
-    if version > MAX_VERSION {
-        return Err(EngineError::VersionTooHigh { version });
-    }
-    Ok(())
 }
 
 impl Versions {

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use rocksdb::WriteBatch;
 
 use super::Writer;
-use super::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value, put_bytes};
-use super::buffered::Queued;
-use super::stripes::{StripeIndex, Stripes};
+use crate::batch::{Batch, Condition, Mutation, WriteOutcome, check_key, check_value, put_bytes};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::guard::Guard;
 use crate::options::Durability;
+use crate::storage::buffered::Queued;
+use crate::stripes::{StripeIndex, Stripes};
 
 /// What a thread keeps of its buffers: batches and values up to their bounds would else stay with every thread.
 const KEPT: usize = 1 << 20;

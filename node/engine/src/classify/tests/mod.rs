@@ -7,8 +7,9 @@ mod simulation;
 
 use std::time::Duration;
 
-use super::{KeyInput, Policy, RangeInput, TierState, ValidPolicy};
+use super::{KeyInput, RangeInput, TierState};
 use crate::heat::{AccessPattern, KeyHeat, RangeHeat};
+use crate::policy::{Policy, ValidPolicy};
 use crate::range::KeyRange;
 
 const NAMES: [&str; 3] = ["hot", "warm", "cold"];

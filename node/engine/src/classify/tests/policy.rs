@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use std::time::Duration;
 
 use super::{NAMES, hours};
-use crate::classify::{Policy, Temperature};
+use crate::policy::{Policy, Temperature};
 
 fn refused(change: impl FnOnce(&mut Policy)) -> String {
     let mut policy = Policy::default();

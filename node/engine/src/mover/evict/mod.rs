@@ -15,12 +15,14 @@ use super::bypass::ImportedFiles;
 use super::demote::{Demotion, Lookups};
 use super::mix::Mix;
 use super::segment::{Outcome, demote_parts, demote_segment};
-use super::{Cancel, MoveReason, Moved, Mover};
+use super::{Moved, Mover};
+use crate::cancel::Cancel;
 use crate::error::{EngineError, Result, chain};
 use crate::format::record::RecordKind;
 use crate::lease::{Holder, RangeLease};
 use crate::placement::{Inflow, MAX_COUNT, Occupancy};
 use crate::range::KeyRange;
+use crate::stats::MoveReason;
 
 /// How often an evictor looks at its tier.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -214,7 +216,7 @@ impl Evictor {
             self.inflow.observe(now, mover.capacity.backpressure.written.sum());
         }
         self.has_filled |= self.is_over || mover.capacity.backpressure.is_flooded(now);
-        let reads = mover.reads_reaching(0) + mover.row_cache.hits() + mover.storage.database.seeks(0);
+        let reads = mover.reads_reaching(0) + mover.reader.row_cache.hits() + mover.storage.database.seeks(0);
         self.mix.observe(mover.storage.stats.changes(), reads);
         let share = if self.mix.is_mostly_writes() { UNREAD_FLOOD_SHARE } else { 1 };
         if self.tier == 0 && self.has_filled && self.inflow.is_heavy(occupancy.flood_mark() / share) {

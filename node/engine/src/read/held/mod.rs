@@ -30,7 +30,6 @@ use super::scan::{Reach, Scan, ScanOptions};
 use crate::error::Result;
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
-use crate::replica::{Effort, LogicalHash};
 
 /// The store as it was at one moment, until it is known which range is to be read.
 pub struct HeldSnapshot {
@@ -101,7 +100,7 @@ impl HeldSnapshot {
             is_queued: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
         });
-        held.reader.locks.held_snapshots.register(&held);
+        held.reader.held_snapshots.register(&held);
         RangeSnapshot { held, range, taken, lost: Vec::new() }
     }
 }
@@ -118,15 +117,6 @@ impl RangeSnapshot {
 
     pub(crate) fn lost(&self) -> &[Entry] {
         &self.lost
-    }
-
-    /// The hash of what the range held, as [`Engine::logical_hash`](crate::Engine::logical_hash).
-    ///
-    /// # Errors
-    /// When a tier cannot be read.
-    pub fn logical_hash(&self, effort: Effort) -> Result<LogicalHash> {
-        let mut cursor = self.cursor(self.range.clone());
-        self.reader().hash_records(|| cursor.next_record(), effort)
     }
 
     /// As [`Snapshot::peek_scan`](crate::Snapshot::peek_scan), for the part of `range` that lies in this snapshot.

@@ -64,8 +64,8 @@ impl HeldSnapshots {
 /// Bounds the space that held snapshots pin, until the store closes.
 pub(crate) fn run_spiller(reader: &Reader) {
     while !reader.storage.is_closing() {
-        reader.locks.held_snapshots.all().for_each(|held| held.unpin());
-        reader.locks.held_snapshots.delete_unused_files();
+        reader.held_snapshots.all().for_each(|held| held.unpin());
+        reader.held_snapshots.delete_unused_files();
         reader.storage.environment.clock.sleep(CHECK_EVERY);
     }
 }

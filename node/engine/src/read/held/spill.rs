@@ -75,7 +75,7 @@ impl Held {
         // The open file has a link of its own. Opening the store removes what is left.
         let _ = std::fs::remove_file(&path);
         let file = Arc::new(file?);
-        self.reader.locks.held_snapshots.adopt(Arc::clone(&file));
+        self.reader.held_snapshots.adopt(Arc::clone(&file));
         self.view.lock().replace_tier(tier, &range, file);
         tracing::info!(
             tier = storage.tiers[tier].name(),

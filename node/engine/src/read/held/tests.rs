@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::*;
 use crate::mover::race_test::{move_all, open};
-use crate::{Durability, Engine, EngineError};
+use crate::{Durability, Effort, Engine, EngineError};
 
 const KEYS: u32 = 300;
 
@@ -70,7 +70,7 @@ fn the_spill_files_of_an_empty_range_are_deleted_after_their_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(directory.path(), 2);
     let files = || {
-        engine.reader().locks.held_snapshots.delete_unused_files();
+        engine.reader().held_snapshots.delete_unused_files();
         std::fs::read_dir(directory.path().join("cold/incoming")).unwrap().count()
     };
     let snapshot = engine.hold_snapshot().unwrap().confine(KeyRange::all());

@@ -12,10 +12,11 @@ use crate::format::record::RecordRef;
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::read::Reader;
-use crate::read::merge::{MergeError, RawIterator, TierMerge};
-use crate::read::probe::ALL_TIERS;
+use crate::read::merge::{RawIterator, TierMerge};
 use crate::read::scan::{Reach, Snapshot};
 use crate::rocks::TableFile;
+use crate::storage::MergeError;
+use crate::storage::probe::ALL_TIERS;
 
 struct Sources {
     reader: Arc<Reader>,

@@ -6,17 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use rocksdb::ReadOptions;
 
-use super::{Occupancy, Resident, Rule, Surroundings, hash};
 use crate::capacity::Capacity;
-use crate::classify::ValidPolicy;
 use crate::error::Result;
 use crate::forecast::Forecaster;
 use crate::format::keys;
 use crate::heat::Heat;
-use crate::read::row_cache::RowCache;
+use crate::placement::{Occupancy, Resident, Rule, Surroundings, hash};
+use crate::policy::ValidPolicy;
 use crate::rocks::{FileFacts, last_level};
-use crate::storage::Storage;
-use crate::tier::TierState;
+use crate::row_cache::RowCache;
+use crate::storage::{Storage, TierState};
 
 /// A sample of a tier is read at up to so many places, and has about so many records or bytes in all.
 const SAMPLE_PLACES: usize = 32;

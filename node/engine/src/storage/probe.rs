@@ -39,7 +39,7 @@ impl<T> Probe<T> {
 }
 
 /// Options for reading `tier`.
-pub(super) fn read_options(tier: usize, reach: usize) -> ReadOptions {
+pub(crate) fn read_options(tier: usize, reach: usize) -> ReadOptions {
     let mut options = ReadOptions::default();
     if tier >= reach {
         options.set_read_tier(ReadTier::BlockCache);

@@ -1,19 +1,19 @@
 //! Concurrency control between readers, writers, tier moves and range operations.
 
+pub(crate) mod readers;
+
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use self::readers::Readers;
 use crate::lease::{Fences, Leases};
-use crate::read::held::HeldSnapshots;
-use crate::read::readers::Readers;
-use crate::write::stripes::{Stripes, WRITING};
+use crate::stripes::{Stripes, WRITING};
 
 /// The locks on keys and ranges.
 pub(crate) struct Locks {
     pub(crate) stripes: Stripes,
     pub(crate) readers: Readers,
-    pub(crate) held_snapshots: HeldSnapshots,
     pub(crate) leases: Arc<Leases>,
     pub(crate) fences: Fences,
     /// The ranges that a load is writing to slower tiers. They count as being written, but refuse no writer.
@@ -27,7 +27,6 @@ impl Locks {
         Self {
             stripes: Stripes::new(),
             readers: Readers::default(),
-            held_snapshots: HeldSnapshots::default(),
             leases,
             fences: Fences::default(),
             loading: Fences::default(),

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use crate::error::{EngineError, Result};
-use crate::limits::{MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use crate::format::attributes::{Attributes, RecordType};
+use crate::limits::{MAX_BATCH_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, MAX_VERSION};
 
 /// One change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -185,4 +186,51 @@ pub(crate) const fn check_value(value: &[u8]) -> Result<()> {
 /// The bytes of the keys and values that mutations put.
 pub(crate) fn put_bytes(mutations: &[Mutation]) -> u64 {
     mutations.iter().filter_map(|mutation| Some((mutation.key().len() + mutation.value()?.len()) as u64)).sum()
+}
+
+/// A put or a delete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordChange {
+    /// The key.
+    pub key: Bytes,
+    /// `None` deletes the key.
+    pub value: Option<Bytes>,
+    /// The stored version. It must be above those that earlier batches gave the key.
+    pub version: u64,
+    /// A delete ignores them.
+    pub attributes: Attributes,
+}
+
+impl RecordChange {
+    pub(crate) fn check(&self) -> Result<()> {
+        check_key(&self.key)?;
+        check_value(self.value.as_deref().unwrap_or_default())?;
+        check_version(self.version)
+    }
+
+    pub(crate) const fn stored_attributes(&self) -> Attributes {
+        if self.value.is_some() { self.attributes } else { Attributes::NONE }
+    }
+
+    pub(crate) fn is_stub(&self) -> bool {
+        self.stored_attributes().record_type == RecordType::Archived
+    }
+
+    /// The length of the value that it adds. Deletes and stubs free space, so they neither stall nor add heat.
+    pub(crate) fn added_bytes(&self) -> Option<usize> {
+        self.value.as_ref().filter(|_| !self.is_stub()).map(Bytes::len)
+    }
+
+    /// The bytes of key and value that it adds.
+    pub(crate) fn put_bytes(&self) -> u64 {
+        self.added_bytes().map_or(0, |bytes| (self.key.len() + bytes) as u64)
+    }
+}
+
+/// Whether a version that comes from outside may be a record's.
+pub(crate) const fn check_version(version: u64) -> Result<()> {
+    if version > MAX_VERSION {
+        return Err(EngineError::VersionTooHigh { version });
+    }
+    Ok(())
 }

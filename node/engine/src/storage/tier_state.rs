@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use rocksdb::perf::PerfMetric;
 
-use super::{TierId, TierIdentity, TierLayout, TierSettings};
+use crate::bucket::Bucket;
 use crate::environment::Clock;
-use crate::mover::Bucket;
 use crate::rocks::perf;
 use crate::stats::TierStats;
+use crate::tier::{TierId, TierIdentity, TierLayout, TierSettings};
 
 /// What the engine keeps of an open tier.
 pub(crate) struct TierState {

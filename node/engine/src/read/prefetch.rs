@@ -10,15 +10,15 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::Reader;
+use super::scan::Reach;
+use crate::batch::check_key;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::heat::{PrefetchChoice, PrefetchStatistics, Prefetcher, Usefulness};
 use crate::range::KeyRange;
-use crate::read::Reader;
-use crate::read::probe::Probe;
-use crate::read::scan::Reach;
-use crate::write::batch::check_key;
+use crate::storage::probe::Probe;
 
 /// Choices that may wait; more are dropped, readers are ahead of them anyway.
 const QUEUE: usize = 64;
@@ -181,7 +181,7 @@ impl Reader {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use crate::write::stripes::Stripes;
+    use crate::stripes::Stripes;
     use crate::{Cancel, Durability, Engine, EngineOptions, Environment, KeyRange, Medium, MoveRequest, TierSpec};
 
     fn open(folder: &std::path::Path, row_cache_bytes: u64) -> Engine {

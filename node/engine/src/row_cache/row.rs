@@ -4,6 +4,7 @@ use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::format::attributes::Attributes;
+use crate::value::{Record, Value};
 
 /// Generation (8), version (8), value length (4), key length (2) and attribute tag (1). The key, the attributes' fields and the
 /// value follow.
@@ -68,25 +69,31 @@ impl<'a> RowRef<'a> {
 
 /// How a row came into the cache.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     /// The tier that served it; 0 once it was offered for promotion.
-    pub(super) tier: u8,
+    pub(crate) tier: u8,
     /// Set from its prefetch until its first read.
-    pub(super) is_prefetched: bool,
+    pub(crate) is_prefetched: bool,
 }
 
 /// The result of a cache hit. It keeps no other row in memory.
 #[derive(Debug)]
 pub(crate) struct Row {
-    pub(super) version: u64,
-    pub(super) attributes: Attributes,
-    pub(super) value: Bytes,
-    pub(super) origin: Origin,
+    pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
+    pub(crate) value: Bytes,
+    pub(crate) origin: Origin,
 }
 
 impl Row {
     /// The slower tier that served it, until it is offered for promotion.
-    pub(super) fn slower_source(&self) -> Option<usize> {
+    pub(crate) fn slower_source(&self) -> Option<usize> {
         Some(usize::from(self.origin.tier)).filter(|tier| *tier > 0)
+    }
+}
+
+impl Record {
+    pub(crate) fn of_row(row: Row) -> Self {
+        Self { version: row.version, value: Value::with_attributes(row.value, row.attributes) }
     }
 }

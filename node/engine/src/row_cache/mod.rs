@@ -6,20 +6,24 @@
 //! reader holds the stripe, taken without waiting: a writer's sequence and its removal come before or after
 //! both. Keys carry the generation of their range, so a range that left and came back serves no old rows.
 
+pub(crate) mod row;
+mod row_log;
+mod row_table;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::point::Record;
-use super::row::{Origin, Row, RowKey, RowRef};
-use super::row_table::{RowTable, Vacancy};
+use self::row::{Origin, Row, RowKey, RowRef};
+use self::row_table::{RowTable, Vacancy};
 use crate::format::attributes::Attributes;
 use crate::guard::Guard;
 use crate::range::KeyRange;
 use crate::spread::SpreadCounter;
-use crate::write::stripes::{Sequence, StripeIndex, Stripes};
+use crate::stripes::{Sequence, StripeIndex, Stripes};
+use crate::value::Record;
 
 /// Ranges with a generation of their own, at most.
 const MAX_GENERATIONS: usize = 64;
@@ -106,12 +110,12 @@ impl RowCache {
     }
 
     /// Whether the hit that returned `row` is the first since its prefetch.
-    pub(super) fn take_prefetched(&self, key: &[u8], row: &Row) -> bool {
+    pub(crate) fn take_prefetched(&self, key: &[u8], row: &Row) -> bool {
         row.origin.is_prefetched && self.rows.take_prefetched(RowKey { generation: self.generation(key), key })
     }
 
     /// Notes that the key's row was offered for promotion.
-    pub(super) fn clear_source(&self, key: &[u8]) {
+    pub(crate) fn clear_source(&self, key: &[u8]) {
         self.rows.clear_source(RowKey { generation: self.generation(key), key });
     }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::batch::{Batch, Condition, WriteOutcome};
-use crate::engine::Engine;
+use super::Engine;
+use crate::batch::{Batch, Condition, WriteOutcome};
 use crate::error::Result;
 use crate::options::Durability;
 

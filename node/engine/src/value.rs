@@ -1,4 +1,4 @@
-//! The bytes of a value, as a reader gets them.
+//! Records and their values, as a reader gets them.
 
 use std::fmt;
 use std::ops::Deref;
@@ -6,6 +6,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 
 use crate::format::attributes::Attributes;
+use crate::format::record::RecordKind;
 
 /// The bytes of a value. It reads like a slice; a clone shares the bytes, and so does [`Bytes`] made from it.
 ///
@@ -82,5 +83,41 @@ impl Eq for Value {}
 impl fmt::Debug for Value {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "b\"{}\"", self.escape_ascii())
+    }
+}
+
+/// A record as a reader gets it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// The value.
+    pub value: Value,
+    /// Its version: higher than that of every earlier write of the key.
+    pub version: u64,
+}
+
+impl Record {
+    pub(crate) const fn of_stored(value: Bytes, version: u64, attributes: Attributes) -> Self {
+        Self { version: attributes.version_or(version), value: Value::with_attributes(value, attributes) }
+    }
+}
+
+/// A record found in a tier, tombstones included.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Found {
+    pub(crate) tier: usize,
+    pub(crate) kind: RecordKind,
+    pub(crate) version: u64,
+    pub(crate) attributes: Attributes,
+    pub(crate) value: Bytes,
+}
+
+impl Found {
+    /// `None` for a tombstone.
+    pub(crate) fn into_live(self) -> Option<Record> {
+        (self.kind != RecordKind::Tombstone).then(|| self.into_record())
+    }
+
+    pub(crate) fn into_record(self) -> Record {
+        Record::of_stored(self.value, self.version, self.attributes)
     }
 }
