@@ -20,11 +20,14 @@ use tokio::time::{Instant, timeout_at};
 use crate::batching::BatchingWorkers;
 use crate::byte_bound::{ByteBound, HeldBytes};
 use crate::device_speed::DeviceSpeed;
-use crate::limits::MAX_MESSAGE_BYTES;
 use crate::permit_queue::PermitQueue;
 use crate::queue_depth::QueueDepth;
 use crate::value_sizes::ValueSizes;
 use crate::workers::Workers;
+
+/// The largest message that a node decodes: a batch of the largest size with the framing of its mutations. The transport answers a
+/// larger one with OUT_OF_RANGE.
+pub const MAX_MESSAGE_BYTES: usize = 72 << 20;
 
 /// How long a read waits for memory for its answer before it is refused, and how often it checks.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);

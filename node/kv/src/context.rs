@@ -8,10 +8,17 @@ use thermocline_proto::v1;
 use thermocline_shard::{Epoch, ShardId};
 use tokio::time::Instant;
 
-use crate::restore_fence;
-
 /// The deadline of a call whose client sets none, with its retries.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+tokio::task_local! {
+    static BYPASS: ();
+}
+
+/// Lets the [`Store`](crate::Store) calls of `work` pass the restore fence, unless they are transactions across shards.
+pub async fn bypass<T>(work: impl Future<Output = T>) -> T {
+    BYPASS.scope((), work).await
+}
 
 /// The features that a request depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,7 +45,7 @@ pub struct Context {
     pub attempt: Option<AttemptId>,
     /// Allows the keys of the meta shard.
     pub own_keys: bool,
-    /// See [`restore_fence::bypass`].
+    /// See [`bypass`].
     pub bypasses_restore_fence: bool,
     /// The zone that the request declares. See [`client_zone`](Self::client_zone).
     pub zone: Bytes,
@@ -50,7 +57,7 @@ impl Context {
     pub fn unrouted() -> Self {
         Self {
             deadline: Some(Instant::now() + CALL_TIMEOUT),
-            bypasses_restore_fence: restore_fence::is_bypassed(),
+            bypasses_restore_fence: BYPASS.try_with(|()| ()).is_ok(),
             ..Self::default()
         }
     }

@@ -4,11 +4,8 @@ use prost::Message;
 use thermocline_proto::MAX_VALUE_BYTES;
 use thermocline_shard::operation::{Kind, Operation};
 
+pub use crate::admission::MAX_MESSAGE_BYTES;
 use crate::{ErrorKind, Result};
-
-/// The largest message that a node decodes: a batch of the largest size with the framing of its mutations. The transport answers a
-/// larger one with OUT_OF_RANGE.
-pub const MAX_MESSAGE_BYTES: usize = 72 << 20;
 
 /// The memory of a waiting write, and of each of its changes and conditions, besides keys and values.
 pub const WRITE_OVERHEAD_BYTES: usize = 1024;

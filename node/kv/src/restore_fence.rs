@@ -15,22 +15,10 @@ use thermocline_proto::v1::RestoredKeys;
 use thermocline_shard::operation::{Kind, keys_of, locked_by};
 use thermocline_structures::{head_of, keys};
 
+pub use crate::context::bypass;
 use crate::{Api, Call};
 
 const DRAIN_POLL: Duration = Duration::from_millis(5);
-
-tokio::task_local! {
-    static BYPASS: ();
-}
-
-/// Lets the [`Store`](crate::Store) calls of `work` pass the fence, unless they are transactions across shards.
-pub async fn bypass<T>(work: impl Future<Output = T>) -> T {
-    BYPASS.scope((), work).await
-}
-
-pub(crate) fn is_bypassed() -> bool {
-    BYPASS.try_with(|()| ()).is_ok()
-}
 
 /// The ranges of stored keys that hold a restore's keys. Those of a prefix include all hashed keys, whose names they do not show.
 pub fn stored_ranges(restored: &RestoredKeys) -> Vec<KeyRange> {

@@ -8,8 +8,12 @@
 //! until a clock steps or drifts, so readings of different ages can be compared.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::NodeId;
+
+/// Tells milliseconds since 1970.
+pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Two clocks that differ by at most this much agree.
 pub const TOLERANCE_MS: u64 = 2_000;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::machine::Answer;
+use crate::answer::Answer;
 use crate::operation::{Outcome, outcome_of};
 
 /// A follower keeps the outcomes of this many entries. A leader that halts has fewer in flight, and requests them at once.

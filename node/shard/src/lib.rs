@@ -30,8 +30,10 @@ pub mod raft;
 pub mod session;
 pub mod transaction;
 
+mod answer;
 mod descriptor;
 mod id;
+mod record_type;
 mod replica;
 mod upkeep;
 

@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use thermocline_engine::{KeyRange, Mutation, RecordType};
+use thermocline_engine::{KeyRange, Mutation};
 use thermocline_proto::replica::v1 as wire;
 pub use thermocline_proto::replica::v1::operation::Kind;
 pub use thermocline_proto::replica::v1::outcome::Kind as Outcome;
 pub use thermocline_proto::replica::v1::{Change, Obstacle, Operation, Update};
 use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
 
+use crate::answer::Answer;
 use crate::command::{DecodeError, Write, condition, known_condition};
 use crate::job::Jobs;
-use crate::machine::Answer;
+pub use crate::record_type::{api_type, stored_type};
 use crate::session::{ClientId, RequestId};
 use crate::{Epoch, MAX_WRITES_PER_ENTRY, ShardDescriptor};
 
@@ -269,28 +270,6 @@ pub(crate) const fn expires_at(expiry: v1::Expiry, now_ms: u64) -> u64 {
 #[must_use]
 pub const fn is_expired(expires_at_ms: u64, now_ms: u64) -> bool {
     expires_at_ms != 0 && expires_at_ms <= now_ms
-}
-
-/// The engine's name of a record type.
-#[must_use]
-pub const fn stored_type(record_type: v1::RecordType) -> RecordType {
-    match record_type {
-        v1::RecordType::Plain => RecordType::Plain,
-        v1::RecordType::Collection => RecordType::Collection,
-        v1::RecordType::Element => RecordType::Element,
-        v1::RecordType::Archived => RecordType::Archived,
-    }
-}
-
-/// The API's name of a record type.
-#[must_use]
-pub const fn api_type(record_type: RecordType) -> v1::RecordType {
-    match record_type {
-        RecordType::Collection => v1::RecordType::Collection,
-        RecordType::Element => v1::RecordType::Element,
-        RecordType::Archived => v1::RecordType::Archived,
-        RecordType::Plain => v1::RecordType::Plain,
-    }
 }
 
 /// A stored record with its attributes.

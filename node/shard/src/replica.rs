@@ -13,6 +13,8 @@
 //! - **What is told without waiting may be over by then** (who leads, how far the log is): it says what is worth trying, and proves
 //!   nothing.
 
+mod raft;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use thermocline_proto::v1;
 
 use super::DecodeError;
 use crate::Epoch;
-use crate::operation::stored_type;
+use crate::record_type::stored_type;
 
 /// Inserts records into their tiers, unless their keys exist.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,8 +17,9 @@ use thermocline_proto::v1::{self, DetailedRecord, RecordType};
 
 pub(crate) use self::group::{Context, Evaluated, GROUP_OPERATIONS};
 pub(crate) use self::overlay::{Cause, Overlay};
-pub use self::reader::{Attempt, Group, ReadFailure, RecordReader, Stored};
+pub use self::reader::{Attempt, Group, ReadFailure, RecordReader};
 pub(crate) use self::reader::{Effects, Evaluator};
+pub use crate::machine::Stored;
 use crate::operation::{Change, Kind, Obstacle, Outcome, Update, are_storable, blocked, is_expired, plain};
 use crate::program::{self, RecordSource};
 

@@ -6,12 +6,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 use thermocline_engine::{EngineError, KeyRange};
-use thermocline_proto::v1::DetailedRecord;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Context, Evaluated, is_background, read_keys};
-use crate::host::WallClock;
-use crate::machine::ShardStore;
+use crate::clock::WallClock;
 use crate::operation::{Operation, is_dynamic};
 use crate::program::RecordSource;
 
@@ -121,18 +119,5 @@ impl Evaluator {
             }
             Arc::make_mut(&mut group).memory = None;
         }
-    }
-}
-
-/// The records of a store, read on the calling thread and without heat.
-pub struct Stored<'a, S>(pub &'a S);
-
-impl<S: ShardStore> RecordSource for Stored<'_, S> {
-    fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
-        self.0.peek(key)
-    }
-
-    fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
-        self.0.scan(range, reverse, limit)
     }
 }

@@ -10,7 +10,6 @@
 mod buffer;
 mod cursor;
 mod frame;
-mod logs;
 mod page;
 mod recorder;
 mod retention;
@@ -29,13 +28,13 @@ use self::buffer::Buffer;
 pub use self::cursor::{Cursor, Span, UNSYNCED};
 pub(crate) use self::frame::Changes;
 use self::frame::Excerpt;
-pub use self::logs::JournaledLogs;
 pub use self::page::{Page, change_bytes};
 pub(crate) use self::recorder::Recorder;
 pub use self::recorder::{Head, Tail};
 #[doc(hidden)]
 pub use self::retention::Retention;
 pub use self::spool::Spool;
+pub use crate::raft::journaled_logs::JournaledLogs;
 use crate::{ReplicaId, offload};
 
 /// The recent changes of all data replicas on a node.

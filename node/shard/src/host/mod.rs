@@ -34,7 +34,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::RwLock;
-use thermocline_engine::{EngineError, KeyRange};
+use thermocline_engine::{EngineError, KeyRange, chain};
 use tokio::sync::mpsc;
 
 pub use ask::{AskError, Asks, SendRate, SendRates};
@@ -53,15 +53,14 @@ pub use resident::Resident;
 pub use steps::{Progress, Step, next_step};
 pub use sweeping::{Index, Indexed};
 
+#[doc(inline)]
+pub use crate::clock::WallClock;
 use crate::command::Command;
 use crate::evaluation::{Evaluator, RecordReader};
 use crate::fitness::Fitness;
 use crate::machine::{FIRST_KEY, RESIDENT, Residence, ShardStore, encode_residence, key};
 use crate::raft::{GroupView, Logs, Member, NewsSender, Pace, ProposeError, ReplicaPlace, StartError, SteadyClock};
 use crate::{Consensus, NodeId, Replica, ReplicaId, Role, ShardDescriptor, ShardId, Upkeep};
-
-/// Tells milliseconds since 1970.
-pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// What a node's replicas are made of.
 pub struct HostPlace<S> {
@@ -453,16 +452,4 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             }
         }
     }
-}
-
-/// An error with what caused it.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

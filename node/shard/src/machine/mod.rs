@@ -4,7 +4,6 @@
 //! into batches: decisions hang on entries and earlier decisions alone, never on a clock or on what fits into a batch.
 //! Knows nothing of consensus: whoever applies gives the records that say how far it is, and they are written in the batch.
 
-mod answer;
 pub(crate) mod clock_reset;
 mod hashes;
 mod loading;
@@ -26,7 +25,7 @@ use bytes::Bytes;
 use thermocline_engine::EngineError;
 use thermocline_proto::replica::v1 as wire;
 
-pub use answer::{Answer, Applied};
+pub use crate::answer::{Answer, Applied};
 pub use hashes::{HashDone, Hashes};
 pub use memory_store::MemoryStore;
 pub use records::RecordError;
@@ -38,6 +37,8 @@ pub(crate) use records::{
 };
 pub use snapshot::{Installed, Snapshot, SnapshotError};
 pub use splitting::Beginning;
+#[doc(hidden)]
+pub use store::Stored;
 pub use store::{Exported, ExportedData, RangeOf, ShardStore, StoredRecord};
 
 use self::recording::Recording;
@@ -46,10 +47,9 @@ use crate::command::{Command, DecodeError, Load, Split};
 use crate::damage::{Damage, EntryOutcomes};
 use crate::job::{JobChange, JobKind, Jobs};
 use crate::ledger::{Ledger, LedgerState};
-use crate::operation;
 use crate::session::nodes::NodeSessions;
 use crate::session::{Election, Sessions};
-use crate::{NodeId, ReplicaId, Role, ShardDescriptor, ShardId};
+use crate::{NodeId, ReplicaId, Role, ShardDescriptor, ShardId, operation};
 
 /// An entry of the log for the state machine.
 #[derive(Debug)]

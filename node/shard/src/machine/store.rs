@@ -333,3 +333,16 @@ impl ShardStore for Engine {
         Self::sync(self).map(drop)
     }
 }
+
+/// The records of a store, read on the calling thread and without heat.
+pub struct Stored<'a, S>(pub &'a S);
+
+impl<S: ShardStore> RecordSource for Stored<'_, S> {
+    fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+        self.0.peek(key)
+    }
+
+    fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
+        self.0.scan(range, reverse, limit)
+    }
+}

@@ -20,6 +20,7 @@ mod freshness;
 pub mod fuzz;
 mod group_view;
 mod hedge;
+pub(crate) mod journaled_logs;
 mod lease;
 mod leisure;
 mod log;

@@ -3,7 +3,6 @@
 mod acknowledged;
 mod backlog;
 mod confirmation;
-mod contract;
 mod errors;
 mod following;
 mod full_log;
@@ -90,7 +89,7 @@ pub struct RaftReplica<S: ShardStore> {
     needed: Arc<Notify>,
     view: watch::Receiver<Arc<ShardView>>,
     hashes: Arc<Hashes>,
-    ledger: Arc<Ledger>,
+    pub(crate) ledger: Arc<Ledger>,
     sizes: Arc<Mutex<LogSizes>>,
     /// The last entry that was applied and synced since the start.
     synced: Arc<AtomicU64>,

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use thermocline_proto::MAX_VALUE_BYTES;
 use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::replica::v1::Obstacle;
+use thermocline_proto::replica::v1::outcome::Kind as Outcome;
 pub(crate) use thermocline_proto::replica::v1::receipt::Kind as Receipt;
-
-use crate::operation::{Obstacle, Outcome, blocked};
 
 /// The attempt was not applied, and never will be.
 pub(crate) const FENCED: Receipt = Receipt::Obstacle(Obstacle::Aborted as i32);
@@ -41,7 +41,7 @@ pub(crate) fn outcome_of(receipt: Receipt) -> Outcome {
         Receipt::Oks(count) => Outcome::Reply(OK.repeat(count as usize).into()),
         Receipt::Reply(reply) => Outcome::Reply(reply),
         Receipt::Obstacle(obstacle) => Outcome::Obstacle(obstacle),
-        Receipt::StoredBytes(_) => blocked(Obstacle::SessionExpired),
+        Receipt::StoredBytes(_) => outcome_of(EXPIRED),
     }
 }
 

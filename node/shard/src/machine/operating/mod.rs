@@ -11,9 +11,9 @@ use thermocline_engine::{EngineError, KeyRange, MAX_VERSION, WriteOutcome};
 use thermocline_proto::replica::v1 as wire;
 
 use super::writing::Batch;
-use super::{Answer, Machine, MachineError, ShardStore, records};
+use super::{Answer, Machine, MachineError, ShardStore, Stored, records};
 use crate::ReplicaId;
-use crate::evaluation::{self, Cause, Stored, failure};
+use crate::evaluation::{self, Cause, failure};
 use crate::ledger::{LedgerState, transaction_key};
 use crate::operation::{self, Kind, Obstacle, Outcome, blocked, is_expired};
 use crate::session::nodes::NodeSessions;

@@ -78,7 +78,7 @@ impl<S: ShardStore> RaftReplica<S> {
         outcome.map(|()| self.lease.count_quorum_read()).map_err(|error| refused(self.replica, error))
     }
 
-    pub(super) fn try_read_barrier(&self) -> bool {
+    pub(crate) fn try_read_barrier(&self) -> bool {
         let has_lease = self.has_lease();
         if has_lease {
             self.lease.count_lease_read();

@@ -179,7 +179,7 @@ impl<S: ShardStore> RaftReplica<S> {
     }
 
     /// Proposes a command, and stops waiting for it if the replica withdraws.
-    pub(super) async fn write(&self, command: EncodedCommand) -> Result<ClientWriteResponse<TypeConfig>, ProposeError> {
+    pub(crate) async fn write(&self, command: EncodedCommand) -> Result<ClientWriteResponse<TypeConfig>, ProposeError> {
         let _in_flight = self.proposal_gate.read().await;
         if self.is_withdrawn() {
             return Err(ProposeError::NotLeader { replica: self.replica, leader: self.group().leader });

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thermocline_engine::log::{Purged, StateKey};
 
-use super::Journal;
+use super::{Durable, Logs};
 use crate::ReplicaId;
-use crate::raft::{Durable, Logs};
+use crate::feed::Journal;
 
 /// Raft logs whose replicas record their changes in a journal.
 pub struct JournaledLogs {

@@ -7,16 +7,14 @@ use std::time::Duration;
 use thermocline_engine::LogicalHash;
 use tokio::sync::watch;
 
-use super::{HashError, ProposeError, RaftReplica, ReadIndexError, ReplicaPlace, StartError};
 use crate::command::Command;
 use crate::fitness::Fitness;
 use crate::ledger::Ledger;
 use crate::machine::{Applied, ShardStore, Snapshot};
-use crate::raft::group_view::GroupView;
-use crate::raft::network::Transport;
-use crate::raft::replaced::Replaced;
-use crate::raft::state_machine::ShardView;
-use crate::raft::types::{EncodedCommand, Member, SnapshotMeta, Vote};
+use crate::raft::{
+    EncodedCommand, GroupView, HashError, Member, ProposeError, RaftReplica, ReadIndexError, Replaced, ReplicaPlace,
+    ShardView, SnapshotMeta, StartError, Transport, Vote,
+};
 use crate::{Consensus, Replica, ReplicaId, Role};
 
 /// Whoever carries Raft's messages has replicas that agree by Raft.

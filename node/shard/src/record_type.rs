@@ -1,0 +1,26 @@
+//! Converts between the record types of the API and of the engine.
+
+use thermocline_engine::RecordType;
+use thermocline_proto::v1;
+
+/// The engine's name of a record type.
+#[must_use]
+pub const fn stored_type(record_type: v1::RecordType) -> RecordType {
+    match record_type {
+        v1::RecordType::Plain => RecordType::Plain,
+        v1::RecordType::Collection => RecordType::Collection,
+        v1::RecordType::Element => RecordType::Element,
+        v1::RecordType::Archived => RecordType::Archived,
+    }
+}
+
+/// The API's name of a record type.
+#[must_use]
+pub const fn api_type(record_type: RecordType) -> v1::RecordType {
+    match record_type {
+        RecordType::Collection => v1::RecordType::Collection,
+        RecordType::Element => v1::RecordType::Element,
+        RecordType::Archived => v1::RecordType::Archived,
+        RecordType::Plain => v1::RecordType::Plain,
+    }
+}
