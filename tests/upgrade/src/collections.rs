@@ -6,10 +6,9 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use thermocline_harness::{Cluster, NODES, until};
 
-use crate::cluster::REDIS_PORT;
 use crate::data_set::PREFIXES;
-use crate::{NODES, Site, until};
 
 /// The items that a step adds. After seven steps, a collection no longer fits into its head.
 const ITEMS_PER_STEP: usize = 20;
@@ -26,13 +25,13 @@ pub(crate) struct Collections {
 
 impl Collections {
     /// Adds items to every collection, and rewrites the strings in one batch across shards. The nodes take turns.
-    pub(crate) fn grow(&mut self, site: &Site) -> Result<()> {
+    pub(crate) fn grow(&mut self, cluster: &Cluster) -> Result<()> {
         let (before, items) = (self.steps * ITEMS_PER_STEP, items(self.steps..self.steps + 1));
         let pairs = items.iter().map(|item| format!("{item} {item}")).collect::<Vec<_>>().join(" ");
         self.steps += 1;
         // Every command can be repeated.
         until("the collections have grown", || {
-            let mut redis = Connection::open(site, self.steps)?;
+            let mut redis = Connection::open(cluster, self.steps)?;
             redis.call(&format!("MSET {}", PREFIXES.map(|one| format!("{one}/redis/string {before}")).join(" ")))?;
             for prefix in PREFIXES {
                 redis.call(&format!("PEXPIREAT {prefix}/redis/string {EXPIRY_MS}"))?;
@@ -48,7 +47,7 @@ impl Collections {
     }
 
     /// Compares everything with what was written. It does nothing before the first step.
-    pub(crate) fn check(&self, site: &Site) -> Result<()> {
+    pub(crate) fn check(&self, cluster: &Cluster) -> Result<()> {
         let Some(last) = self.steps.checked_sub(1) else { return Ok(()) };
         let items = items(0..self.steps);
         let pairs: Vec<_> = items.iter().flat_map(|item| [item.clone(), item.clone()]).collect();
@@ -62,22 +61,22 @@ impl Collections {
                 (format!("ZRANGE {prefix}/redis/zset 0 -1 WITHSCORES"), &pairs),
                 (format!("LRANGE {prefix}/redis/list 0 -1"), &items),
             ] {
-                let mut found = until("the Redis port answers", || Connection::open(site, turn)?.call(&command))?;
+                let mut found = until("the Redis port answers", || Connection::open(cluster, turn)?.call(&command))?;
                 if !command.contains("RANGE") {
                     found.sort();
                 }
                 ensure!(found == *expected, "{command} returns {found:?}, not {expected:?}");
             }
         }
-        (0..NODES.len()).try_for_each(|turn| check_write_across_shards(site, turn))
+        (0..NODES.len()).try_for_each(|turn| check_write_across_shards(cluster, turn))
     }
 }
 
 /// A write across shards must read all its keys. Only the last one exists here, so `MSETNX` writes nothing.
-fn check_write_across_shards(site: &Site, turn: usize) -> Result<()> {
+fn check_write_across_shards(cluster: &Cluster, turn: usize) -> Result<()> {
     let [first, .., last] = PREFIXES;
     let command = format!("MSETNX {first}/redis/missing 0 {last}/redis/string 0");
-    let found = until("MSETNX across shards answers", || Connection::open(site, turn)?.call(&command))?;
+    let found = until("MSETNX across shards answers", || Connection::open(cluster, turn)?.call(&command))?;
     ensure!(found == ["0"], "{command} returns {found:?}, although its last key exists");
     Ok(())
 }
@@ -90,8 +89,8 @@ fn items(steps: std::ops::Range<usize>) -> Vec<String> {
 struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    fn open(site: &Site, turn: usize) -> Result<Self> {
-        let stream = TcpStream::connect((site.address_of(u32::try_from(turn % NODES.len())?), REDIS_PORT))?;
+    fn open(cluster: &Cluster, turn: usize) -> Result<Self> {
+        let stream = TcpStream::connect(cluster.redis(NODES[turn % NODES.len()])?)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self(BufReader::new(stream)))
     }

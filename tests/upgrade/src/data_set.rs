@@ -5,10 +5,10 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
+use thermocline_harness::{Cluster, Programs, Site, Spec, stdout_of};
 
+use crate::Expected;
 use crate::expected::{Bytes, Probe, Record, entries, scan};
-use crate::programs::stdout_of;
-use crate::{Cluster, Expected};
 use Step::{Delete, Keep, Put};
 
 /// The first bytes of the keys of each shard. Every shard has every group.
@@ -62,6 +62,13 @@ const GROUPS: [Group; 14] = [
     ("log-over-cold", [Put, Keep, Keep, Keep, Put], &["hot value", "cold value"]),
     ("log-deleted", [Put, Keep, Keep, Keep, Delete], &["hot tombstone", "cold value"]),
 ];
+
+/// Starts an empty cluster of a release. Its planner is paused, with only the fields that every release knows.
+pub fn create_cluster(site: Site, released: &Programs) -> Result<Cluster> {
+    let spec = if released.has_redis()? { Spec::default().redis() } else { Spec::default() };
+    spec.policy(json!({"mode": "Paused", "tiering": "Auto"})).write(&site)?;
+    Cluster::open(site, released)
+}
 
 /// Splits a new cluster into three shards with data replicas on all nodes, and writes the whole data set.
 pub fn load(cluster: &Cluster) -> Result<Expected> {
@@ -127,14 +134,14 @@ impl Writer {
             lines += &format!("{}\n", json!({"keyBase64": key, "valueBase64": value}));
             self.written.insert(key, Some(value));
         }
-        let file = cluster.site().directory.join("import.jsonl");
+        let file = cluster.site.directory.join("import.jsonl");
         fs::write(&file, lines)?;
-        stdout_of(cluster.command(&["import"]).arg(file)).map(drop)
+        stdout_of(cluster.thermoctl(&["import"]).arg(file)).map(drop)
     }
 
     fn delete(&mut self, cluster: &Cluster, groups: &[&str]) -> Result<()> {
         let keys = keys(groups);
-        stdout_of(cluster.command(&["del", "--base64"]).args(keys.iter().map(Bytes::base64)))?;
+        stdout_of(cluster.thermoctl(&["del", "--base64"]).args(keys.iter().map(Bytes::base64)))?;
         self.written.extend(keys.into_iter().map(|key| (key, None)));
         Ok(())
     }

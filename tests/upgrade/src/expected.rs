@@ -7,9 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::programs::stdout_of;
-use crate::{Cluster, until};
+use thermocline_harness::{Cluster, stdout_of, until};
 
 /// The exit code of `thermoctl` for a key without a record.
 const NOT_FOUND: i32 = 3;
@@ -137,7 +135,7 @@ impl Expected {
 /// All records of a cluster.
 pub(crate) fn scan(cluster: &Cluster) -> Result<BTreeMap<Bytes, Record>> {
     let mut records = BTreeMap::new();
-    for line in stdout_of(&mut cluster.command(&["scan"]))?.lines() {
+    for line in stdout_of(&mut cluster.thermoctl(&["scan"]))?.lines() {
         let record: Value = serde_json::from_str(line)?;
         let key = Bytes::field(&record, "key")?;
         ensure!(records.last_key_value().is_none_or(|(last, _)| *last < key), "a scan has {key:?} out of order");
@@ -157,7 +155,7 @@ pub(crate) fn entries(cluster: &Cluster, key: &Bytes) -> Result<Vec<String>> {
 /// Runs a write, and repeats it while its outcome is unknown.
 fn write(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
     let output = until("the outcome of a write is known", || {
-        let output = cluster.command(arguments).output()?;
+        let output = cluster.thermoctl(arguments).output()?;
         ensure!(output.status.code() != Some(OUTCOME_UNKNOWN), "{output:?}");
         Ok(output)
     })?;
@@ -167,7 +165,7 @@ fn write(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
 
 /// Runs a command on a key that may have no record. `Null` if it printed nothing.
 fn read(cluster: &Cluster, command: &str, key: &Bytes) -> Result<Value> {
-    let output = cluster.command(&[command, "--base64", &key.base64()]).output()?;
+    let output = cluster.thermoctl(&[command, "--base64", &key.base64()]).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(matches!(output.status.code(), Some(0 | NOT_FOUND)), "{command} {key:?}: {}: {stderr}", output.status);
     Ok(if output.stdout.is_empty() { Value::Null } else { serde_json::from_slice(&output.stdout)? })

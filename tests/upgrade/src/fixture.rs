@@ -11,11 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use thermocline_harness::{Cluster, NODES, Programs, Site, stdout_of};
 
-use crate::cluster::TIERS;
+use crate::Expected;
 use crate::data_set::{self, Stage, Writer, marker};
-use crate::programs::stdout_of;
-use crate::{Cluster, Expected, NODES, Programs, Site};
 
 const SITE: &str = "site.json";
 const EXPECTED: &str = "expected.json";
@@ -36,6 +35,12 @@ pub enum Addresses {
 pub fn unpack(archive: &Path, directory: &Path) -> Result<(Site, Expected)> {
     let site = unpack_site(archive, directory, Addresses::Free)?;
     Ok((site, serde_json::from_slice(&fs::read(directory.join(EXPECTED))?)?))
+}
+
+/// Unpacks an archive, and starts its cluster with this build. The archive's other files are in [`Cluster::directory`].
+pub fn start(archive: &Path, addresses: Addresses) -> Result<Cluster> {
+    let directory = tempfile::tempdir()?;
+    Cluster::start_recorded(unpack_site(archive, directory.path(), addresses)?, directory)
 }
 
 /// Unpacks an archive into `directory`.
@@ -77,12 +82,12 @@ fn relocated(text: &str, from: &Site, to: &Site) -> String {
 /// Runs the release in the empty `directory`, and packs what it leaves into `archive`. The archive names `directory` and the host.
 pub fn record(released: &Programs, directory: &Path, archive: &Path) -> Result<()> {
     let site = Site { directory: directory.to_owned(), address: Ipv4Addr::LOCALHOST, ports: RECORDED_PORTS };
-    let mut cluster = Cluster::create(site.clone(), released)?;
+    let mut cluster = data_set::create_cluster(site.clone(), released)?;
     let mut writer = Writer::start(&cluster)?;
     for stage in [Stage::Cold, Stage::Warm, Stage::Hot] {
         writer.write(&cluster, stage)?;
     }
-    cluster.pause_tiering()?;
+    pause_tiering(&cluster)?;
     cluster.shards_within(0)?;
     // A restart flushes the fastest tier.
     cluster.restart()?;
@@ -103,6 +108,13 @@ pub fn record(released: &Programs, directory: &Path, archive: &Path) -> Result<(
     fs::write(directory.join(EXPECTED), serde_json::to_vec(&expected)?)?;
     pack(&site, &[], archive)?;
     check_archive(released, archive)
+}
+
+/// Stops all tier moves, also after a restart, so that records stay in their tiers.
+fn pause_tiering(cluster: &Cluster) -> Result<()> {
+    let paused = fs::read_to_string(cluster.site.manifests())?.replace(r#""tiering":"Auto""#, r#""tiering":"Paused""#);
+    fs::write(cluster.site.manifests(), &paused)?;
+    cluster.apply_manifests(&paused)
 }
 
 /// The contents of the engine's files.
@@ -133,7 +145,7 @@ pub fn lose_unsynced_writes(node: &Path, before: &BTreeMap<PathBuf, Vec<u8>>) ->
 
 /// Checks that each stage is in the intended files of a node. Neither WAL is compressed.
 fn check_files(node: &Path) -> Result<()> {
-    for tier in TIERS {
+    for tier in ["hot", "warm", "cold"] {
         let tables = files(&node.join("tiers").join(tier))?;
         ensure!(tables.iter().any(|path| has_extension(path, "sst")), "the tier {tier} has no SST file");
     }

@@ -12,13 +12,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
+use thermocline_harness::{Cluster, Programs, stdout_of, until};
 
 use crate::collections::Collections;
-use crate::control::thermoctl;
 use crate::data_set::PREFIXES;
 use crate::expected::OUTCOME_UNKNOWN;
-use crate::programs::stdout_of;
-use crate::{Cluster, Programs, Site, until};
 
 /// The line after a fetched history.
 const END: &str = "end of the history";
@@ -68,13 +66,13 @@ impl Load {
         let mut record = current.command("histories");
         record.args(["record", "--run", "upgrade", "--clients", "4", "--pause", "40", "--seconds", "1800"]);
         record.args(["--prefixes", &PREFIXES.join(","), "--port", &port, "--since", &now.as_secs().to_string()]);
-        record.arg("--endpoints").arg(cluster.site().state().join("endpoints.yaml")).stdout(Stdio::null());
+        record.arg("--endpoints").arg(cluster.site.state().join("endpoints.yaml")).stdout(Stdio::null());
         let recorder =
             record.spawn().context("cannot start `histories`; run `cargo build --workspace --bin histories`")?;
         let progress = Arc::<Progress>::default();
         let collections = released.has_redis()?.then(Collections::default);
-        let (site, released, shared) = (cluster.site().clone(), released.clone(), Arc::clone(&progress));
-        let old_client = Some(thread::spawn(move || run_old_client(&site, &released, &shared)));
+        let (released, shared) = (cluster.through(released), Arc::clone(&progress));
+        let old_client = Some(thread::spawn(move || run_old_client(&released, &shared)));
         Ok(Self {
             current: current.clone(),
             recorder,
@@ -105,7 +103,7 @@ impl Load {
     /// Checks that both data replicas of every shard have the collections.
     pub fn check_replicas(&self, cluster: &Cluster) -> Result<()> {
         let Some(collections) = &self.collections else { return Ok(()) };
-        cluster.on_both_replicas(|| collections.check(cluster.site()))
+        cluster.on_both_replicas(|| collections.check(cluster))
     }
 
     /// Stops the clients. The history must be linearizable, and have enough operations in every phase.
@@ -113,7 +111,7 @@ impl Load {
         self.stop_old_client()?;
         let fetched = stdout_of(self.current.command("histories").args(["fetch", &self.port]))?;
         let history = fetched.trim_end().strip_suffix(END).context("the history is incomplete")?;
-        let file = cluster.site().directory.join("history.jsonl");
+        let file = cluster.site.directory.join("history.jsonl");
         fs::write(&file, history)?;
         println!("{}", stdout_of(self.current.command("histories").arg("check").arg(file))?.trim_end());
         let operations = history.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
@@ -122,8 +120,8 @@ impl Load {
 
     fn grow_collections(&mut self, cluster: &Cluster) -> Result<()> {
         let Some(collections) = &mut self.collections else { return Ok(()) };
-        collections.grow(cluster.site())?;
-        collections.check(cluster.site())
+        collections.grow(cluster)?;
+        collections.check(cluster)
     }
 
     fn hold(&mut self) -> Result<()> {
@@ -179,28 +177,27 @@ fn check_counts(phase: &str, time: &Range<Duration>, operations: &[Value]) -> Re
 }
 
 /// Writes new keys and reads each one back. At the end, a scan must find every acknowledged write.
-fn run_old_client(site: &Site, released: &Programs, progress: &Progress) -> Result<()> {
+fn run_old_client(released: &Cluster, progress: &Progress) -> Result<()> {
     let mut acknowledged = Vec::new();
     for (number, prefix) in PREFIXES.iter().cycle().enumerate() {
         if progress.stop.load(Ordering::Relaxed) {
             break;
         }
         let (key, value) = (format!("{prefix}/old-client/{number:05}"), format!("value {number}"));
-        let put = thermoctl(site, released, &["put", &key, &value]).output()?;
+        let put = released.thermoctl(&["put", &key, &value]).output()?;
         if put.status.code() == Some(OUTCOME_UNKNOWN) {
             continue;
         }
         ensure!(put.status.success(), "put {key}: {}: {}", put.status, String::from_utf8_lossy(&put.stderr));
         let mut record: Value = serde_json::from_slice(&put.stdout)?;
         record = serde_json::json!({"key": key, "value": value, "version": record["version"]});
-        let found: Value =
-            serde_json::from_str(&stdout_of(&mut thermoctl(site, released, &["get", "--key-only", &key]))?)?;
+        let found = released.run(&["get", "--key-only", &key])?;
         ensure!(found == record, "a get finds {found}, not {record}");
         acknowledged.push(record);
         progress.old_writes.fetch_add(1, Ordering::Relaxed);
         thread::sleep(OLD_CLIENT_PAUSE);
     }
-    let scanned = stdout_of(&mut thermoctl(site, released, &["scan"]))?;
+    let scanned = stdout_of(&mut released.thermoctl(&["scan"]))?;
     let scanned = scanned.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
     match acknowledged.iter().find(|record| !scanned.contains(record)) {
         Some(lost) => bail!("a scan does not find {lost}"),

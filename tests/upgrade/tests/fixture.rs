@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use anyhow::Result;
-use thermocline_upgrade::{Cluster, Programs, fixture};
+use thermocline_harness::{Cluster, Programs};
+use thermocline_upgrade::fixture;
 
 #[test]
 fn a_state_directory_of_the_release_opens_whole_and_takes_writes() -> Result<()> {

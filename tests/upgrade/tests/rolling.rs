@@ -3,19 +3,9 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use thermocline_harness::{NODES, Programs, Site};
+use thermocline_upgrade::Load;
 use thermocline_upgrade::data_set::{self, PREFIXES};
-use thermocline_upgrade::{Cluster, Load, NODES, Programs, Site, until};
-
-/// Waits until every node has enabled all features of its build.
-fn until_all_features_are_enabled(cluster: &Cluster) -> Result<()> {
-    until("every node has enabled its features", || {
-        for node in NODES {
-            let features = cluster.features(node)?;
-            ensure!(features.values().all(|is_enabled| *is_enabled), "{node} has {features:?}");
-        }
-        Ok(())
-    })
-}
 
 #[test]
 #[ignore = "make test-upgrade"]
@@ -24,8 +14,8 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     ensure!(fs::read(released.node())? != fs::read(current.node())?, "both builds have the same node binary");
     let directory = tempfile::tempdir()?.keep();
     println!("a failure leaves the logs, the data and the history in {}", directory.display());
-    let mut cluster = Cluster::create(Site::free(&directory)?, &released)?;
-    until_all_features_are_enabled(&cluster)?;
+    let mut cluster = data_set::create_cluster(Site::free(&directory)?, &released)?;
+    cluster.until_features_are_enabled()?;
     let released_features = cluster.features(NODES[0])?;
     let mut expected = data_set::load(&cluster)?;
     expected.check_tiers(&cluster)?;
@@ -71,7 +61,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         cluster.on_both_replicas(|| expected.check_records(cluster))?;
         for programs in [&released, &current] {
             for command in ["shards", "tiers", "heat"] {
-                cluster.json(programs, &[command])?;
+                cluster.through(programs).run(&[command])?;
             }
         }
         Ok(())
@@ -96,7 +86,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         Ok(())
     })?;
     load.phase("the last node is upgraded", &mut cluster, |cluster| cluster.replace_node(others[1], &current))?;
-    load.phase("features are enabled", &mut cluster, |cluster| until_all_features_are_enabled(cluster))?;
+    load.phase("features are enabled", &mut cluster, |cluster| cluster.until_features_are_enabled())?;
 
     load.phase("this build serves", &mut cluster, |cluster| {
         expected.check_records(cluster)?;
@@ -120,7 +110,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
         cluster.on_both_replicas(|| expected.check_records(&cluster))?;
         cluster.finish()?;
     } else {
-        let node = cluster.site().node(&witness);
+        let node = cluster.site.node(&witness);
         cluster.finish()?;
         let refused = released.refusal_to_start(&node)?;
         // A release that predates the negotiation stops at the format of the Raft log.

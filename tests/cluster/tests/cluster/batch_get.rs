@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
-use layers::{Cluster, Edge, NODES, Spec};
 use serde_json::json;
 use thermocline_client::Authenticated;
+use thermocline_harness::{Cluster, Edge, NODES, Spec};
 use thermocline_proto::{MAX_RESPONSE_METADATA, v1};
 use tonic::{Code, Request, Status};
 
@@ -57,7 +57,7 @@ async fn concurrent_responses_take_turns(kv: &Kv, pid: u32) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_responses_pass_every_node_and_an_edge_in_bounded_memory() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     cluster.split(KEYS[2])?;
     let client = cluster.client().await?;
     for key in KEYS {
@@ -96,7 +96,7 @@ async fn large_responses_pass_every_node_and_an_edge_in_bounded_memory() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn the_clusters_limit_applies_to_calls_that_state_none() -> Result<()> {
     let edges = json!({"layer": "Edge", "replicas": 1, "region": "eu", "resources": {"limits": {"memory": "256Mi"}}});
-    let spec = Spec::default().cluster(json!({"batchGetLimit": "4Mi"})).object("StoragePool", "edge", edges);
+    let spec = Spec::default().paused().cluster(json!({"batchGetLimit": "4Mi"})).object("StoragePool", "edge", edges);
     let cluster = Cluster::start(spec)?;
     cluster.split(KEYS[2])?;
     let client = cluster.client().await?;

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use thermocline_proto::v1;
 
 use crate::redis_port::plaintext;
@@ -83,7 +83,7 @@ fn read_bytes(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn a_small_store_has_exact_counts_on_every_node() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split(&key(1000))?;
     for_keys(&cluster, "MSET", 0..3000, Some(100))?;
     move_to(&cluster, 0..3000, "cold")?;
@@ -110,7 +110,7 @@ fn a_small_store_has_exact_counts_on_every_node() -> Result<()> {
 
 #[test]
 fn a_large_shard_counts_each_live_record_once_and_info_does_not_scan_it() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     for_keys(&cluster, "MSET", 0..250_000, Some(200))?;
     plaintext(&cluster, NODES[1])?.check(&[("SELECT 3", "OK"), ("MSET a 1 b 2", "OK")])?;
     move_to(&cluster, 0..250_000, "cold")?;
@@ -150,7 +150,7 @@ fn a_large_shard_counts_each_live_record_once_and_info_does_not_scan_it() -> Res
 fn monitoring_does_not_keep_unread_keys_hot() -> Result<()> {
     let temperature = json!({"reads": 3, "per": "5s", "readWithin": "5s"});
     let policy = json!({"temperatures": {"hot": temperature}, "evaluationInterval": "1s", "minResidency": "1s"});
-    let cluster = Cluster::start(Spec::default().policy(policy).redis())?;
+    let cluster = Cluster::start(Spec::default().paused().policy(policy).redis())?;
     let leader = cluster.shard_of(&key(0))?.leader;
     plaintext(&cluster, &leader)?.check(&[("CONFIG SET notify-keyspace-events Ex", "OK")])?;
     for_keys(&cluster, "MSET", 0..2000, Some(100))?;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use serde_json::Value;
-use thermocline_upgrade::{Programs, Site};
+use thermocline_harness::{Programs, Site};
 
 #[test]
 #[ignore = "make test-authority"]

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
-use layers::{Cluster, Spec, eventually, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_client::{Batch, Client, Error, Expiry, KeyRange, ScanOptions};
+use thermocline_harness::{Cluster, Spec, eventually, until};
 
 const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 const HOUR: Expiry = Expiry::After(Duration::from_secs(3600));
@@ -47,8 +47,8 @@ async fn keys(client: &Client) -> Result<Vec<bytes::Bytes>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expiry_survives_slower_tiers_leader_changes_a_replica_move_and_a_backup() -> Result<()> {
-    let starting = std::thread::spawn(|| Cluster::start(Spec::default()));
-    let (cluster, restored) = (Cluster::start(Spec::default()), starting.join().unwrap());
+    let starting = std::thread::spawn(|| Cluster::start(Spec::default().paused()));
+    let (cluster, restored) = (Cluster::start(Spec::default().paused()), starting.join().unwrap());
     let (cluster, restored) = (cluster?, restored?);
     let client = cluster.client().await?;
     client.put("brief", "an older value that never expires").await?;
@@ -83,7 +83,7 @@ async fn expiry_survives_slower_tiers_leader_changes_a_replica_move_and_a_backup
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_and_range_deleted_records_free_their_space_without_reads() -> Result<()> {
     let count = std::env::var("EXPIRY_RECORDS").map_or(Ok(10_000), |text| text.parse())?;
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let client = cluster.client().await?;
     cluster.split("deleted/0005")?;
     client.put_expiring("kept", "v", HOUR).await?;
@@ -107,7 +107,7 @@ async fn expired_and_range_deleted_records_free_their_space_without_reads() -> R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_span_shards_and_thermoctl_sets_expiries_and_deletes_ranges() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let client = cluster.client().await?;
     cluster.split("m")?;
     let version = client.write(Batch::new().put("a", "1").put("b", "1").put("y", "1").put("z", "1")).await?;
@@ -152,7 +152,7 @@ fn redis(cluster: &Cluster, command: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_elements_of_dead_collections_are_swept_and_those_of_live_ones_are_restored() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     let client = cluster.client().await?;
     let members = (0..5000).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
     for key in ["deleted", "expired", "kept", "overwritten"] {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::{Connection, ConnectionLike, Value, cmd};
 use serde_json::json;
 use thermocline_client::{Batch, Expiry};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use crate::transfer::{command, connect, fill};
 
@@ -100,7 +100,7 @@ fn the_commands_of_the_test_are_all_that_free_space() {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
     let shrink = |spec: Spec, tier| spec.object("StorageTier", tier, json!({"size": "8Mi", "reserve": "1Mi"}));
-    let cluster = Cluster::start(["hot", "warm", "cold"].into_iter().fold(Spec::default().redis(), shrink))?;
+    let cluster = Cluster::start(["hot", "warm", "cold"].into_iter().fold(Spec::default().paused().redis(), shrink))?;
     cluster.split("m")?;
     let mut nodes = NODES.iter().map(|node| connect(&cluster, node)).collect::<Result<Vec<_>>>()?;
     for shard in ["a", "z"] {

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use crate::sick_disk::fixture::move_seeds;
 
@@ -27,7 +27,7 @@ pub(crate) fn bytes_read(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let mut clients = Vec::new();
     for node in NODES {
         clients.push(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?);
@@ -69,7 +69,7 @@ fn followers_promote_cached_records_without_reading_their_slow_tier() -> Result<
     const SHARDS: [&str; 2] = ["a", "p"];
     const HOT: usize = 60;
     // The planner is paused: a replica move after the split would read every record.
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     cluster.split(SHARDS[1])?;
     let mut clients = Vec::new();
     for node in NODES {

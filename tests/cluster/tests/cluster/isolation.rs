@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use layers::{Cluster, NODES, Spec};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, FromRedisValue};
 use thermocline_client::{Authenticated, Batch};
+use thermocline_harness::{Cluster, NODES, Spec};
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
 use tokio::task::JoinSet;
@@ -139,7 +139,7 @@ enum Cold {
 
 /// Writes the records, and then restarts the nodes, which empties their caches.
 async fn start() -> Result<Fixture> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     SHARDS[1..].iter().try_for_each(|at| cluster.split(at))?;
     let (client, mut session) = (cluster.client().await?, Session::open(&cluster, NODES[0]).await?);
     for shard in SHARDS {

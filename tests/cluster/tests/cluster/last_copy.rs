@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 
 /// 30 MiB in all, which is about twice the kept log. They are so few that a lag in entries looks harmless.
 const RECORDS: u64 = 60;
@@ -30,7 +30,7 @@ impl Scene {
     fn start(spec: Spec) -> Result<Self> {
         let cluster = Cluster::start(spec.object("StorageTier", "hot", json!({"size": "32Mi"})))?;
         // A leader keeps a longer log for two minutes after it has sent a snapshot.
-        cluster.run(&["local", "down"])?;
+        cluster.down()?;
         cluster.up()?;
         let shard = cluster.shard_of("key")?;
         let (follower, witness) = (shard.follower()?.to_owned(), shard.witness()?.to_owned());
@@ -136,7 +136,7 @@ impl Scene {
         self.pause_controller(false)?;
         until("the witness leads", || {
             assert_eq!(self.nodes()?, NODES, "a node was replaced");
-            let shards = self.cluster.command(&["shards"]).output()?.stdout;
+            let shards = self.cluster.thermoctl(&["shards"]).output()?.stdout;
             let shards: Value = serde_json::from_slice(&shards)?;
             let mut all = shards["shards"].as_array().into_iter().flatten();
             ensure!(all.any(|shard| shard["shard"] == self.shard && shard["leader"] == self.witness), "{shards}");
@@ -155,7 +155,7 @@ fn value(number: u64) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_with_the_only_current_copy_is_awaited_and_its_shard_serves_when_the_disks_return() -> Result<()> {
-    let scene = Scene::start(Spec::default())?;
+    let scene = Scene::start(Spec::default().paused())?;
     let away = scene.lose_the_only_current_copy().await?;
     scene.assert_the_leader_is_awaited()?;
     for node in [&scene.follower, &scene.witness] {
@@ -172,7 +172,7 @@ async fn the_node_with_the_only_current_copy_is_awaited_and_its_shard_serves_whe
 #[tokio::test(flavor = "multi_thread")]
 async fn the_witness_is_promoted_while_the_follower_is_down_and_demoted_when_it_returns() -> Result<()> {
     // So only the purge of the log can start the repair.
-    let scene = Scene::start(Spec::default().policy(json!({"triggers": {"nodeLostAfter": "1h"}})))?;
+    let scene = Scene::start(Spec::default().paused().policy(json!({"triggers": {"nodeLostAfter": "1h"}})))?;
     let witnesses = scene.cluster.metric(&scene.witness, WITNESSES)?;
     scene.pause_controller(true)?;
     scene.cluster.pause(&scene.follower)?;
@@ -197,7 +197,7 @@ async fn the_witness_is_promoted_while_the_follower_is_down_and_demoted_when_it_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for two repairs: make test-faults"]
 async fn a_promoted_witness_keeps_the_data_when_the_leader_loses_its_disks() -> Result<()> {
-    let scene = Scene::start(Spec::default())?;
+    let scene = Scene::start(Spec::default().paused())?;
     let witnesses = scene.cluster.metric(&scene.witness, WITNESSES)?;
     scene.cluster.pause(&scene.follower)?;
     scene.write().await?;
@@ -223,7 +223,7 @@ async fn a_promoted_witness_keeps_the_data_when_the_leader_loses_its_disks() -> 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for longer than nodeLostAfter: make test-faults"]
 async fn neither_a_drain_nor_time_removes_the_node_with_the_only_current_copy() -> Result<()> {
-    let scene = Scene::start(Spec::default())?;
+    let scene = Scene::start(Spec::default().paused())?;
     let away = scene.lose_the_only_current_copy().await?;
     let offline = json!({"cluster": CLUSTER, "pool": "main", "offline": true});
     scene.cluster.apply("StorageNode", &scene.leader, offline)?;

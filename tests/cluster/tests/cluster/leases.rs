@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use layers::{CLUSTER, Cluster, NODES, Spec};
 use serde_json::json;
 use thermocline_client::Client;
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec};
 
 /// Reads until the node's process has counted the expected reads by lease and by quorum.
 async fn read_until(cluster: &Cluster, client: &Client, is_expected: impl Fn(f64, f64) -> bool) -> Result<()> {
@@ -25,7 +25,7 @@ async fn read_until(cluster: &Cluster, client: &Client, is_expected: impl Fn(f64
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_reads_by_lease_until_its_owner_asks_for_a_quorum() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().single_node())?;
     let client = cluster.client().await?;
     read_until(&cluster, &client, |lease, _| lease >= 20.0).await?;
     cluster.apply("StorageCluster", CLUSTER, json!({"readConfirmation": "Quorum"}))?;

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, Spec, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 use thermocline_client::Client;
+use thermocline_harness::{Cluster, Spec, until};
 use tokio::runtime::Runtime;
 
 const KEYS: u64 = 40;
@@ -28,7 +28,8 @@ struct Scene {
 
 impl Scene {
     fn start(node_lost_after: &str) -> Result<Self> {
-        let cluster = Cluster::start(Spec::default().policy(json!({"triggers": {"nodeLostAfter": node_lost_after}})))?;
+        let cluster =
+            Cluster::start(Spec::default().paused().policy(json!({"triggers": {"nodeLostAfter": node_lost_after}})))?;
         let runtime = Runtime::new()?;
         let client = runtime.block_on(cluster.client())?;
         let mut scene = Self { cluster, client, runtime, generation: 0, value_bytes: 0 };
@@ -165,14 +166,14 @@ fn a_fast_disk_that_is_mounted_late_is_waited_for_and_one_that_stays_empty_is_re
     scene.wait_for_supervisor("empty or not mounted")?;
     scene.write(100)?;
     // A start that is under way may create the directories again.
-    scene.cluster.apply("StorageCluster", layers::CLUSTER, json!({"pause": true}))?;
+    scene.cluster.apply("StorageCluster", thermocline_harness::CLUSTER, json!({"pause": true}))?;
     until("the disk is back", || {
-        let paused = scene.cluster.run(&["get", "storagecluster", layers::CLUSTER])?;
+        let paused = scene.cluster.run(&["get", "storagecluster", thermocline_harness::CLUSTER])?;
         ensure!(paused["status"]["observedGeneration"] == paused["metadata"]["generation"], "{paused:#}");
         ensure!(scene.cluster.pid(&node).is_err(), "{node} is starting");
         move_fast_disk(&aside, &directory)
     })?;
-    scene.cluster.apply("StorageCluster", layers::CLUSTER, json!({"pause": false}))?;
+    scene.cluster.apply("StorageCluster", thermocline_harness::CLUSTER, json!({"pause": false}))?;
     let shard = scene.cluster.shard_of(&key(0))?;
     ensure!(shard.leader == node || shard.follower()? == node, "{node} was replaced: {shard:?}");
 

@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use serde_json::json;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use crate::batch_get::peak_mebibytes;
 use crate::redis_port::plaintext;
@@ -48,7 +48,7 @@ fn pass(cluster: &Cluster, prefix: &str, suffix: &str, expected: &str) -> Result
 
 /// Starts a cluster whose first shard has more rows than its leader can cache.
 fn start_with_full_cache(value: &str) -> Result<Cluster> {
-    let spec = Spec::default().without_policy().redis().object("StorageTier", "hot", json!({"size": "1Gi"}));
+    let spec = Spec::default().redis().object("StorageTier", "hot", json!({"size": "1Gi"}));
     let cluster = Cluster::start(spec)?;
     cluster.split("row:9")?;
     pass(&cluster, "SET row:", &format!(" {value}"), "OK")?;

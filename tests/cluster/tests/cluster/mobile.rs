@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, Edge, Spec, until};
 use serde_json::json;
 use thermocline_client::ScanOptions;
 use thermocline_faults::{Link, Rule};
+use thermocline_harness::{Cluster, Edge, Spec, until};
 use thermocline_mobile::{Credentials, Error, Lookup, Options, Policy, Remote, Store};
 use thermocline_proto::v1::records_client::RecordsClient;
 use thermocline_proto::v1::{DeleteRangeRequest, Expiry, SetExpiryRequest};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().secured())?;
+    let cluster = Cluster::start(Spec::default().paused().secured())?;
     let permissions = json!([{"prefix": "ada/", "access": "ReadWrite"}, {"prefix": "news/", "access": "Read"}]);
     let credentials = cluster.add_user("ada", permissions)?;
     let active = cluster.kv("main-0")?;
@@ -39,7 +39,7 @@ async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_readers_of_a_prefix_see_no_markers_unless_they_ask() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     let remote = Remote::new([cluster.kv("main-0")?.to_string()], &Credentials::default())?;
     let phone = Store::open(":memory:", "users/ada/", Options::default())?;
     phone.put("note", "text")?;

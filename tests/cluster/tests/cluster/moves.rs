@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec};
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use serde_json::json;
 use thermocline_client::{Batch, Client};
+use thermocline_harness::{Cluster, NODES, Spec};
 use tokio::task::JoinSet;
 
 const MIB: u64 = 1 << 20;
@@ -120,7 +120,7 @@ fn has_completed(cluster: &Cluster, name: &str) -> Result<bool> {
 async fn move_under_load(scale: Scale) -> Result<()> {
     let sizes = [("hot", scale.hot_mib), ("warm", 4 * scale.hot_mib), ("cold", 8192)];
     let resize = |spec: Spec, (tier, mib)| spec.object("StorageTier", tier, json!({"size": format!("{mib}Mi")}));
-    let cluster = Cluster::start(sizes.into_iter().fold(Spec::default(), resize))?;
+    let cluster = Cluster::start(sizes.into_iter().fold(Spec::default().paused(), resize))?;
     SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
     // The receiver gets a shard beforehand, so that its tier is full too.
     cluster.move_shard(SHARDS[3])?;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use layers::{Cluster, NODES, Spec, eventually};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 use thermocline_client::Authenticated;
+use thermocline_harness::{Cluster, NODES, Spec, eventually};
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -190,7 +190,7 @@ async fn seed(cluster: &Cluster) -> Result<Vec<String>> {
 #[ignore = "long: make test-faults"]
 async fn an_overloaded_slow_tier_serves_most_of_its_capacity_in_time() -> Result<()> {
     let spec = Spec::default().object("StorageTier", "cold", json!({"profile": {"blockSize": "4Ki"}}));
-    let cluster = Cluster::start(spec.without_policy().redis())?;
+    let cluster = Cluster::start(spec.redis())?;
     let (unread, mut nodes) = (Mutex::new(VecDeque::from(seed(&cluster).await?)), Vec::new());
     // Several channels for each node, so that no call waits in the client for a stream.
     for node in NODES.repeat(4) {

@@ -1,8 +1,8 @@
 //! The shares of memory and the tiers in all client reads.
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use serde_json::Value;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use crate::redis_port::plaintext;
 
@@ -16,7 +16,7 @@ fn check_near(value: &Value, expected: f64, tolerance: f64) -> Result<()> {
 
 #[test]
 fn memory_and_the_tiers_share_all_client_reads() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("old:045")?;
     let pairs: Vec<String> = (0..90).map(|number| format!("old:{number:03} value")).collect();
     for half in pairs.chunks(45) {

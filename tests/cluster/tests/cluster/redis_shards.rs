@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use tokio::runtime::Runtime;
 
 use crate::archive;
@@ -66,7 +66,7 @@ fn numbers(reply: &str) -> Result<Vec<usize>> {
 
 #[test]
 fn commands_across_shards_behave_as_within_one() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     contended_blocks_all_commit(&cluster)?;
     only_one_of_the_blocks_that_watched_a_version_commits(&cluster)?;
     contended_msets_are_atomic(&cluster)?;

@@ -1,9 +1,8 @@
 //! Nodes with many worker threads have several framed connections to each peer.
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
-use crate::outages::relaunch;
 use crate::redis_port::plaintext;
 
 /// Gives the nodes three stripes, two and one.
@@ -40,9 +39,9 @@ fn has_opened(cluster: &Cluster, node: &str, stripe: usize) -> Result<bool> {
 #[test]
 fn nodes_with_unequal_numbers_of_stripes_serve_each_others_requests() -> Result<()> {
     // With one worker, the first start logs only stripe 0 on any host.
-    let cluster = Cluster::start(Spec::default().redis().env("TOKIO_WORKER_THREADS", "1"))?;
+    let cluster = Cluster::start(Spec::default().paused().redis().env("TOKIO_WORKER_THREADS", "1"))?;
     cluster.split("m")?;
-    relaunch(&cluster, LAUNCHER)?;
+    cluster.relaunch(LAUNCHER)?;
     until("all stripes are open, which needs an open file limit of 8192", || {
         assert_eq!(wrong_replies(&cluster)?, [""; 0]);
         for (node, stripe) in [("main-0", 1), ("main-0", 2), ("main-1", 1)] {

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use thermocline_upgrade::{Programs, fixture};
+use thermocline_harness::Programs;
+use thermocline_upgrade::fixture;
 
 fn main() -> Result<()> {
     let arguments: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();

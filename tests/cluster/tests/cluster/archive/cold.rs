@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use serde_json::json;
 use thermocline_client::{Batch, Client, ScanOptions, WatchOptions};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use super::{TWO_VALIDATORS, all_is_shipped, every_shard, spec, values};
 use crate::watch::{catch_up, mirror};
@@ -68,7 +68,7 @@ async fn archiving_cold_data_frees_half_of_the_disk_and_loses_nothing() -> Resul
     has_every_value(&client).await?;
     cluster.finish()?;
 
-    let restored = Cluster::start(Spec::default())?;
+    let restored = Cluster::start(Spec::default().paused())?;
     restored.run(&["restore", &url])?;
     has_every_value(&restored.client().await?).await?;
     restored.finish()

@@ -1,10 +1,10 @@
 //! An Authority pool whose tiers fill up.
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, until};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
+use thermocline_harness::{Cluster, until};
 
 use super::{all_is_shipped, every_shard, spec};
 

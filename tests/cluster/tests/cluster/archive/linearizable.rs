@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::Cluster;
+use thermocline_harness::Cluster;
 use thermocline_histories::{Checker, Keys, Part, Plan, Verdict, record_until};
 use thermocline_proto::v1;
 use tokio::task::JoinSet;
@@ -44,7 +44,7 @@ async fn histories_stay_linearizable_while_ranges_are_archived() -> Result<()> {
         crash(&cluster, &[&cluster.shard_of("k")?.leader])?;
         reshape(&cluster)?;
     }
-    let moved = layers::until("values have moved in both directions", || {
+    let moved = thermocline_harness::until("values have moved in both directions", || {
         let moved = [values(&cluster, "archived")?, values(&cluster, "fetched")?, values(&cluster, "recalled")?];
         ensure!(moved.iter().all(|count| *count >= 100), "{moved:?}");
         Ok(moved)

@@ -7,9 +7,9 @@ mod records;
 mod shipping;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually};
 use serde_json::json;
 use thermocline_client::Authenticated;
+use thermocline_harness::{Cluster, NODES, Spec, eventually};
 use thermocline_proto::v1::{self, archive_client::ArchiveClient};
 
 pub(crate) const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
@@ -21,6 +21,7 @@ pub(crate) fn spec() -> Spec {
     let resources = json!({"limits": {"memory": "512Mi"}});
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}], "resources": resources});
     Spec::default()
+        .paused()
         .object("StorageTier", "hot", json!({"size": "64Mi"}))
         .object("StorageTier", "cold", json!({"size": "2Gi"}))
         .object("StoragePool", "ledger", cell)
@@ -54,7 +55,7 @@ async fn every_shard(cluster: &Cluster, goal: &str, holds: impl Fn(&v1::ShardArc
 
 pub(crate) async fn all_is_shipped(cluster: &Cluster) -> Result<()> {
     every_shard(cluster, "the archive has caught up", |shard| shard.lag_ms == 0).await?;
-    layers::until("the spools are empty", || {
+    thermocline_harness::until("the spools are empty", || {
         ensure!(total(cluster, "spool_bytes")? == 0);
         Ok(())
     })

@@ -1,9 +1,9 @@
 //! Collections and long keys in the archive.
 
 use anyhow::Result;
-use layers::Cluster;
 use redis::Commands;
 use thermocline_client::KeyRange;
+use thermocline_harness::Cluster;
 
 use super::{all_is_shipped, spec};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use layers::{Cluster, NODES};
 use thermocline_authority_client::{self as authority, ChangeKind};
 use thermocline_client::{Client, Dialer, KeyRange};
+use thermocline_harness::{Cluster, NODES};
 use thermocline_proto::v1;
 
 use super::{TWO_VALIDATORS, VALIDATORS, all_is_shipped, archivers, spec, total};

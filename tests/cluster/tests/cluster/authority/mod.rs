@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use layers::{Cluster, Spec, until};
 use serde_json::json;
 use thermocline_authority_client::{Change, ChangeKind, Client, Error, KeyVersion, Shipment, Shipped};
 use thermocline_client::Credentials;
+use thermocline_harness::{Cluster, Spec, until};
 use tonic::Code;
 
 const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
@@ -17,7 +17,7 @@ const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
 fn spec() -> Spec {
     let (tiers, resources) = (json!([{"name": "warm"}, {"name": "cold"}]), json!({"limits": {"memory": "512Mi"}}));
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": tiers, "resources": resources});
-    Spec::default().object("StorageTier", "cold", json!({"size": "4Gi"})).object("StoragePool", "ledger", cell)
+    Spec::default().paused().object("StorageTier", "cold", json!({"size": "4Gi"})).object("StoragePool", "ledger", cell)
 }
 
 fn client(cluster: &Cluster, credentials: &Credentials) -> Result<Client> {

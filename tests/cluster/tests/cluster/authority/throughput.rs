@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use layers::Cluster;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_authority_client::{Change, Client, KeyVersion, Shipment, Shipped};
+use thermocline_harness::Cluster;
 
 use super::{VALIDATORS, client, lose_disk, put, spec, until_active};
 
@@ -105,7 +105,7 @@ async fn a_rebuild_copies_more_than_the_caches_the_block_store_and_the_fastest_t
     println!("rebuilt in {:.1?}", started.elapsed());
     for node in VALIDATORS {
         println!("{node}: {:.0} MB resident", cluster.metric(node, "thermocline_memory_bytes")? / 1e6);
-        layers::until("old blocks are pruned", || {
+        thermocline_harness::until("old blocks are pruned", || {
             ensure!(cluster.metric(node, "thermocline_authority_block_store_bytes")? <= f64::from(256 << 20));
             Ok(())
         })?;

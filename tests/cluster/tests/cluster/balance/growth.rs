@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use layers::{CLUSTER, Cluster, NODES, Spec, until};
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::json;
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Keys, conclude, connect_many, value};
@@ -28,7 +28,7 @@ const WRITE_LIMIT: Duration = Duration::from_secs(5);
 
 fn spec(nodes: u32, tier_sizes: [&str; 3], shard_size: &str) -> Spec {
     let pool = json!({"replicas": nodes, "replication": {"shardSize": shard_size}});
-    let mut spec = Spec::default().redis().without_policy().pool(pool);
+    let mut spec = Spec::default().redis().pool(pool);
     for (tier, size) in ["hot", "warm", "cold"].into_iter().zip(tier_sizes) {
         spec = spec.object("StorageTier", tier, json!({"size": size, "reserve": "1Mi"}));
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually, until};
 use serde_json::Value;
 use thermocline_client::Client;
+use thermocline_harness::{Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 
@@ -30,7 +30,7 @@ struct Scene {
 
 impl Scene {
     async fn start() -> Result<Self> {
-        let fixture = Fixture::restart(Cluster::start(Spec::default().without_policy())?, &[])?;
+        let fixture = Fixture::restart(Cluster::start(Spec::default())?, &[])?;
         let (client, leader) = (fixture.cluster.client().await?, fixture.cluster.shard_of(KEY)?.leader);
         let victim = NODES.into_iter().find(|node| *node == leader).context("an unknown node leads")?;
         Ok(Self { fixture, client, victim })

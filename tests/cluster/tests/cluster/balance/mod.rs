@@ -11,12 +11,12 @@ mod surge;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::Cluster;
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, cmd};
 use serde_json::Value;
+use thermocline_harness::Cluster;
 
 const FIVE_NODES: [&str; 5] = ["main-0", "main-1", "main-2", "main-3", "main-4"];
 const VALUE_BYTES: usize = 10 << 10;
@@ -105,7 +105,7 @@ fn conclude<T>(cluster: Cluster, result: Result<T>) -> Result<T> {
 fn print_state(cluster: &Cluster) {
     let state = cluster.site.state();
     for report in ["tiers", "shards", "get storagenodes", "get migrations"] {
-        let mut command = cluster.supervisor.command("thermoctl");
+        let mut command = cluster.programs.command("thermoctl");
         let output = command.env("THERMOCLINE_HOME", &state).args(report.split(' ')).output();
         let printed = output.map(|output| [output.stdout, output.stderr].concat()).unwrap_or_default();
         eprintln!("--- thermoctl {report}\n{}", String::from_utf8_lossy(&printed));

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, Shard, Spec};
 use serde_json::json;
+use thermocline_harness::{Cluster, Shard, Spec};
 use thermocline_proto::v1;
 
 use super::{FIVE_NODES, Keys, conclude, connect, within};
@@ -74,7 +74,7 @@ async fn lose_two_nodes(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a minute: make balance"]
 async fn shards_with_a_quorum_are_repaired_while_two_nodes_are_down() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy().pool(json!({"replicas": 5})))?;
+    let cluster = Cluster::start(Spec::default().redis().pool(json!({"replicas": 5})))?;
     let result = lose_two_nodes(&cluster).await;
     conclude(cluster, result)
 }

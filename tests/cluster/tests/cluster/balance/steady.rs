@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec};
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::aio::MultiplexedConnection;
 use serde_json::{Value, json};
+use thermocline_harness::{Cluster, NODES, Spec};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{Keys, conclude, connect_many};
@@ -84,7 +84,7 @@ async fn a_steady_load_causes_no_migration() -> Result<()> {
     let seconds = std::env::var("BALANCE_QUIET_SECONDS").map_or(Ok(600), |seconds| seconds.parse::<u64>());
     let quiet = Duration::from_secs(seconds.context("BALANCE_QUIET_SECONDS is not a number")?);
     // Paused during the setup, so that no move competes with the splits.
-    let cluster = Cluster::start(Spec::default().redis().without_policy().policy(json!({"mode": "Paused"})))?;
+    let cluster = Cluster::start(Spec::default().redis().policy(json!({"mode": "Paused"})))?;
     let result = settle_and_stay(&cluster, quiet).await;
     conclude(cluster, result)
 }

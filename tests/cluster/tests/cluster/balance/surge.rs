@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
-use layers::{Cluster, Spec};
 use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::aio::MultiplexedConnection;
 use serde_json::json;
+use thermocline_harness::{Cluster, Spec};
 
 use super::{FIVE_NODES, Keys, completed, conclude, connect_many, median};
 
@@ -129,7 +129,7 @@ async fn a_device_bound_surge_reaches_twice_the_leader_alone() -> Result<()> {
     let result = leader_alone(&cluster, &devices).await;
     let alone = conclude(cluster, result)?;
 
-    let cluster = Cluster::start(spec.without_policy().policy(json!({"mode": "Auto"})).pool(json!({"replicas": 5})))?;
+    let cluster = Cluster::start(spec.policy(json!({"mode": "Auto"})).pool(json!({"replicas": 5})))?;
     let result = five_nodes(&cluster, &devices, alone).await;
     conclude(cluster, result)
 }

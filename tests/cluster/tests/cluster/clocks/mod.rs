@@ -11,11 +11,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use futures::TryStreamExt;
-use layers::{Cluster, Spec, until};
 use redis::Value;
 use tempfile::TempDir;
 use thermocline_client::{Batch, Client, Expiry, ScanOptions};
 use thermocline_faults::FakeClock;
+use thermocline_harness::{Cluster, Spec, exports, until};
 
 const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 const DAY: i64 = 24 * 3600;
@@ -39,11 +39,7 @@ impl Clocks {
             let (clock, mut command) = (FakeClock::new(&directory.path().join(node))?, Command::new(node));
             clock.jump(seconds)?;
             clock.arrange(&mut command);
-            write!(script, "*/{node}/*) export")?;
-            for (name, value) in command.get_envs() {
-                write!(script, " {}='{}'", name.display(), value.unwrap_or_default().display())?;
-            }
-            script += " ;;\n";
+            writeln!(script, "*/{node}/*) {};;", exports(&command))?;
             nodes.insert(node, clock);
         }
         script += "esac\nexec \"${2%/*/nodes/*}/thermocline-node\" \"$@\"\n";

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, Spec, until};
 use thermocline_client::{Client, Expiry, KeyRange, WatchOptions};
+use thermocline_harness::{Cluster, Spec, until};
 use thermocline_proto::v1;
 
 use super::{Clocks, HOUR, NODES, YEAR, await_reply, await_state, check_new_expiries, count, fill, redis, restart};
@@ -51,7 +51,7 @@ fn await_no_leadership(cluster: &Cluster, node: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_clock_jumps_expires_nothing_and_steps_aside() -> Result<()> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     cluster.split("m")?;
     fill_mixed(&cluster).await?;
     for seconds in [YEAR, -YEAR] {
@@ -71,7 +71,7 @@ async fn a_leader_whose_clock_jumps_expires_nothing_and_steps_aside() -> Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to_lead() -> Result<()> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = fill_mixed(&cluster).await?;
     let shard = cluster.shard_of("expiring/")?;
     let (first, second) = (shard.leader.as_str(), shard.follower()?);
@@ -100,7 +100,7 @@ async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_snapshot_of_a_quiet_shard_omits_expired_records() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let client = cluster.client().await?;
     // Among so many records, the sweeper leaves one for hours.
     fill(&client, "k/", 3000, Expiry::Never).await?;
@@ -114,7 +114,7 @@ async fn a_watch_snapshot_of_a_quiet_shard_omits_expired_records() -> Result<()>
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "outlasts the probation of a step: make test-faults"]
 async fn a_clock_that_stays_wrong_expires_nothing() -> Result<()> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     fill_mixed(&cluster).await?;
     let outlier = cluster.shard_of("expiring/")?.leader;
     clocks.set(&outlier, YEAR)?;
@@ -137,7 +137,7 @@ async fn a_clock_that_stays_wrong_expires_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts the nodes twice: make test-faults"]
 async fn two_nodes_that_disagree_from_their_start_serve_and_expire_nothing_early() -> Result<()> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = fill_mixed(&cluster).await?;
     for (key, seconds) in [("ahead", YEAR), ("behind", -YEAR)] {
         let shard = cluster.shard_of("expiring/")?;

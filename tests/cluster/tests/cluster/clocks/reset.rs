@@ -3,9 +3,9 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, Spec, until};
 use serde_json::{Value, json};
 use thermocline_client::{Batch, Expiry, KeyRange};
+use thermocline_harness::{Cluster, Spec, until};
 
 use super::{
     Clocks, DAY, HOUR, NODES, YEAR, await_reply, await_state, check_new_expiries, count, fill, redis, restart, tomorrow,
@@ -28,7 +28,7 @@ fn totals(report: &Value) -> [u64; 3] {
 
 /// Leaves two shards a year ahead, checks what they refuse, and resets them.
 async fn future_and_reset() -> Result<(Clocks, Cluster)> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), YEAR)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), YEAR)?;
     let (client, node) = (cluster.client().await?, NODES[0]);
     cluster.split("m")?;
     // Among so many records, the sweeper leaves the expired ones for hours.
@@ -103,7 +103,7 @@ async fn expired_records_stay_gone_through_merges_splits_snapshots_and_restarts(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "outlasts the probation of a step: make test-faults"]
 async fn a_step_of_all_clocks_counts_after_a_minute_and_a_restore_waits_for_the_reset() -> Result<()> {
-    let (clocks, cluster) = Clocks::start(Spec::default(), 0)?;
+    let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = cluster.client().await?;
     fill(&client, "k/", 100, HOUR).await?;
     let repository = format!("file://{}/repository", cluster.directory().display());

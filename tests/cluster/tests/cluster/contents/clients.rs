@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, until};
 use parking_lot::Mutex;
 use redis::{Cmd, Connection, RedisError, RedisResult, cmd};
 use thermocline_client::{Client, Record, ScanOptions};
+use thermocline_harness::{Cluster, NODES, until};
 use tokio::runtime::Handle;
 
 use super::{Contents, Edit, Entry, Item, Type, Value, bytes, ensure_same, live, streams, summaries, text};

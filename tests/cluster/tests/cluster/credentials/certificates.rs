@@ -163,7 +163,7 @@ fn nodes_and_the_operator_report_a_faulty_node(cluster: &Cluster, ca: &Ca) -> Re
 
 async fn both_ends_report_a_rejected_client_certificate(cluster: &Cluster, ca: &Ca) -> Result<()> {
     let credentials = certificate_in(cluster, &write_files(cluster, &ca.issue_ca_as_leaf()?)?)?;
-    layers::eventually("the client and the log name the cause", async || {
+    thermocline_harness::eventually("the client and the log name the cause", async || {
         let connected = Client::connect_with(cluster.endpoints()?, Default::default(), &credentials).await;
         let error = connected.err().context("the client is connected")?.to_string();
         ensure!(error.contains("the server rejected the client certificate, which may be a CA certificate"), "{error}");
@@ -206,7 +206,7 @@ fn until_the_metrics_cover_the_chain(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_errors_name_the_cause_and_the_remedy() -> Result<()> {
-    let (cluster, ca) = (Cluster::start(Spec::default().secured())?, Ca::new()?);
+    let (cluster, ca) = (Cluster::start(Spec::default().paused().secured())?, Ca::new()?);
     until_the_nodes_have_framed_connections(&cluster)?;
     clients_are_told_the_cause(&cluster, &ca)?;
     a_backup_is_told_the_cause(&cluster, &ca)?;
@@ -275,8 +275,9 @@ async fn one_secret_works_with_a_warning_and_loses_its_rights_to_a_secret_for_ea
 
 #[test]
 fn the_cluster_command_announces_a_host_that_the_certificate_has() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().single_node().secured().redis())?;
-    let login = format!("AUTH {} {}", layers::ADMIN, layers::password(layers::ADMIN));
+    let cluster = Cluster::start(Spec::default().paused().single_node().secured().redis())?;
+    let login =
+        format!("AUTH {} {}", thermocline_harness::ADMIN, thermocline_harness::password(thermocline_harness::ADMIN));
     let announces = |server_name, host: &str| {
         let mut node = crate::redis_port::tls_named(&cluster, NODES[0], server_name)?;
         node.check(&[(&login, "OK"), ("CLUSTER SLOTS", &format!("0 16383 {host}"))])

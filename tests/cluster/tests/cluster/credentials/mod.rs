@@ -10,42 +10,44 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Cluster, NODES, Spec, until};
 use serde_json::{Value, json};
 use thermocline_client::{Authenticated, Client, Credentials};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, secret, until};
 use thermocline_proto::v1::{self, kv_client::KvClient};
-use thermocline_upgrade::Control;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 const EDGE: &str = "edge-3";
 
 fn with_edge() -> Spec {
-    Spec::default().secured().object("StoragePool", "edge", json!({"layer": "Edge", "region": "eu", "replicas": 1}))
+    Spec::default().paused().secured().object(
+        "StoragePool",
+        "edge",
+        json!({"layer": "Edge", "region": "eu", "replicas": 1}),
+    )
 }
 
-fn apply_secret(control: &Control, name: &str, data: &Value) -> Result<()> {
-    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
-    control.apply(&format!("---\n{secret}\n"))
+fn apply_secret(cluster: &Cluster, name: &str, data: &Value) -> Result<()> {
+    cluster.apply_manifests(&secret(name, data))
 }
 
-fn secret_directory(control: &Control, suffix: &str) -> PathBuf {
-    control.site.state().join(format!("secrets/{CLUSTER}-{suffix}"))
+fn secret_directory(cluster: &Cluster, suffix: &str) -> PathBuf {
+    cluster.site.state().join(format!("secrets/{CLUSTER}-{suffix}"))
 }
 
-fn anonymous(control: &Control) -> Credentials {
+fn anonymous(cluster: &Cluster) -> Credentials {
     Credentials::default()
-        .with_ca_file(secret_directory(control, "client-ca").join("ca.crt"))
+        .with_ca_file(secret_directory(cluster, "client-ca").join("ca.crt"))
         .with_server_name("localhost")
 }
 
 /// Credentials with a copy of the certificate that a directory has now.
-fn certificate_in(control: &Control, directory: &Path) -> Result<Credentials> {
-    let copy = tempfile::tempdir_in(&control.site.directory)?.keep();
+fn certificate_in(cluster: &Cluster, directory: &Path) -> Result<Credentials> {
+    let copy = tempfile::tempdir_in(&cluster.site.directory)?.keep();
     for file in ["tls.crt", "tls.key"] {
         std::fs::copy(directory.join(file), copy.join(file))?;
     }
-    Ok(anonymous(control).with_certificate(copy.join("tls.crt"), copy.join("tls.key")))
+    Ok(anonymous(cluster).with_certificate(copy.join("tls.crt"), copy.join("tls.key")))
 }
 
 /// A process id in the output of `thermoctl local status`.
@@ -76,9 +78,9 @@ async fn read_own_key(channel: Authenticated) -> Code {
 }
 
 /// Waits until a condition of the cluster has these words in its reason or its message.
-fn until_told(control: &Control, about: &str, words: &str) -> Result<()> {
+fn until_told(cluster: &Cluster, about: &str, words: &str) -> Result<()> {
     until(&format!("{about} says {words:?}"), || {
-        let cluster = control.run(&["get", "storagecluster", CLUSTER])?;
+        let cluster = cluster.run(&["get", "storagecluster", CLUSTER])?;
         let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
         let condition = conditions.find(|one| one["type"] == about).context("there is no such condition")?;
         ensure!(

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use layers::eventually;
 use thermocline_authority_client::Client as AuthorityClient;
+use thermocline_harness::eventually;
 use thermocline_proto::authority::v1::validator_admin_client::ValidatorAdminClient;
 use thermocline_proto::authority::v1::{EnrollRequest, Membership, Write, authority_client};
 use thermocline_proto::v1::{records_client::RecordsClient, security_client::SecurityClient};
@@ -70,7 +70,8 @@ async fn a_validator_or_an_edge_cannot_act_as_an_active_node_or_the_operator() -
     }
 
     // Every role can still do its job. The password is sent as a Secret with a line ending has it.
-    let reader = anonymous(&cluster).with_login(layers::ADMIN, layers::password(layers::ADMIN) + "\n");
+    let reader = anonymous(&cluster)
+        .with_login(thermocline_harness::ADMIN, thermocline_harness::password(thermocline_harness::ADMIN) + "\n");
     let reader = AuthorityClient::new("", &addresses, &reader.dialer(&addresses[0])?)?;
     cluster.client_of(cluster.kv(EDGE)?).await?.put("key", "value").await?;
     eventually("the write through the edge is in the archive", async || {

@@ -1,9 +1,9 @@
 //! No intact replica can be reached.
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use serde_json::json;
 use thermocline_client::{Authenticated, KeyRange};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1::{self, kv_client::KvClient};
 use tonic::Code;
 
@@ -34,7 +34,7 @@ async fn lost_around(client: &mut KvClient<Authenticated>, number: usize) -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result<()> {
-    let (cluster, node) = (Cluster::start(Spec::default().single_node().redis())?, "main-0");
+    let (cluster, node) = (Cluster::start(Spec::default().paused().single_node().redis())?, "main-0");
     let (client, mut plain) = (cluster.client().await?, plain_client(&cluster, node)?);
     fill(&client).await?;
     move_to(&cluster, "warm")?;
@@ -82,7 +82,7 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     fill_both(&cluster).await?;
     move_to(&cluster, "warm")?;
     let shard = cluster.shard_of("key/")?;
@@ -108,7 +108,7 @@ async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-faults"]
 async fn a_last_copy_with_a_bad_block_gets_a_second_copy_of_its_other_keys() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy())?;
+    let cluster = Cluster::start(Spec::default())?;
     fill_both(&cluster).await?;
     move_to(&cluster, "warm")?;
     let shard = cluster.shard_of("key/")?;

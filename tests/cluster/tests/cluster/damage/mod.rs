@@ -11,11 +11,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::TryStreamExt;
-use layers::{Cluster, eventually, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 use thermocline_client::{Authenticated, Batch, Client, ScanOptions};
+use thermocline_harness::{Cluster, eventually, until};
 use thermocline_proto::v1::{self, kv_client::KvClient};
 use tonic::Status;
 

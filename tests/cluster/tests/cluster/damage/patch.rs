@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec};
+use thermocline_harness::{Cluster, NODES, Spec};
 
 use super::{
     KEYS, advised_deletes, await_healing, check_all, fill_both, flip, get, key, move_to, plain_client, scrub, value,
@@ -18,7 +18,7 @@ fn flip_both(cluster: &Cluster, on_leader: usize, on_follower: usize) -> Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_with_different_bad_blocks_serve_and_repair_each_other() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy())?;
+    let cluster = Cluster::start(Spec::default())?;
     fill_both(&cluster).await?;
     move_to(&cluster, "warm")?;
     cluster.split(&key(200))?;
@@ -48,7 +48,7 @@ async fn replicas_with_different_bad_blocks_serve_and_repair_each_other() -> Res
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-faults"]
 async fn the_scrub_advises_to_delete_only_the_range_that_both_replicas_have_lost() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     fill_both(&cluster).await?;
     move_to(&cluster, "warm")?;
     let (shard, mut files) = (cluster.shard_of("key/")?, Vec::new());

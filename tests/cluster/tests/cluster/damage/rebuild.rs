@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use layers::{Cluster, NODES, Spec, until};
 use thermocline_client::Consistency;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use thermocline_proto::v1;
 
 use super::{
@@ -30,7 +30,7 @@ async fn filled(spec: Spec, tier: &str) -> Result<Cluster> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<()> {
-    let cluster = filled(Spec::default(), "cold").await?;
+    let cluster = filled(Spec::default().paused(), "cold").await?;
     let client = cluster.client().await?;
 
     let files = flip(&cluster, &leader(&cluster, 100)?, "cold", 100)?;
@@ -86,7 +86,7 @@ async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_depend_on_a_corrupt_block_get_the_right_answers_and_no_replica_diverges() -> Result<()> {
-    let cluster = filled(Spec::default().redis(), "warm").await?;
+    let cluster = filled(Spec::default().paused().redis(), "warm").await?;
 
     let node = leader(&cluster, 400)?;
     let files = flip(&cluster, &node, "warm", 400)?;
@@ -117,7 +117,7 @@ async fn writes_that_depend_on_a_corrupt_block_get_the_right_answers_and_no_repl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scrub_finds_and_repairs_blocks_that_nobody_reads() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     fill_both(&cluster).await?;
     let follower = cluster.shard_of("key/")?.follower()?.to_owned();
     // Recovery flushes the WAL to a level 0 file of the fastest tier.

@@ -3,9 +3,9 @@
 use anyhow::Context;
 use bytes::Bytes;
 use futures::future::try_join_all;
-use layers::Spec;
 use thermocline_client::{Client, Consistency, Endpoints, Options};
 use thermocline_faults::{Signal, signal};
+use thermocline_harness::Spec;
 use thermocline_proto::v1::edge_client::EdgeClient;
 use thermocline_proto::v1::records_client::RecordsClient;
 use thermocline_proto::watch::WatchClient;
@@ -175,7 +175,7 @@ impl Setup {
             }
         };
         assert!(ended.message().contains("shutting down"), "{ended}");
-        layers::until("the edge has stopped", || other.metric(HITS).err().context("it still responds"))?;
+        thermocline_harness::until("the edge has stopped", || other.metric(HITS).err().context("it still responds"))?;
         assert_eq!(client.get("watched").await?, None);
         let version = client.put("watched", "1").await?;
         let mut responses = WatchClient::new(self.cluster.channel(self.edge.kv)?).watch(request).await?.into_inner();
@@ -190,7 +190,7 @@ impl Setup {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_serves_the_data_api() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     cluster.split("m150")?;
     let network = Network::to(&cluster).await?;
     let edge = Edge::start(&cluster, &network.addresses(), "1Mi")?;

@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use futures::future::try_join_all;
-use layers::Spec;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rand_distr::Zipf;
 use thermocline_client::Batch;
 use thermocline_faults::Flow;
+use thermocline_harness::Spec;
 
 use super::*;
 
@@ -47,7 +47,7 @@ async fn measure(name: &str, kv: Kv) -> Result<Duration> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement; make bench-edge runs it"]
 async fn median_latency_through_an_edge() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let loader = cluster.client().await?;
     for first in (1..=KEYS).step_by(256) {
         loader

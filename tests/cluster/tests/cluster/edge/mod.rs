@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, Edge, NODES, eventually};
 use thermocline_client::Authenticated;
 use thermocline_faults::{Link, Rule};
+use thermocline_harness::{Cluster, Edge, NODES, eventually};
 use thermocline_proto::v1;
 use tonic::{Code, Request, Status};
 
@@ -72,7 +72,7 @@ async fn until_cached(kv: &Kv, key: &str, value: Option<&str>) -> Result<()> {
 /// Waits until the feed has delivered all earlier writes.
 pub(crate) fn until_caught_up(edge: &Edge) -> Result<()> {
     let start = std::time::Instant::now();
-    layers::until("the edge has caught up", || {
+    thermocline_harness::until("the edge has caught up", || {
         ensure!(start.elapsed().as_secs_f64() > edge.metric("thermocline_edge_staleness_seconds")?, "it lags");
         Ok(())
     })

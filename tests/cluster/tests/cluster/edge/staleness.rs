@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use layers::Spec;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_client::Client;
 use thermocline_faults::{Flow, Signal, signal};
+use thermocline_harness::Spec;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -110,7 +110,7 @@ async fn node_faults(cluster: &Cluster, edge: &Edge) -> Result<()> {
 }
 
 async fn check_under(faults: impl AsyncFnOnce(&Cluster, &Network, &Edge) -> Result<()>) -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let network = Network::to(&cluster).await?;
     let edge = Edge::start(&cluster, &network.addresses(), "1Mi")?;
     let (history, mut load) = (Arc::<History>::default(), JoinSet::new());

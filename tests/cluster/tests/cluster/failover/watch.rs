@@ -6,8 +6,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use redis::{Commands, Connection, RedisResult, cmd, pipe};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use tokio_util::sync::CancellationToken;
 
 /// The counter of each kind of block: in the shard of the watched key, in another one, or none, so that the block only reads.
@@ -57,7 +57,7 @@ fn misses_change(connection: &mut Connection, counter: Option<&str>) -> RedisRes
 
 #[test]
 fn no_block_commits_after_a_change_through_splits_failovers_and_merges() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     let addresses = NODES.iter().map(|node| cluster.redis(node)).collect::<Result<Vec<_>>>()?;
     let [commits, misses] = [(); 2].map(|()| COUNTERS.map(|_| AtomicU64::new(0)));
     let read = |counts: &[AtomicU64; 3]| counts.each_ref().map(|count| count.load(Ordering::Relaxed));
@@ -109,7 +109,7 @@ fn no_block_commits_after_a_change_through_splits_failovers_and_merges() -> Resu
 
 #[test]
 fn only_a_write_to_one_of_many_missing_keys_aborts_a_block() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let (mut watcher, mut writer) = (connect(cluster.redis(NODES[0])?)?, connect(cluster.redis(NODES[1])?)?);
     let keys: Vec<_> = (0..3000).map(|number| format!("name{number}")).collect();

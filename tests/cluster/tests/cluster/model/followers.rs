@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use layers::{Cluster, Edge, NODES, until};
 use thermocline_client::{Change, Client, Consistency, KeyRange, WatchBatch, WatchOptions};
+use thermocline_harness::{Cluster, Edge, NODES, until};
 use tokio::runtime::Handle;
 
 use crate::contents::{Contents, Summary, ensure_same, is_live, summaries, text, unix_ms};

@@ -1,8 +1,8 @@
 //! Keys of a second Redis database. They are stored under mapped names in the last shard, and gRPC readers must not see them.
 
 use anyhow::{Context, Result};
-use layers::Cluster;
 use rand_chacha::ChaCha8Rng;
+use thermocline_harness::Cluster;
 use tokio::runtime::Handle;
 
 use crate::contents::{Clients, Contents, Edit, Kind, Type};

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, Spec};
 use rand::seq::SliceRandom;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
+use thermocline_harness::{Cluster, Spec, seed, setting};
 use tokio::runtime::{Handle, Runtime};
 
 use self::followers::Followers;
@@ -73,13 +73,9 @@ impl World<'_> {
     }
 }
 
-fn setting(name: &str, default: u64) -> Result<u64> {
-    std::env::var(name).map_or(Ok(default), |value| value.parse().with_context(|| format!("{name} is not a number")))
-}
-
 fn run(spec: Spec, kinds: BTreeSet<Kind>, mut paths: Vec<Path>) -> Result<()> {
-    let (seed, rounds) = (setting("MODEL_SEED", 0)?, setting("MODEL_ROUNDS", 1)?);
-    let replay = format!("MODEL_SEED={seed} MODEL_ROUNDS={rounds}");
+    let (seed, rounds) = (seed(0), setting("MODEL_ROUNDS", 1_u64));
+    let replay = format!("THERMOCLINE_SEED={seed} MODEL_ROUNDS={rounds}");
     println!("{replay}");
     if let Ok(names) = std::env::var("MODEL_PATHS") {
         paths.retain(|path| names.split(',').any(|name| name == format!("{path:?}")));
@@ -119,7 +115,7 @@ fn run(spec: Spec, kinds: BTreeSet<Kind>, mut paths: Vec<Path>) -> Result<()> {
 #[test]
 fn every_kind_of_record_survives_every_path() -> Result<()> {
     let kinds = Kind::all().into_iter().filter(|kind| *kind != Kind::Stub).collect();
-    run(Spec::default(), kinds, Path::ALL.into_iter().filter(|path| *path != Path::Archive).collect())
+    run(Spec::default().paused(), kinds, Path::ALL.into_iter().filter(|path| *path != Path::Archive).collect())
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::NODES;
 use rand::seq::IndexedRandom;
 use thermocline_client::{KeyRange, WatchOptions};
+use thermocline_harness::NODES;
 
 use super::World;
 use super::followers::Mirror;
@@ -143,7 +143,7 @@ impl World<'_> {
         if self.round.is_multiple_of(2) {
             return crash(self.cluster, &NODES);
         }
-        self.cluster.run(&["local", "down"])?;
+        self.cluster.down()?;
         self.cluster.up()
     }
 

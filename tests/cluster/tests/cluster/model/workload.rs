@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use layers::until;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use thermocline_client::KeyRange;
+use thermocline_harness::until;
 
 use super::{Path, World};
 use crate::contents::{Edit, Entry, Kind, REGIONS, Transaction, census, live, now_ms};

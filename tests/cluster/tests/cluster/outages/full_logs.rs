@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
-use layers::{Cluster, NODES, eventually, until};
 use thermocline_client::ScanOptions;
+use thermocline_harness::{Cluster, NODES, eventually, until};
 
-use super::{KEYS, change_leaders, leaders, redis, relaunch, spec, start, until_condition, until_read, until_written};
+use super::{KEYS, change_leaders, leaders, redis, spec, start, until_condition, until_read, until_written};
 
 /// The working directory keeps the covered files in reach.
 const ON_TMPFS: &str = r#"export ROOT="${2%/*}/root"
@@ -35,7 +35,7 @@ fn fill(cluster: &Cluster, node: &str) -> Result<PathBuf> {
 #[ignore = "needs mount namespaces: make test-faults"]
 async fn reads_and_backups_go_on_across_an_expiry_and_a_leader_change() -> Result<()> {
     let cluster = start(spec()).await?;
-    relaunch(&cluster, ON_TMPFS)?;
+    cluster.relaunch(ON_TMPFS)?;
     let expiring = KEYS.map(|key| format!("{key}/expiring"));
     for key in &expiring {
         redis::<()>(&cluster, NODES[0], &["SET", key, "1", "EX", &TTL.as_secs().to_string()])?;
@@ -74,7 +74,7 @@ async fn reads_and_backups_go_on_across_an_expiry_and_a_leader_change() -> Resul
 #[ignore = "needs mount namespaces: make test-faults"]
 async fn expired_keys_are_read_while_only_the_leader_has_room() -> Result<()> {
     let cluster = start(spec()).await?;
-    relaunch(&cluster, ON_TMPFS)?;
+    cluster.relaunch(ON_TMPFS)?;
     until_written(&cluster, &NODES)?;
     let (leader, _) = eventually("a shard has a leader", async || {
         leaders(&cluster).await?.into_iter().max_by_key(|(_, status)| status.shard).context("no replica leads")

@@ -4,12 +4,12 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually, until};
 use thermocline_faults::{Crossing, Rule};
+use thermocline_harness::{Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
 
-use super::{CALL_TIMEOUT, KEYS, connect, redis, relaunch, spec, start, until_condition, until_read, until_written};
+use super::{CALL_TIMEOUT, KEYS, connect, redis, spec, start, until_condition, until_read, until_written};
 use crate::sick_disk::fixture::node_status;
 
 /// A site has eight addresses: the nodes take the first half, and their proxies the second.
@@ -37,9 +37,9 @@ proxy=${{own%.*}}.$((${{own##*.}} + {PROXY_OFFSET}))
 exec "$NODE" "$@" --set "shards.source=$own" --set "shards.advertise=$proxy" --set "shards.seeds=['{}:{peer}']""#,
             address(PROXY_OFFSET)
         );
-        relaunch(&cluster, &script)?;
+        cluster.relaunch(&script)?;
         // Streams of the first restart may have used the former addresses.
-        relaunch(&cluster, &script)?;
+        cluster.relaunch(&script)?;
         Ok(Self { cluster, proxies })
     }
 

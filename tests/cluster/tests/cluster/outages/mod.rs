@@ -4,16 +4,13 @@ mod full_logs;
 mod links;
 mod slow_syncs;
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1;
 use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::v1::change_shard_request::Change;
-use thermocline_upgrade::Control;
 
 use crate::sick_disk::fixture::node_status;
 
@@ -23,7 +20,7 @@ const KEYS: [&str; 2] = ["a", "z"];
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn spec() -> Spec {
-    Spec::default().without_policy().redis()
+    Spec::default().redis()
 }
 
 async fn start(spec: Spec) -> Result<Cluster> {
@@ -33,17 +30,6 @@ async fn start(spec: Spec) -> Result<Cluster> {
         cluster.client().await?.put(key, key).await?;
     }
     Ok(cluster)
-}
-
-/// Restarts the nodes through a shell script. It gets the program in `$NODE`, and the configuration file in `$2`.
-pub(crate) fn relaunch(cluster: &Cluster, script: &str) -> Result<()> {
-    cluster.run(&["local", "down"])?;
-    let launcher = cluster.directory().join("launcher");
-    fs::write(&launcher, format!("#!/bin/sh -e\nNODE='{}'\n{script}\n", cluster.supervisor.node().display()))?;
-    fs::set_permissions(&launcher, fs::Permissions::from_mode(0o755))?;
-    let mut environment = cluster.environment.clone();
-    environment.push(("THERMOCLINE_NODE_BINARY".to_owned(), launcher.display().to_string()));
-    Control { name: cluster.name, site: cluster.site.clone(), supervisor: cluster.supervisor.clone(), environment }.up()
 }
 
 fn connect(cluster: &Cluster, node: &str) -> Result<redis::Connection> {

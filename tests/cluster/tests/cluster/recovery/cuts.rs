@@ -7,10 +7,9 @@ use std::hash::{DefaultHasher, Hasher};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use jiff::Timestamp;
-use layers::{Bank, Cluster, NODES, S3, Spec, eventually, until};
 use redis::AsyncConnectionConfig;
 use thermocline_client::{Batch, Client, Options};
-use thermocline_upgrade::scrape;
+use thermocline_harness::{Bank, Cluster, NODES, S3, Spec, eventually, scrape, until};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +32,7 @@ pub(super) fn records(prefix: &str, count: usize) -> Batch {
 /// Half of the ballast is on either side of the accounts, so that transfers commit after each of their snapshots.
 async fn start(ballast_mib: usize) -> Result<(S3, Cluster)> {
     let s3 = S3::start()?;
-    let cluster = Cluster::start(s3.configure(Spec::default()))?;
+    let cluster = Cluster::start(s3.configure(Spec::default().paused()))?;
     let client = cluster.client().await?;
     for number in 0..ballast_mib {
         client.write(records(&format!("{}/{number}", ["a", "z"][number % 2]), 1024)).await?;
@@ -154,7 +153,7 @@ async fn a_backup_completes_under_saturating_writes() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-recovery"]
 async fn the_longest_hold_fails_no_request() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     let bank = Bank::start(&cluster).await?;
     let (mut clients, mut connections, mut writes) = (Vec::new(), Vec::new(), JoinSet::<Result<()>>::new());
     let patient = AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
@@ -198,7 +197,7 @@ async fn take_cuts(cluster: &Cluster, node: &str, count: usize) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cuts_are_taken_by_concurrent_callers_and_while_a_node_hangs() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     // This shard is never written.
     cluster.split("x")?;
     let bank = Bank::start(&cluster).await?;

@@ -1,8 +1,8 @@
 //! `thermoctl export --consistent`.
 
 use anyhow::{Context, Result, ensure};
-use layers::{Bank, Cluster, Spec};
 use serde_json::Value;
+use thermocline_harness::{Bank, Cluster, Spec};
 
 use crate::transfer::files::store_every_kind;
 use crate::transfer::{command, connect};
@@ -20,11 +20,11 @@ fn balance(line: &str) -> Result<i64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let bank = Bank::start(&cluster).await?;
     for round in 0..8 {
         let before = bank.transfers();
-        layers::until("a transfer commits", || {
+        thermocline_harness::until("a transfer commits", || {
             ensure!(bank.transfers() > before);
             Ok(())
         })?;
@@ -37,7 +37,7 @@ async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_writes_it_equals_an_ordinary_export() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     cluster.split("m")?;
     let mut redis = connect(&cluster, "main-1")?;
     store_every_kind(&mut redis)?;

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, S3, Spec};
 use serde_json::json;
+use thermocline_harness::{Cluster, S3, Spec};
 
 use super::cuts::records;
 
@@ -13,7 +13,7 @@ const SHARDS: usize = 4;
 
 fn start(s3: &S3, mib: usize) -> Result<Cluster> {
     let size = json!({"size": format!("{}Mi", 256 + 4 * mib)});
-    Cluster::start(s3.configure(Spec::default()).object("StorageTier", "hot", size))
+    Cluster::start(s3.configure(Spec::default().paused()).object("StorageTier", "hot", size))
 }
 
 /// Each latency has its own repository, so that both runs do the same work.

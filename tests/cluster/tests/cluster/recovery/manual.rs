@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, S3, Spec, until};
 use serde_json::json;
-use thermocline_upgrade::Control;
+use thermocline_harness::{Cluster, NODES, S3, Spec, until};
 
 const PAGE: &str = include_str!("../../../../../docs/operations/recovery.md");
 const RECORDS: [(&str, &str); 2] = [("orders/1", "book"), ("users/1", "ada")];
@@ -65,7 +64,7 @@ fn check(cluster: &Cluster, node: &str) -> Result<()> {
 
 /// Starts a continuous schedule, and returns a time in its window.
 fn back_up(cluster: &Cluster, s3: &S3) -> Result<String> {
-    Control::apply(cluster, &s3.secret())?;
+    cluster.apply_manifests(&s3.secret())?;
     let spec = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": s3.destination()});
     cluster.apply("BackupSchedule", "always", spec)?;
     until("a window is open", || {
@@ -90,7 +89,7 @@ fn destroy(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
 #[test]
 fn the_manual_leads_out_of_each_accident() -> Result<()> {
     let (s3, mut manual, node) = (S3::start()?, Manual::read(), NODES[0]);
-    let spec = s3.configure(Spec::default().redis());
+    let spec = s3.configure(Spec::default().paused().redis());
     let cluster = Cluster::start(spec.clone())?;
     for (key, value) in RECORDS {
         redis::<()>(&cluster, node, &["SET", key, value])?;

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use layers::{Bank, Cluster, NODES, S3, Spec, until};
 use serde_json::{Value, json};
 use thermocline_faults::{Signal, signal};
-use thermocline_upgrade::Control;
+use thermocline_harness::{Bank, Cluster, NODES, S3, Spec, until};
 
 const MAX_LOSS: Duration = Duration::from_secs(10);
 /// More than the 256 MiB that a node retains.
@@ -16,9 +15,9 @@ const OVERFLOW_MIB: usize = 280;
 
 async fn start() -> Result<(S3, Cluster, Bank)> {
     let s3 = S3::start()?;
-    let cluster = Cluster::start(s3.configure(Spec::default().redis()))?;
+    let cluster = Cluster::start(s3.configure(Spec::default().paused().redis()))?;
     let bank = Bank::start(&cluster).await?;
-    Control::apply(&cluster, &s3.secret())?;
+    cluster.apply_manifests(&s3.secret())?;
     let spec = json!({
         "schedule": "0 0 29 2 *", "continuous": true, "destination": s3.destination(), "retention": {"keepLast": 1},
     });

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use layers::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use serde_json::{Value, json};
 use thermocline_client::{Client, Error, KeyRange, WatchOptions};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::CLUSTER_METADATA;
 use thermocline_proto::replica::v1::{self as wire, shard_calls_client::ShardCallsClient};
 use thermocline_proto::v1::{self, cuts_client::CutsClient, recovery_client::RecoveryClient};
@@ -89,14 +89,14 @@ fn wait_for_replacement(cluster: &Cluster, lost: &[&str]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_records_of_one_survivor_are_served_and_replicated_again() -> Result<()> {
-    let (cluster, client) = start(Spec::default()).await?;
+    let (cluster, client) = start(Spec::default().paused()).await?;
     ensure!(cluster.run(&["recover", "--yes"])?["recovered"] == false, "a healthy cluster was changed");
     let survivor = cluster.shard_of(&key(0))?.follower()?.to_owned();
     // The others restart on empty disks, and the survivor restarts after them.
     cluster.pause(&survivor)?;
     let lost = destroy_others(&cluster, &survivor, &["root", "tiers"])?;
     until("the emptied nodes run", || {
-        lost.iter().try_for_each(|node| thermocline_upgrade::scrape(cluster.http(node)?).map(drop))
+        lost.iter().try_for_each(|node| thermocline_harness::scrape(cluster.http(node)?).map(drop))
     })?;
     cluster.kill(&survivor)?;
 
@@ -118,7 +118,7 @@ async fn the_records_of_one_survivor_are_served_and_replicated_again() -> Result
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-recovery"]
 async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
-    let (cluster, client) = start(Spec::default().secured()).await?;
+    let (cluster, client) = start(Spec::default().paused().secured()).await?;
     let survivor = witness_of_meta(&cluster, &key(0), &key(20))?;
     let lost = destroy_others(&cluster, &survivor, &["root/raft-log"])?;
 
@@ -141,7 +141,7 @@ async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_printed_commands_confirm_the_plan_and_restore_only_the_recreated_range() -> Result<()> {
-    let (cluster, client) = start(Spec::default().redis()).await?;
+    let (cluster, client) = start(Spec::default().paused().redis()).await?;
     let survivor = witness_of_meta(&cluster, &key(0), &key(20))?;
     let url = format!("file://{}/repository", cluster.directory().display());
     let schedule = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": {"url": url}});
@@ -178,7 +178,7 @@ async fn the_printed_commands_confirm_the_plan_and_restore_only_the_recreated_ra
 
 /// Returns the node of the meta shard's witness, after giving it the data of the key `with`, and not that of `without`.
 fn witness_of_meta(cluster: &Cluster, with: &str, without: &str) -> Result<String> {
-    let shards: Vec<layers::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
+    let shards: Vec<thermocline_harness::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
     let node = shards.iter().find(|shard| shard.id == 0).context("no meta shard")?.witness()?;
     if cluster.shard_of(with)?.witness()? == node {
         cluster.move_shard(with)?;
@@ -217,7 +217,7 @@ async fn lock(cluster: &Cluster, cluster_id: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-recovery"]
 async fn an_interrupted_recovery_continues_frees_locks_and_leaves_a_gap_in_the_feed() -> Result<()> {
-    let (cluster, client) = start(Spec::default()).await?;
+    let (cluster, client) = start(Spec::default().paused()).await?;
     let survivor = witness_of_meta(&cluster, &key(20), &key(0))?;
     let channel = cluster.channel(cluster.admin(&survivor)?)?;
     let (mut recovery, mut cuts) = (RecoveryClient::new(channel.clone()), CutsClient::new(channel));
@@ -261,7 +261,7 @@ async fn an_interrupted_recovery_continues_frees_locks_and_leaves_a_gap_in_the_f
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-recovery"]
 async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Result<()> {
-    let (cluster, client) = start(Spec::default()).await?;
+    let (cluster, client) = start(Spec::default().paused()).await?;
     // Otherwise the supervisor would stop them.
     cluster.apply("StorageCluster", CLUSTER, json!({"pause": true}))?;
     let lost = pause_others(&cluster, cluster.shard_of(&key(0))?.follower()?)?;
@@ -290,7 +290,7 @@ async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Resul
         ensure!(lost.iter().all(|node| !cluster.node_directory(node).exists()));
         Ok(())
     })?;
-    let shards: Vec<layers::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
+    let shards: Vec<thermocline_harness::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
     ensure!(shards.iter().all(|shard| shard.witness().is_ok()), "deleted before re-replication: {shards:?}");
     check(&client, ALL, "new")?;
     cluster.finish()
@@ -305,7 +305,7 @@ fn reply(connection: &TcpStream) -> Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-recovery"]
 async fn frozen_nodes_that_wake_after_a_recovery_serve_no_request() -> Result<()> {
-    let (cluster, client) = start(Spec::default().redis()).await?;
+    let (cluster, client) = start(Spec::default().paused().redis()).await?;
     // Otherwise the supervisor would stop them.
     cluster.apply("StorageCluster", CLUSTER, json!({"pause": true}))?;
     // Without a recovery, a pause only delays requests.

@@ -1,8 +1,8 @@
 //! A range delete removes the keys that a scan lists, and no others.
 
 use anyhow::Result;
-use layers::{Cluster, NODES, Spec};
 use thermocline_client::KeyRange;
+use thermocline_harness::{Cluster, NODES, Spec};
 
 const LIBRARY: &str = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)";
 /// Sorts after the stored keys of the other databases.
@@ -20,7 +20,7 @@ fn sizes(cluster: &Cluster) -> Result<Vec<usize>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_range_spares_other_databases_and_functions_and_the_flushes_do_not() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().without_policy().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let (client, long) = (cluster.client().await?, format!("zz/{}", "x".repeat(5000)));
     let fill = || {
         let words = ["MSET", "a", "1", "zz/1", "1", "zz/3", "1", &long, "1"];

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use layers::{Cluster, NODES, Spec, until};
 use redis::Connection;
 use serde_json::{Value, json};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use thermocline_proto::v1::{self, kv_client::KvClient};
 use thermocline_proto::watch::WatchClient;
 
@@ -36,7 +36,7 @@ fn ensure_fenced(redis: &mut Connection, line: &str) -> Result<()> {
 /// Waits for a condition of the cluster, and returns its message.
 fn await_condition(cluster: &Cluster, about: &str, status: &str) -> Result<String> {
     until(&format!("{about} is {status}"), || {
-        let object = cluster.run(&["get", "tc", cluster.name])?;
+        let object = cluster.run(&["get", "tc", &cluster.name])?;
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         let found = conditions.find(|one| one["type"] == about && one["status"] == status);
         Ok(found.with_context(|| object.to_string())?["message"].to_string())
@@ -55,7 +55,7 @@ fn interrupt(cluster: &Cluster, restore: &[&str]) -> Result<()> {
 
 /// Discards the cluster's state, so that its next start creates a cluster with this `restoreFrom`.
 fn lose(cluster: &Cluster, restore_from: &Value) -> Result<()> {
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     fs::remove_dir_all(cluster.site.state())?;
     let declare = |line: &str| match serde_json::from_str::<Value>(line) {
         Ok(mut object) if object["kind"] == "StorageCluster" => {
@@ -70,7 +70,7 @@ fn lose(cluster: &Cluster, restore_from: &Value) -> Result<()> {
 
 #[test]
 fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let mut redis = connect(&cluster, NODES[0])?;
     fill(&mut redis, "RPUSH jobs", "job#", 5000)?;
     ship_changes(&cluster)?;
@@ -104,13 +104,13 @@ fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> R
 
 #[test]
 fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_removed() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
     lose(&cluster, &json!({"url": repository(&cluster)}))?;
     ensure!(cluster.start_supervisor().is_err(), "an empty repository was restored");
     let mut redis = connect(&cluster, NODES[0])?;
     ensure_fenced(&mut redis, "SET key early")?;
     command("INFO").exec(&mut redis)?;
-    cluster.apply("StorageCluster", cluster.name, json!({"restoreFrom": null}))?;
+    cluster.apply("StorageCluster", &cluster.name, json!({"restoreFrom": null}))?;
     await_condition(&cluster, "Ready", "True")?;
     command("SET key late").exec(&mut redis)?;
     cluster.finish()
@@ -118,7 +118,7 @@ fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_remove
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("users/5")?;
     let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
     fill(&mut redis, "MSET", "users/# value#", 3000)?;
@@ -181,7 +181,7 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
     let url = repository(&cluster);
     fill(&mut connect(&cluster, NODES[0])?, "MSET", "users/# value#", 3000)?;
     cluster.run(&["backup", &url])?;
@@ -201,7 +201,7 @@ async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()>
 
 #[test]
 fn the_fence_and_the_pin_outlast_a_restart_until_the_restore_is_abandoned() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
     let url = repository(&cluster);
     fill(&mut connect(&cluster, NODES[0])?, "MSET", "key# value#", 3000)?;
     cluster.run(&["backup", &url, "--name", "source"])?;

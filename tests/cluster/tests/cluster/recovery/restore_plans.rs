@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use layers::{Cluster, NODES, Spec, until};
 use serde_json::json;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use super::point_in_time::restorable_from;
 use super::restore_fence::ship_changes;
@@ -22,7 +22,7 @@ fn backups(cluster: &Cluster) -> Result<Vec<Timestamp>> {
 
 #[test]
 fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
     fill(&mut redis, "MSET", "users/# old#", 3000)?;
     let spec = json!({"schedule": "* * * * * *", "destination": {"url": url}, "retention": {"keepLast": 1}});
@@ -46,7 +46,7 @@ fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
 
 #[test]
 fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
     fill(&mut redis, "MSET", "key# value", 100)?;
     ship_changes(&cluster)?;
@@ -78,7 +78,7 @@ fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Re
 
 #[test]
 fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().without_policy())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let (url, long) = (repository(&cluster), "x".repeat(5000));
     let (mut first, mut third) = (connect(&cluster, NODES[0])?, connect(&cluster, NODES[1])?);
@@ -123,7 +123,7 @@ fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> 
 async fn a_replace_that_cannot_fit_deletes_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let url = format!("file://{}", directory.path().display());
-    let source = Cluster::start(Spec::default().single_node())?;
+    let source = Cluster::start(Spec::default().paused().single_node())?;
     let client = source.client().await?;
     for number in 0..60 {
         client.put(format!("data/{number:02}"), (number * 16..).take(16).flat_map(noise).collect::<Vec<u8>>()).await?;
@@ -132,7 +132,7 @@ async fn a_replace_that_cannot_fit_deletes_nothing() -> Result<()> {
     source.finish()?;
 
     let small = |spec: Spec, tier| spec.object("StorageTier", tier, json!({"size": "8Mi"}));
-    let cluster = Cluster::start(["hot", "warm", "cold"].into_iter().fold(Spec::default().without_policy(), small))?;
+    let cluster = Cluster::start(["hot", "warm", "cold"].into_iter().fold(Spec::default(), small))?;
     let client = cluster.client().await?;
     client.put("data/live", "value").await?;
     let replace = ["restore", &url, "--replace", "--yes", "--retry-for", "20s"];

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, S3, Spec, eventually};
 use redis::Connection;
 use serde_json::json;
 use thermocline_client::Batch;
+use thermocline_harness::{Cluster, S3, Spec, eventually};
 use thermocline_proto::v1::{
     self, StatusRequest, admin_client::AdminClient, backups_client::BackupsClient, restores_client::RestoresClient,
 };
@@ -45,7 +45,7 @@ pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
 
 #[test]
 fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     cluster.split("app/m")?;
     let (url, long) = (repository(&cluster), "x".repeat(5000));
     let mut databases = [connect(&cluster, "main-0")?, connect(&cluster, "main-1")?];
@@ -82,7 +82,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
 
 #[test]
 fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
     let (url, mut redis) = (repository(&cluster), connect(&cluster, "main-0")?);
     fill(&mut redis, "MSET", "key# value#", 5000)?;
     cluster.run(&["backup", &url])?;
@@ -107,14 +107,14 @@ fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
     assert_eq!(get(&mut redis, "added")?, None);
     assert_eq!(command("KEYS *").query::<Vec<String>>(&mut redis)?.len(), 5000);
 
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     cluster.run(&["verify", &url])?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replace_fences_earlier_loads_and_a_prefix_yields_to_a_whole_restore() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().single_node())?;
     let (url, client) = (repository(&cluster), cluster.client().await?);
     client.put("a/key", "value").await?;
     cluster.run(&["backup", &url])?;
@@ -153,7 +153,7 @@ exec /usr/bin/env -i "$THERMOCTL" "$@"
 #[test]
 fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
     let s3 = S3::start()?;
-    let cluster = Cluster::start(Spec::default().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
     let (kubectl, thermoctl) = (cluster.directory().join("kubectl"), cluster.thermoctl(&[]).get_program().to_owned());
     fs::write(&kubectl, KUBECTL)?;
     fs::set_permissions(&kubectl, fs::Permissions::from_mode(0o755))?;
@@ -211,7 +211,7 @@ pub(super) fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, Chil
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let (url, client) = (repository(&cluster), cluster.client().await?);
     // An index page ends with its shard, so the first load reaches a checkpoint.
     cluster.split("a/010")?;
@@ -277,7 +277,7 @@ async fn a_backup_larger_than_a_node_is_restored_under_the_default_policy() -> R
     const RECORDS: u64 = 4000;
     let directory = tempfile::tempdir()?;
     let url = format!("file://{}", directory.path().display());
-    let source = Cluster::start(Spec::default().single_node())?;
+    let source = Cluster::start(Spec::default().paused().single_node())?;
     let client = source.client().await?;
     for first in (0..RECORDS).step_by(16) {
         let batch =
@@ -287,7 +287,7 @@ async fn a_backup_larger_than_a_node_is_restored_under_the_default_policy() -> R
     source.run(&["backup", &url])?;
     source.finish()?;
 
-    let mut spec = Spec::default().secured().without_policy().pool(json!({"replicas": 6}));
+    let mut spec = Spec::default().secured().pool(json!({"replicas": 6}));
     for tier in ["hot", "warm", "cold"] {
         spec = spec.object("StorageTier", tier, json!({"size": "64Mi"}));
     }

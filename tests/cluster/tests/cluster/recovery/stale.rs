@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually};
 use thermocline_client::Consistency;
+use thermocline_harness::{Cluster, NODES, Spec, eventually};
 
 /// Covers a background renewal of the staleness bound. Polling with a read would itself renew it.
 const RENEWAL: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_node_serves_new_clients_from_shards_that_were_never_read() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     cluster.split("m")?;
     for key in ["a", "z"] {
         cluster.client().await?.put(key, "1").await?;

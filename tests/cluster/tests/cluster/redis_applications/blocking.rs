@@ -1,6 +1,6 @@
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use redis::Value;
+use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use super::{Client, concurrently, start};
 
@@ -19,7 +19,7 @@ fn waiters_on_all_nodes_get_one_element_each_after_a_split_and_a_leader_change()
     const WAITERS: usize = 9;
     let waits =
         ["BLPOP a:empty n:list 0", "BZPOPMIN n:zset 0", "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS n:stream >"];
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     Client::connect(&cluster, 0)?.run(("XGROUP", "CREATE", "n:stream", "g", "$", "MKSTREAM"))?;
     let replies = concurrently(&cluster, WAITERS + 1, |number, mut client| {
         if let Some(wait) = waits.get(number / NODES.len()) {
@@ -43,7 +43,7 @@ fn waiters_on_all_nodes_get_one_element_each_after_a_split_and_a_leader_change()
 
 #[test]
 fn keyspace_events_reach_a_subscriber_on_another_node() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     let (mut listener, mut writer) = (Client::connect(&cluster, 0)?, Client::connect(&cluster, 1)?);
     listener.run(("CONFIG", "SET", "notify-keyspace-events", "KA"))?;
     let mut subscription = listener.0.as_pubsub();

@@ -1,11 +1,11 @@
 use anyhow::Result;
-use layers::Spec;
+use thermocline_harness::Spec;
 
 use super::{Client, start};
 
 #[test]
 fn any_name_is_a_separate_key_in_each_database() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     let names = [Vec::new(), b"a".to_vec(), vec![b'l'; 5000], b"\xff\xffdigest".to_vec()];
     let mut clients = [Client::connect(&cluster, 0)?, Client::connect(&cluster, 1)?];
     for (database, client) in clients.iter_mut().enumerate() {
@@ -25,7 +25,7 @@ fn any_name_is_a_separate_key_in_each_database() -> Result<()> {
 
 #[test]
 fn watch_sees_a_key_that_was_created_and_deleted() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     let (mut watcher, mut writer) = (Client::connect(&cluster, 0)?, Client::connect(&cluster, 1)?);
     for (written, expected) in [("a:watched", None), ("a:other", Some((1,)))] {
         watcher.run(("WATCH", "a:watched"))?;

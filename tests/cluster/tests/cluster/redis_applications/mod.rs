@@ -8,8 +8,8 @@ mod sizes;
 use std::time::Duration;
 
 use anyhow::Result;
-use layers::{Cluster, NODES, Spec};
 use redis::{Connection, FromRedisValue, RedisResult, ToRedisArgs};
+use thermocline_harness::{Cluster, NODES, Spec};
 
 /// The keys that start with `a`, `l` and `n` are in three shards.
 fn start(spec: Spec) -> Result<Cluster> {
@@ -17,7 +17,9 @@ fn start(spec: Spec) -> Result<Cluster> {
     cluster.split("h")?;
     cluster.split("m")?;
     for node in 0..NODES.len() {
-        layers::until("the node runs scripts", || Ok(Client::connect(&cluster, node)?.run(("EVAL", "return", 0))?))?;
+        thermocline_harness::until("the node runs scripts", || {
+            Ok(Client::connect(&cluster, node)?.run(("EVAL", "return", 0))?)
+        })?;
     }
     Ok(cluster)
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES};
 use rand_chacha::ChaCha8Rng;
 use redis::{Connection, cmd};
 use serde::{Deserialize, Serialize};
+use thermocline_harness::{Cluster, NODES};
 use tokio::runtime::Handle;
 
 use crate::contents::{Clients, Contents, Kind, Type};

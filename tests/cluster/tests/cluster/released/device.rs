@@ -1,7 +1,7 @@
 //! The mobile store of a fixture.
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES};
+use thermocline_harness::{Cluster, NODES};
 use thermocline_mobile::{Credentials, Lookup, Options, Outcome, Remote, Store};
 
 use super::recorder::EXPIRED_SINCE;

@@ -10,11 +10,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, Spec};
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use serde::{Deserialize, Serialize};
 use thermocline_authority_client::ChangeKind;
 use thermocline_client::{KeyRange, ScanOptions};
+use thermocline_harness::{Cluster, Spec};
 use thermocline_upgrade::fixture::{self, Addresses};
 use tokio::runtime::{Handle, Runtime};
 
@@ -120,7 +120,7 @@ fn check_cluster(archive: &Path, has_authority: bool) -> Result<()> {
     let turn =
         has_authority.then(|| File::create(std::env::temp_dir().join("thermocline-fixture.lock"))).transpose()?;
     turn.iter().try_for_each(File::lock)?;
-    let cluster = Cluster::open(archive, if has_authority { Addresses::Recorded } else { Addresses::Free })?;
+    let cluster = fixture::start(archive, if has_authority { Addresses::Recorded } else { Addresses::Free })?;
     let (mut expected, runtime) = (Expected::read(cluster.directory())?, Runtime::new()?);
     let (clients, peers) = (Clients::connect(&cluster, runtime.handle())?, Peers::of(&cluster, runtime.handle())?);
 
@@ -136,7 +136,7 @@ fn check_cluster(archive: &Path, has_authority: bool) -> Result<()> {
     device::check(&cluster, &expected.device_id).context("in the mobile store")?;
 
     expected.edit_everything(&clients)?;
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     cluster.up()?;
     if has_authority {
         expected.check_authority(&peers, runtime.handle())?;
@@ -154,7 +154,7 @@ fn check_backups(archive: &Path) -> Result<()> {
         (Expected::read(directory.path())?, format!("file://{}/{BACKUPS}", directory.path().display()));
     ensure!(expected.backups.len() == 2, "the fixture must have a full and an incremental backup");
 
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     let clients = Clients::connect(&cluster, runtime.handle())?;
     for (name, contents) in &expected.backups {
         runtime.block_on(clients.grpc.delete_range(&KeyRange::all()))?;

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, until};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thermocline_client::{Batch, KeyRange};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use thermocline_upgrade::fixture::{self, Addresses};
 use tonic::Code;
 
@@ -58,20 +58,20 @@ fn corrupt_first_block(directory: &Path) -> Result<PathBuf> {
 }
 
 pub(super) async fn record(archive: &Path) -> Result<()> {
-    let cluster = Cluster::start(Spec::default().single_node().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().single_node().redis())?;
     let batch = (0..KEYS).fold(Batch::new(), |batch, number| batch.put(key(number), value(number)));
     cluster.client().await?.write(batch).await?;
     cluster.run(&["move", "--prefix", "key/", "--to", "warm"])?;
     // A restart flushes the tier.
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     cluster.start_supervisor()?;
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     let file = corrupt_first_block(&cluster.node_directory(NODES[0]).join("tiers/warm/data"))?;
     cluster.start_supervisor()?;
     let loss = Loss::of(&cluster).await?;
     ensure!((1..KEYS).contains(&loss.keys.len()), "{loss:?}");
     until("the corrupt file is rewritten", || (!file.exists()).then_some(()).context("it still exists"))?;
-    cluster.run(&["local", "down"])?;
+    cluster.down()?;
     std::fs::write(cluster.directory().join(EXPECTED), serde_json::to_vec(&loss)?)?;
     fixture::pack(&cluster.site, &[], archive)?;
     cluster.finish()
@@ -79,7 +79,7 @@ pub(super) async fn record(archive: &Path) -> Result<()> {
 
 /// The same keys must be reported as lost, until their range is deleted.
 pub(super) async fn check(archive: &Path) -> Result<()> {
-    let cluster = Cluster::open(archive, Addresses::Free)?;
+    let cluster = fixture::start(archive, Addresses::Free)?;
     let recorded: Loss = serde_json::from_slice(&std::fs::read(cluster.directory().join(EXPECTED))?)?;
     assert_eq!(Loss::of(&cluster).await?, recorded);
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use layers::{Cluster, NODES, Spec, until};
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use serde_json::json;
 use thermocline_client::{Batch, KeyRange, ScanOptions};
 use thermocline_faults::{Signal, signal};
-use thermocline_upgrade::{Control, fixture};
+use thermocline_harness::{Cluster, NODES, Spec, until};
+use thermocline_upgrade::fixture;
 use tokio::runtime::{Handle, Runtime};
 
 use super::{
@@ -172,7 +172,7 @@ impl Recorder<'_> {
         let before = std::fs::read_to_string(self.cluster.site.manifests())?;
         ensure!(before.contains(from), "the manifests lack {from}");
         std::fs::write(self.cluster.site.manifests(), before.replace(from, to))?;
-        Control::apply(self.cluster, &before.replace(from, to))
+        self.cluster.apply_manifests(&before.replace(from, to))
     }
 
     /// Locks a key in each shard, to delete the first and overwrite the others. The keys sort after those of the stages.
@@ -204,7 +204,7 @@ impl Recorder<'_> {
         self.write_to_change_log("hot")?;
         self.back_up("2-incremental")?;
         // A restart flushes the fastest tier.
-        self.cluster.run(&["local", "down"])?;
+        self.cluster.down()?;
         self.cluster.up()?;
 
         self.write("wal")?;
@@ -263,7 +263,7 @@ fn is_of_a_stage(key: &str) -> bool {
 }
 
 fn record(archive: &Path, has_authority: bool) -> Result<()> {
-    let spec = if has_authority { archive::spec() } else { Spec::default() };
+    let spec = if has_authority { archive::spec() } else { Spec::default().paused() };
     let (cluster, runtime) = (Cluster::start(spec.redis())?, Runtime::new()?);
     let mut recorder = Recorder {
         cluster: &cluster,

@@ -6,8 +6,8 @@ mod slow;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Spec, eventually, until};
 use serde_json::{Value, json};
+use thermocline_harness::{CLUSTER, Spec, eventually, until};
 
 use self::scene::{Scene, check_voters};
 use crate::sick_disk::clients::Clients;
@@ -97,7 +97,7 @@ async fn witnesses_stand_in_for_a_sick_node_until_it_heals() -> Result<()> {
 async fn two_lost_nodes_are_both_replaced() -> Result<()> {
     let scene = Scene::start(Spec::default(), 5).await?;
     // Without the shim, which lets no node start once a directory that it watches is gone.
-    scene.cluster().run(&["local", "down"])?;
+    scene.cluster().down()?;
     scene.cluster().up()?;
     let (cluster, shard, shards) = (scene.cluster(), scene.cluster().shard_of("a")?, scene.shards()?);
     // Both get replicas, but no shard has one on both.

@@ -1,8 +1,8 @@
 //! A cluster with the default policy, several shards and breakable devices, and the checks that end each repair.
 
 use anyhow::{Context, Result, ensure};
-use layers::{CLUSTER, Cluster, Spec, eventually, until};
 use serde_json::{Value, json};
+use thermocline_harness::{CLUSTER, Cluster, Spec, eventually, until};
 
 use crate::sick_disk::fixture::{Fixture, SEEDS, SHARDS, seed};
 
@@ -14,7 +14,7 @@ pub struct Scene {
 
 impl Scene {
     pub async fn start(spec: Spec, nodes: usize) -> Result<Self> {
-        let cluster = Cluster::start(spec.redis().without_policy().pool(json!({"replicas": nodes})))?;
+        let cluster = Cluster::start(spec.redis().pool(json!({"replicas": nodes})))?;
         let client = cluster.client().await?;
         for (key, value) in seeds() {
             client.put(key, value).await?;

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Spec, eventually, until};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
+use thermocline_harness::{Spec, eventually, until};
 use tokio::task::JoinSet;
 
 use super::scene::{Scene, check_voters};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use layers::Cluster;
 use parking_lot::Mutex;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 use thermocline_client::{Authenticated, Client};
+use thermocline_harness::Cluster;
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
 use tokio::task::JoinSet;

@@ -1,18 +1,15 @@
 //! A cluster whose devices a test can break, with three shards, the meta group, and data in every tier.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually};
+use thermocline_harness::{Cluster, NODES, Spec, eventually, exports};
 use thermocline_power_loss::DeviceFaults;
 use thermocline_proto::v1;
 use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::v1::change_shard_request::Change;
-use thermocline_upgrade::Control;
 
 /// The first keys of the shards, and the tiers of their seeded records.
 pub const SHARDS: [(&str, &str); 3] = [("a", "hot"), ("g", "warm"), ("p", "cold")];
@@ -97,16 +94,6 @@ pub async fn node_status(cluster: &Cluster, node: &str) -> Result<v1::NodeStatus
     tokio::time::timeout(super::CALL_TIMEOUT, first).await??.context("the status stream is empty")
 }
 
-/// Writes a script that runs the node with the faults. The supervisor would drop their variables from its own environment.
-fn write_launcher(script: &Path, node: &Path, faults: &DeviceFaults, settings: &[(&str, &str)]) -> Result<()> {
-    let mut command = Command::new(node);
-    let variables = faults.command(&mut command).envs(settings.iter().copied()).get_envs();
-    let exports =
-        variables.filter_map(|(name, value)| Some(format!("export {}='{}'\n", name.display(), value?.display())));
-    fs::write(script, format!("#!/bin/sh\n{}exec '{}' \"$@\"\n", exports.collect::<String>(), node.display()))?;
-    Ok(fs::set_permissions(script, fs::Permissions::from_mode(0o755))?)
-}
-
 /// Dropping it repairs the devices first, because a node cannot stop while one hangs.
 struct Devices(DeviceFaults, Vec<PathBuf>);
 
@@ -133,20 +120,17 @@ impl Fixture {
     /// As [`Self::restart`], in a larger pool. The shim has room for the devices of three nodes.
     pub fn restart_breakable(cluster: Cluster, nodes: [&str; 3], settings: &[(&str, &str)]) -> Result<Self> {
         // The shim needs the directories to exist, so it comes with a second start.
-        cluster.run(&["local", "down"])?;
         let of_node = |node: &str| Disk::DIRECTORIES.map(|directory| cluster.node_directory(node).join(directory));
         let prefixes: Vec<PathBuf> = nodes.into_iter().flat_map(of_node).collect();
         let faults = DeviceFaults::new(&cluster.directory().join("faults"), &prefixes)?;
-        let script = cluster.directory().join("faulty-node");
-        write_launcher(&script, &cluster.supervisor.node(), &faults, settings)?;
-        let environment = vec![("THERMOCLINE_NODE_BINARY".to_owned(), script.display().to_string())];
-        let (site, supervisor) = (cluster.site.clone(), cluster.supervisor.clone());
-        Control { name: cluster.name, site, supervisor, environment }.up()?;
+        // The supervisor would drop these variables from its own environment.
+        let variables = exports(faults.command(&mut Command::new("node")).envs(settings.iter().copied()));
+        cluster.relaunch(&format!(r#"{variables}exec "$NODE" "$@""#))?;
         Ok(Self { faults: Devices(faults, prefixes), cluster })
     }
 
     pub async fn start() -> Result<Self> {
-        let fixture = Self::restart(Cluster::start(Spec::default().redis())?, &[])?;
+        let fixture = Self::restart(Cluster::start(Spec::default().paused().redis())?, &[])?;
         let client = fixture.cluster.client().await?;
         for (prefix, tier) in SHARDS {
             for (key, value) in (0..SEEDS).map(|number| seed(prefix, number)) {

@@ -8,8 +8,8 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use layers::{NODES, eventually, until};
 use thermocline_client::Client;
+use thermocline_harness::{NODES, eventually, until};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 use thermocline_proto::v1::kv_client::KvClient;

@@ -4,14 +4,13 @@ use std::process::Command;
 
 use anyhow::Result;
 use bytes::Bytes;
-use layers::{Cluster, Spec};
 use serde_json::json;
+use thermocline_harness::{Cluster, Spec, Valkey};
 
 use super::compare::Pair;
 use super::connection::{Connection, command};
 use super::generator::PREFIXES;
 use super::sharded_cluster;
-use super::valkey::Valkey;
 
 const TTL_MS: i64 = 100_000_000;
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
@@ -99,7 +98,7 @@ fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
 
 #[test]
 fn a_restore_sees_the_keys_of_every_database() -> Result<()> {
-    let (cluster, directory) = (Cluster::start(Spec::default().redis())?, tempfile::tempdir()?);
+    let (cluster, directory) = (Cluster::start(Spec::default().paused().redis())?, tempfile::tempdir()?);
     let (mut ours, url) =
         (Connection::open(cluster.redis("main-1")?)?, format!("file://{}", directory.path().display()));
     ours.call("SELECT 3")?;
@@ -118,7 +117,8 @@ fn a_restore_sees_the_keys_of_every_database() -> Result<()> {
 #[ignore = "needs Valkey: make test-valkey"]
 fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
-    let mut pair = Pair { valkey: valkey.connect()?, ours: Connection::open(cluster.redis("main-1")?)? };
+    let mut pair =
+        Pair { valkey: Connection::open(valkey.address)?, ours: Connection::open(cluster.redis("main-1")?)? };
     pair.compare(&[command("SELECT 15")])?;
     let (mut keys, long) = (fill(&mut pair.valkey)?, "long".repeat(1250));
     fill_stream(&mut pair.valkey)?;
@@ -148,7 +148,8 @@ fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
 #[ignore = "needs Valkey: make test-valkey"]
 fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
-    let mut pair = Pair { valkey: valkey.connect()?, ours: Connection::open(cluster.redis("main-1")?)? };
+    let mut pair =
+        Pair { valkey: Connection::open(valkey.address)?, ours: Connection::open(cluster.redis("main-1")?)? };
     let keys = fill(&mut pair.valkey)?;
     pair.ours.call("SET a:HSET another-type")?;
     let url = format!("redis://{}", valkey.address);
@@ -189,14 +190,15 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
 #[test]
 #[ignore = "needs Valkey: make test-valkey"]
 fn both_sides_authenticate_and_permissions_apply() -> Result<()> {
-    let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().redis().secured())?);
-    valkey.connect()?.pipeline(&["SELECT 2", "SET k copied", "CONFIG SET requirepass sesame"].map(command))?;
+    let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().paused().redis().secured())?);
+    Connection::open(valkey.address)?
+        .pipeline(&["SELECT 2", "SET k copied", "CONFIG SET requirepass sesame"].map(command))?;
     cluster.add_user("app", json!([{"prefix": "app/", "access": "ReadWrite"}]))?;
     let as_app = |arguments: &[&str]| {
         let mut command = cluster.thermoctl(arguments);
         command
             .args(["--user", "app"])
-            .env("THERMOCLINE_PASSWORD", layers::password("app"))
+            .env("THERMOCLINE_PASSWORD", thermocline_harness::password("app"))
             .env_remove("REDISCLI_AUTH");
         command
     };

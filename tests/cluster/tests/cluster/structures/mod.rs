@@ -1,23 +1,21 @@
-//! Redis data structures against a real Valkey. `make test-valkey` installs it and runs the ignored tests.
+//! Redis data structures against a real Valkey.
 
 mod compare;
 pub(crate) mod connection;
 mod generator;
 mod import;
-mod valkey;
 
 use anyhow::Result;
-use layers::{Cluster, Spec};
+use thermocline_harness::{Cluster, Spec, Valkey, seed, setting};
 
 use self::compare::Pair;
 use self::connection::Connection;
 use self::generator::{PREFIXES, TEMPLATES};
-use self::valkey::Valkey;
 
 const PIPELINES_PER_SEED: usize = 60;
 
 fn sharded_cluster() -> Result<Cluster> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     for prefix in &PREFIXES[1..] {
         cluster.split(prefix)?;
     }
@@ -35,13 +33,12 @@ fn every_command_has_a_template() {
 #[test]
 #[ignore = "needs Valkey: make test-valkey"]
 fn random_commands_get_the_same_replies_as_from_valkey() -> Result<()> {
-    let setting = |name, default: u64| std::env::var(name).map_or(Ok(default), |value| value.parse());
-    let (first, seeds) = (setting("VALKEY_SEED", 0)?, setting("VALKEY_SEEDS", 4)?);
+    let (first, seeds) = (seed(0), setting("VALKEY_SEEDS", 4_u64));
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
     let mut commands = 0;
     for seed in first..first + seeds {
         let ours = Connection::open(cluster.redis(&format!("main-{}", seed % 3))?)?;
-        commands += Pair { valkey: valkey.connect()?, ours }.run_seed(seed, PIPELINES_PER_SEED)?;
+        commands += Pair { valkey: Connection::open(valkey.address)?, ours }.run_seed(seed, PIPELINES_PER_SEED)?;
     }
     println!("{commands} commands from {seeds} seeds got equal replies");
     cluster.finish()

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use layers::Cluster;
 use redis::{Connection, Value, cmd};
+use thermocline_harness::Cluster;
 
 pub(crate) fn connect(cluster: &Cluster, node: &str) -> Result<Connection> {
     let connection = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?;

@@ -1,15 +1,15 @@
 //! A restore gives exactly the backup, with versions that are new.
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, Spec, until};
 use redis::cmd;
 use thermocline_client::Client;
+use thermocline_harness::{Cluster, Spec, until};
 
 use super::{assert_same, command, connect, contents, fill};
 
 #[test]
 fn hidden_records_of_an_emptied_cluster_neither_win_nor_come_back() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().redis())?;
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
     cluster.split("m")?;
     let (mut redis, url) = (connect(&cluster, "main-0")?, format!("file://{}/backups", cluster.directory().display()));
     fill(&mut redis, "HSET deleted", "f# backup", 6000)?;
@@ -61,14 +61,14 @@ async fn versions_grow_through_repeated_restores() -> Result<()> {
 async fn restore_in_turn(rounds: &[(&str, &str)]) -> Result<()> {
     let repository = tempfile::tempdir()?;
     let url = format!("file://{}", repository.path().display());
-    let mut cluster = Cluster::start(Spec::default())?;
+    let mut cluster = Cluster::start(Spec::default().paused())?;
     cluster.client().await?.put("doc", "first").await?;
     for &(backup, restored) in rounds {
         cluster.run(&["backup", &url, "--name", backup])?;
         let (_, highest) = write(&cluster.client().await?).await?;
         cluster.finish()?;
 
-        cluster = Cluster::start(Spec::default())?;
+        cluster = Cluster::start(Spec::default().paused())?;
         // The second shard gets no record.
         cluster.split("m")?;
         cluster.run(&["restore", &url, "--name", restored])?;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use layers::{Cluster, NODES, Spec};
 use serde_json::Value;
 use thermocline_client::{Batch, Client, Error, Expiry, KeyRange, WatchOptions};
+use thermocline_harness::{Cluster, NODES, Spec};
 use thermocline_proto::{v1, watch::WatchClient};
 use tonic::Code;
 
@@ -18,7 +18,7 @@ const MAX_WATCHES: usize = 32;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_deliver_every_kind_of_change_within_bounds() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let client = cluster.client().await?;
     bad_and_excess_calls_are_refused(&cluster).await?;
     the_command_prints_each_kind_of_change(&cluster, &client).await?;
@@ -32,7 +32,7 @@ fn prefix(prefix: &'static str) -> WatchOptions {
 }
 
 fn no_watch_is_left(cluster: &Cluster) -> Result<()> {
-    layers::until("the watches have ended", || {
+    thermocline_harness::until("the watches have ended", || {
         ensure!(cluster.metric(NODES[0], "thermocline_watch_streams")? < 1.0);
         Ok(())
     })

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use layers::{Cluster, NODES, Spec};
 use thermocline_client::{Change, Client, Watch, WatchBatch, WatchOptions};
+use thermocline_harness::{Cluster, NODES, Spec};
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up;
@@ -79,7 +79,7 @@ fn since_snapshot(history: &History, batches: &[WatchBatch]) -> History {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_change_is_missed_or_reordered_across_splits_merges_moves_and_leader_kills() -> Result<()> {
-    let (cluster, stop) = (Cluster::start(Spec::default())?, CancellationToken::new());
+    let (cluster, stop) = (Cluster::start(Spec::default().paused())?, CancellationToken::new());
     let (client, mut nodes) = (cluster.client().await?, Vec::new());
     for node in NODES {
         nodes.push(cluster.client_of(cluster.kv(node)?).await?);

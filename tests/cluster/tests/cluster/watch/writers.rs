@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use layers::Cluster;
 use rand::seq::IndexedRandom;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use thermocline_client::{Batch, Client, Error};
+use thermocline_harness::Cluster;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -91,7 +91,7 @@ pub(crate) fn crash(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
     let before = nodes.iter().map(|node| cluster.pid(node)).collect::<Result<Vec<_>>>()?;
     before.iter().try_for_each(|pid| thermocline_faults::signal(*pid, thermocline_faults::Signal::KILL))?;
     for (node, pid) in nodes.iter().zip(before) {
-        layers::until("the node has restarted", || {
+        thermocline_harness::until("the node has restarted", || {
             ensure!(cluster.pid(node)? != pid);
             cluster.metric(node, "thermocline_uptime_seconds")
         })?;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, until};
 use thermocline_client::Authenticated;
+use thermocline_harness::{Cluster, until};
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::mutation;

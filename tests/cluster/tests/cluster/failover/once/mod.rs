@@ -3,7 +3,7 @@
 mod clients;
 
 use anyhow::{Context, Result, ensure};
-use layers::{Cluster, NODES, Spec};
+use thermocline_harness::{Cluster, NODES, Spec};
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::kv_client::KvClient;
 
@@ -59,7 +59,7 @@ fn reshape(cluster: &Cluster, number: usize) -> Result<()> {
 
 #[test]
 fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     kill_leaders(&cluster, 3, 1)?;
     cluster.finish()
 }
@@ -67,7 +67,7 @@ fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> 
 #[test]
 #[ignore = "long: make test-faults"]
 fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     let impatient_clients = Load::start(&cluster, &NODES, &SIDES)?;
     kill_leaders(&cluster, 50, 5)?;
     ensure!(impatient_clients.finish()? > 0, "no write timed out, so the clients' order was not tested");
@@ -78,7 +78,7 @@ fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-faults"]
 async fn a_large_write_takes_effect_once_through_a_leader_kill() -> Result<()> {
-    let cluster = Cluster::start(Spec::default())?;
+    let cluster = Cluster::start(Spec::default().paused())?;
     let shard = cluster.shard_of("a")?;
     let mut kv = KvClient::new(cluster.channel(cluster.kv(shard.witness()?)?)?);
     let (written, mut writes) = tokio::sync::watch::channel(0);
@@ -103,7 +103,7 @@ async fn a_large_write_takes_effect_once_through_a_leader_kill() -> Result<()> {
 /// The leader wakes up with the attempts that were fenced meanwhile.
 #[test]
 fn writes_take_effect_once_when_their_leader_hangs_and_returns() -> Result<()> {
-    let cluster = start(Spec::default().without_policy())?;
+    let cluster = start(Spec::default())?;
     round(&cluster, 0, |leader, clients| {
         cluster.pause(leader)?;
         clients.progress()?;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use layers::{Cluster, until};
 use redis::Commands;
+use thermocline_harness::{Cluster, until};
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::{Mutation, WriteRequest, mutation};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

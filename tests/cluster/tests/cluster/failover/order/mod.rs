@@ -8,9 +8,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use layers::{Cluster, NODES, Spec, eventually, until};
 use redis::Commands;
 use serde_json::json;
+use thermocline_harness::{Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1::kv_client::KvClient;
 use tokio::time::timeout;
 
@@ -42,7 +42,7 @@ fn half_close(cluster: &Cluster, node: &str, commands: &str) -> Result<String> {
 
 #[test]
 fn a_write_that_timed_out_never_overwrites_a_later_one() -> Result<()> {
-    let cluster = start(Spec::default().without_policy())?;
+    let cluster = start(Spec::default())?;
     let load = Load::start(&cluster, &NODES, &["a", "z"])?;
     for key in ["a", "z"] {
         sleep(SECOND);
@@ -70,7 +70,7 @@ fn a_half_closed_connection_runs_its_commands_until_one_lacks_a_leader() -> Resu
     const COMMANDS: &str = "SET a 1; GET a; MSET a 2 z 3; MULTI; INCR a; INCR z; EXEC; RENAME a y; MGET y z";
     const REPLIES: &str = "+OK $1 1 +OK +OK +QUEUED +QUEUED *2 :3 :4 +OK *2 $1 3 $1 4";
     // One node has no replica, and its cached route is outdated in the second round.
-    let cluster = start(Spec::default().pool(json!({"replicas": 4})))?;
+    let cluster = start(Spec::default().paused().pool(json!({"replicas": 4})))?;
     for _ in 0..2 {
         cluster.move_leader("a")?;
         for node in NODES.into_iter().chain(["main-3"]) {
@@ -93,7 +93,7 @@ fn a_half_closed_connection_runs_its_commands_until_one_lacks_a_leader() -> Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_that_waits_for_a_latch_is_never_applied() -> Result<()> {
-    let cluster = start(Spec::default())?;
+    let cluster = start(Spec::default().paused())?;
     let (shard, client) = (cluster.shard_of("a")?, cluster.client().await?);
     let kv = KvClient::new(cluster.channel(cluster.kv(shard.witness()?)?)?);
     let mut round = 0;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use layers::{Bank, Cluster, NODES};
 use thermocline_client::Authenticated;
+use thermocline_harness::{Bank, Cluster, NODES};
 use thermocline_proto::replica::v1::cut_peers_client::CutPeersClient;
 use thermocline_proto::replica::v1::{CollectRequest, CollectRound};
 use thermocline_proto::v1::backups_client::BackupsClient;

@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::until;
+use crate::{Process, stdout_of};
 
 const CURRENT: &str = "THERMOCLINE_PROGRAMS";
 const RELEASED: &str = "THERMOCLINE_RELEASED_PROGRAMS";
@@ -48,7 +48,8 @@ impl Programs {
         Self::at(directory)
     }
 
-    fn built() -> Result<Self> {
+    /// As [`Self::current`], without the comparison with the sources.
+    pub fn built() -> Result<Self> {
         if let Some(directory) = env::var_os(CURRENT) {
             return Self::at(Path::new(&directory)).context(CURRENT);
         }
@@ -68,7 +69,8 @@ impl Programs {
         Self::at(Path::new(&directory)).context(RELEASED)
     }
 
-    fn at(directory: &Path) -> Result<Self> {
+    /// The programs in `directory`.
+    pub fn at(directory: &Path) -> Result<Self> {
         for name in [NODE, THERMOCTL] {
             ensure!(directory.join(name).is_file(), "{} has no {name}", directory.display());
         }
@@ -101,15 +103,13 @@ impl Programs {
     pub fn refusal_to_start(&self, node: &Path) -> Result<String> {
         let (log, mut command) = (node.join("refusal.log"), self.command(NODE));
         command.current_dir(node).args(["--config", "node.yaml"]).stdout(Stdio::null());
-        let mut process = command.stderr(fs::File::create(&log)?).spawn()?;
-        let ended = until("the node has ended", || process.try_wait()?.context("it still runs"));
-        process.kill()?;
-        ensure!(!ended?.success(), "the node has ended without an error");
+        let status = Process::spawn(command.stderr(fs::File::create(&log)?))?.exit_status()?;
+        ensure!(!status.success(), "the node has ended without an error");
         Ok(fs::read_to_string(log)?)
     }
 
     /// Checks that a process runs the program `name` of this build.
-    pub(crate) fn check_process(&self, name: &str, pid: i32) -> Result<()> {
+    pub(crate) fn check_process(&self, name: &str, pid: u32) -> Result<()> {
         let (found, wanted) = (fs::read_link(format!("/proc/{pid}/exe"))?, self.0.join(name).canonicalize()?);
         ensure!(found == wanted, "process {pid} runs {}, not {}", found.display(), wanted.display());
         Ok(())
@@ -124,11 +124,28 @@ fn newer_source(program: &Path) -> Option<PathBuf> {
     sources.find(|path| path.extension().is_some_and(|end| end == "rs") && modified(path) > modified(program))
 }
 
-/// Runs a command that must succeed, and returns its standard output.
-pub(crate) fn stdout_of(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("cannot start {:?}", command.get_program()))?;
-    let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8_lossy(&output.stderr));
-    let arguments: Vec<_> = command.get_args().collect();
-    ensure!(output.status.success(), "{:?} {arguments:?}: {}: {stdout}{stderr}", command.get_program(), output.status);
-    Ok(stdout)
+/// Runs a script that installs a third-party program, and returns the path that it prints.
+pub(crate) fn installed_by(script: &str) -> Result<PathBuf> {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts").join(script);
+    Ok(stdout_of(&mut Command::new(script))?.trim().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_program_that_is_older_than_its_sources_is_noticed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (program, source) = (directory.path().join("program"), directory.path().join("main.rs"));
+        fs::write(program.with_extension("d"), format!("{}: {}\n", program.display(), source.display())).unwrap();
+        let touch = |path, seconds| fs::File::create(path)?.set_modified(UNIX_EPOCH + Duration::from_secs(seconds));
+        touch(&source, 1000).unwrap();
+        touch(&program, 2000).unwrap();
+        assert_eq!(newer_source(&program), None);
+        touch(&source, 3000).unwrap();
+        assert_eq!(newer_source(&program), Some(source));
+    }
 }

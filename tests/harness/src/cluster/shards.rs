@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Control, manifest, until};
+use crate::{Cluster, manifest, until};
 
 const META: u64 = 0;
 /// Entries that a replica may lack under load and still count as caught up.
@@ -65,7 +65,7 @@ impl Shard {
     }
 }
 
-impl Control {
+impl Cluster {
     /// Waits until every shard has a leader, a follower and a witness that have caught up. Returns the users' shards in key order.
     pub fn settled_shards(&self) -> Result<Vec<Shard>> {
         self.settle(CAUGHT_UP, WITNESS_BATCH)
@@ -129,6 +129,16 @@ impl Control {
         self.lead(&[(self.shard_of(key)?.id, node.to_owned())])
     }
 
+    /// Transfers the leadership of the key's shard to its follower.
+    pub fn move_leader(&self, key: &str) -> Result<()> {
+        self.transfer_leadership(key, self.shard_of(key)?.follower()?)
+    }
+
+    /// Moves a data replica of the key's shard to the node of its witness.
+    pub fn move_shard(&self, key: &str) -> Result<()> {
+        self.exchange(key).map(drop)
+    }
+
     /// Makes one of `nodes` the leader of the meta group.
     pub fn transfer_meta_leadership(&self, nodes: &[&str]) -> Result<()> {
         until("one of the nodes leads the meta group", || {
@@ -178,11 +188,11 @@ impl Control {
         for mut spec in specs {
             // The port tells these names from those in a recorded state directory.
             let name = format!("test-{}-{}", self.site.ports[0], MIGRATIONS.fetch_add(1, Ordering::Relaxed));
-            spec["cluster"] = self.name.into();
+            spec["cluster"] = self.name.as_str().into();
             manifests += &manifest("Migration", &name, &spec);
             names.push(name);
         }
-        self.apply(&manifests)?;
+        self.apply_manifests(&manifests)?;
         for name in names {
             let ended = until("the Migration has ended", || {
                 let migration = self.run(&["get", "migration", &name])?;

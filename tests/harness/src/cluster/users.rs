@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use thermocline_client::Credentials;
-use thermocline_upgrade::Control;
 
-use crate::{CLUSTER, Cluster, until};
+use crate::{CLUSTER, Cluster, secret, until};
 
 /// The user with all rights.
 pub const ADMIN: &str = "root";
@@ -46,9 +45,7 @@ impl Cluster {
     }
 
     fn create_user(&self, name: &str, mut spec: Value) -> Result<Credentials> {
-        let data = json!({"password": password(name)});
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
-        Control::apply(self, &format!("---\n{secret}\n"))?;
+        self.apply_manifests(&secret(name, &json!({"password": password(name)})))?;
         spec["passwordSecretRef"] = json!({"name": name});
         self.apply("StorageUser", name, spec)?;
         until("the user is enforced", || {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use thermocline_upgrade::Site;
 
-use crate::{Spec, until};
+use crate::programs::installed_by;
+use crate::{Process, Site, Spec, http_get, secret, until};
 
 const KEY_ID: &str = "test-access-key";
 const SECRET_KEY: &str = "test-secret-key";
@@ -22,7 +22,7 @@ const SECRET_KEY: &str = "test-secret-key";
 /// A running server. It can outlive a cluster, and dropping it stops it.
 #[derive(Debug)]
 pub struct S3 {
-    server: Child,
+    _server: Process,
     address: SocketAddr,
     proxy: Arc<Proxy>,
     _directory: TempDir,
@@ -34,20 +34,19 @@ impl S3 {
 
     /// Starts a server, and waits until it serves.
     pub fn start() -> Result<Self> {
-        let installed = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/s3-server")).output()?;
-        ensure!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
+        let mut command = Command::new(installed_by("s3-server")?);
         let directory = tempfile::Builder::new().prefix("thermocline-s3-").tempdir()?;
         std::fs::create_dir_all(directory.path().join("data/backups"))?;
         let site = Site::free(directory.path())?;
         let target = SocketAddr::from((site.address, site.ports[0]));
         let listener = TcpListener::bind((site.address, site.ports[1]))?;
-        let mut command = Command::new(String::from_utf8(installed.stdout)?.trim());
         command.args(["server", "--quiet", "--certs-dir", ".", "--address", &target.to_string(), "data"]);
         command.env_clear().env("HOME", directory.path()).current_dir(&directory).stdout(Stdio::null());
         command.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
         let (address, proxy) = (listener.local_addr()?, Arc::<Proxy>::default());
-        let s3 = Self { server: command.spawn()?, address, proxy: Arc::clone(&proxy), _directory: directory };
+        let s3 =
+            Self { _server: Process::spawn(&mut command)?, address, proxy: Arc::clone(&proxy), _directory: directory };
         thread::spawn(move || proxy.serve(&listener, target));
         until("MinIO serves", || check_health(target))?;
         Ok(s3)
@@ -83,9 +82,7 @@ impl S3 {
     /// The manifest of the Secret `s3`.
     #[must_use]
     pub fn secret(&self) -> String {
-        let data = json!({"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY});
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"}, "stringData": data});
-        format!("---\n{secret}\n")
+        secret("s3", &json!({"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}))
     }
 
     /// Delays each request once, whatever its size.
@@ -122,17 +119,12 @@ impl Drop for S3 {
         self.proxy.has_stopped.store(true, SeqCst);
         // Wakes the listener.
         drop(TcpStream::connect(self.address));
-        drop(self.server.kill());
-        drop(self.server.wait());
     }
 }
 
 fn check_health(server: SocketAddr) -> Result<()> {
-    let (mut stream, mut response) = (TcpStream::connect(server)?, String::new());
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    write!(stream, "GET /minio/health/cluster HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n")?;
-    stream.read_to_string(&mut response)?;
-    ensure!(response.starts_with("HTTP/1.1 200"), "{response}");
+    let (status, body) = http_get(server, "/minio/health/cluster")?;
+    ensure!(status == 200, "{status}: {body}");
     Ok(())
 }
 

@@ -59,7 +59,8 @@ impl Site {
     }
 
     /// The address of the node with this index.
-    pub(crate) fn address_of(&self, index: u32) -> Ipv4Addr {
+    #[must_use]
+    pub fn address_of(&self, index: u32) -> Ipv4Addr {
         Ipv4Addr::from(u32::from(self.address) + index)
     }
 }

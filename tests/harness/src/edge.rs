@@ -1,14 +1,11 @@
 //! An edge process outside any pool, so that a test can put proxies between it and the cluster.
 
 use std::net::SocketAddr;
-use std::process::Child;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use thermocline_upgrade::metric;
 
-use crate::ready::{READY_FILE, Ready};
-use crate::{CLUSTER, Cluster, until};
+use crate::{CLUSTER, Cluster, Process, READY_FILE, Ready, metric, until};
 
 /// A running edge. Dropping it kills the process.
 #[derive(Debug)]
@@ -20,9 +17,6 @@ pub struct Edge {
     http: SocketAddr,
     process: Process,
 }
-
-#[derive(Debug)]
-struct Process(Child);
 
 impl Edge {
     /// Starts an edge, and waits until it follows the change feed.
@@ -38,10 +32,10 @@ impl Edge {
             "edge": {"region": "test", "upstream": upstream, "cacheSize": cache_size},
         });
         std::fs::write(directory.join("edge.yaml"), configuration.to_string())?;
-        let mut command = cluster.supervisor.command("thermocline-node");
+        let mut command = cluster.programs.command("thermocline-node");
         command.current_dir(&directory).args(["--config", "edge.yaml", "--ready-file", READY_FILE, "--log", "warn"]);
-        let process = Process(command.spawn()?);
-        let Ready { kv, admin, http } = until("the edge serves", || {
+        let process = Process::spawn(&mut command)?;
+        let Ready { kv, admin, http, .. } = until("the edge serves", || {
             let ready = Ready::read(&directory)?;
             ensure!(metric(ready.http, r#"thermocline_health{state="serving"}"#)? > 0.0, "its feed has not started");
             Ok(ready)
@@ -57,14 +51,6 @@ impl Edge {
     /// Its process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.process.0.id()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        self.process.id()
     }
 }

@@ -1,21 +1,27 @@
 //! The manifests of a test cluster.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::TcpListener;
 
+use anyhow::Result;
 use serde_json::{Value, json};
-use thermocline_upgrade::manifest;
+
+use crate::Site;
 
 /// The name of every test cluster.
 pub const CLUSTER: &str = "test";
+/// The nodes of the default pool.
+pub const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 
-/// The objects of a cluster. The default has three nodes, three tiers and a paused planner.
+/// The objects of a cluster. The default has three nodes, three tiers and the product's default policy.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Spec {
     /// Each object's `spec`, by kind and name.
     objects: BTreeMap<(String, String), Value>,
-    pub(crate) environment: Vec<(String, String)>,
-    pub(crate) has_redis: bool,
+    pub(crate) environment: Vec<(String, OsString)>,
+    has_redis: bool,
     pub(crate) is_secured: bool,
 }
 
@@ -29,9 +35,6 @@ impl Default for Spec {
         let tiers = tiers.map(|(name, ..)| json!({"name": name}));
         spec.cluster(json!({"version": "0.1.0"}))
             .pool(json!({"replicas": 3, "tiers": tiers, "resources": {"limits": {"memory": "256Mi"}}}))
-            .policy(json!({"mode": "Paused", "tiering": "Auto"}))
-            // Leaders and replicas also stay in place in a test that changes the mode.
-            .policy(json!({"triggers": {"disabled": ["Rebalance", "NodeOverload"]}}))
     }
 }
 
@@ -52,15 +55,16 @@ impl Spec {
         self.object("StoragePool", "main", patch)
     }
 
-    /// Patches the MigrationPolicy `manual`.
+    /// Adds or patches the MigrationPolicy `manual`.
     pub fn policy(self, patch: Value) -> Self {
         self.object("MigrationPolicy", "manual", patch)
     }
 
-    /// Removes the MigrationPolicy, so that the planner runs with its defaults.
-    pub fn without_policy(mut self) -> Self {
-        self.objects.retain(|(kind, _), _| kind != "MigrationPolicy");
-        self
+    /// Pauses the planner, for a test that places shards itself or relies on where they are. Repairs still run.
+    pub fn paused(self) -> Self {
+        self.policy(json!({"mode": "Paused", "tiering": "Auto"}))
+            // Leaders and replicas also stay in place in a test that changes the mode.
+            .policy(json!({"triggers": {"disabled": ["Rebalance", "NodeOverload"]}}))
     }
 
     /// Opens the Redis listener on a free port.
@@ -84,7 +88,7 @@ impl Spec {
 
     /// Sets an environment variable for `thermoctl`, and so for the supervisor.
     pub fn env(mut self, name: &str, value: &str) -> Self {
-        self.environment.push((name.to_owned(), value.to_owned()));
+        self.environment.push((name.to_owned(), value.into()));
         self
     }
 
@@ -96,6 +100,18 @@ impl Spec {
         manifest(kind, name, spec)
     }
 
+    /// Adds the ports of a site, and writes the site's manifests.
+    pub fn write(&mut self, site: &Site) -> Result<()> {
+        let ([kv, admin, http, peer], redis) = (site.ports, self.has_redis.then(|| further_port(site)).transpose()?);
+        self.patch(
+            "StorageCluster",
+            CLUSTER,
+            json!({"listeners": {"kv": kv, "admin": admin, "http": http, "peer": peer}}),
+        );
+        self.patch("StorageCluster", CLUSTER, json!({"listeners": {"redis": redis}}));
+        Ok(std::fs::write(site.manifests(), self.manifests())?)
+    }
+
     /// All objects, as YAML documents.
     #[must_use]
     pub fn manifests(&self) -> String {
@@ -103,7 +119,31 @@ impl Spec {
     }
 }
 
-fn merge(target: &mut Value, patch: Value) {
+/// One YAML document with an object.
+#[must_use]
+pub fn manifest(kind: &str, name: &str, spec: &Value) -> String {
+    let object =
+        json!({"apiVersion": "thermocline.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+    format!("---\n{object}\n")
+}
+
+/// One YAML document with a Secret.
+#[must_use]
+pub fn secret(name: &str, data: &Value) -> String {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
+    format!("---\n{secret}\n")
+}
+
+fn further_port(site: &Site) -> Result<u16> {
+    loop {
+        let port = TcpListener::bind((site.address, 0))?.local_addr()?.port();
+        if !site.ports.contains(&port) {
+            return Ok(port);
+        }
+    }
+}
+
+pub(crate) fn merge(target: &mut Value, patch: Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
             for (field, value) in patch {

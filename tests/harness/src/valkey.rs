@@ -1,0 +1,36 @@
+//! A Valkey server on a free loopback port.
+
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+use crate::programs::installed_by;
+use crate::{Process, until};
+
+/// A running server. Dropping it stops it.
+#[derive(Debug)]
+pub struct Valkey {
+    /// Where it listens.
+    pub address: SocketAddr,
+    _process: Process,
+    _directory: TempDir,
+}
+
+impl Valkey {
+    /// Starts a server, and waits until it listens.
+    pub fn start() -> Result<Self> {
+        let mut command = Command::new(installed_by("peer-programs")?.join("valkey-server"));
+        let (address, directory) = (TcpListener::bind("127.0.0.1:0")?.local_addr()?, TempDir::new()?);
+        command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", "", "--logfile", "log"]);
+        command.env("LC_ALL", "C"); // the order of SORT ALPHA
+        let process = Process::spawn(command.current_dir(&directory).stdin(Stdio::null()))?;
+        until("Valkey listens", || {
+            let log = std::fs::read_to_string(directory.path().join("log"))?;
+            ensure!(log.contains("Ready to accept"), "{log}");
+            Ok(())
+        })?;
+        Ok(Self { address, _process: process, _directory: directory })
+    }
+}
