@@ -7,7 +7,7 @@ use thermocline_client::Options;
 
 use super::{Settings, Used};
 use crate::cluster::Cluster;
-use crate::fleet::Fleet;
+use crate::fleet::{self, Fleet};
 use crate::load::Bench;
 use crate::report::Report;
 
@@ -17,8 +17,8 @@ const SETTLES: Duration = Duration::from_secs(10);
 /// Measures what a replica takes that has nothing to do.
 pub async fn measure(bench: &Bench, report: &mut Report, settings: &Settings, length: Duration) -> anyhow::Result<()> {
     let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the nodes")?;
-    let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
-    let cluster = Cluster::new(fleet.client(Options::default()).await?);
+    let fleet = fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
+    let cluster = Cluster::new(fleet.client_with(Options::default()).await?);
     cluster.whole(2).await?;
     let few = used(&fleet, length).await?;
     cluster.cut(settings.shards).await?;

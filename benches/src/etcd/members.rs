@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use thermocline_harness::Process;
 use tonic::transport::Endpoint;
 
 use super::api::kv_client::KvClient;
@@ -23,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The processes; killed when they go.
 pub struct Members {
-    children: Vec<Child>,
+    children: Vec<Process>,
     leader: String,
     version: String,
 }
@@ -48,15 +49,16 @@ impl Members {
             let data = folder.join(format!("etcd-{member}"));
             let log = File::create(folder.join(format!("etcd-{member}.log"))).context("make a member's log")?;
             let (client, peer) = (address(member, CLIENT_PORT), address(member, PEER_PORT));
-            let child = Command::new(program)
+            let mut command = Command::new(program);
+            command
                 .args(["--name", &format!("member-{member}"), "--initial-cluster", &cluster.join(",")])
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
                 .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
                 .args(["--initial-cluster-state", "new", "--logger", "zap", "--log-level", "warn", "--data-dir"])
                 .arg(data)
                 .stdout(Stdio::null())
-                .stderr(log)
-                .spawn()
+                .stderr(log);
+            let child = Process::spawn(&mut command)
                 .with_context(|| format!("start {}: `scripts/bootstrap --etcd` installs it", program.display()))?;
             members.children.push(child);
         }
@@ -102,16 +104,6 @@ impl Members {
         let itself = status.header.map_or(0, |header| header.member_id);
         (self.leader, self.version) = (address, status.version);
         Ok(status.leader != 0 && status.leader == itself)
-    }
-}
-
-impl Drop for Members {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            // Errors mean that it has ended already; its data goes with the folder.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

@@ -18,7 +18,7 @@ use thermocline_client::Options;
 
 use crate::closed_loop::ClosedLoop;
 use crate::cluster::Cluster;
-use crate::fleet::Fleet;
+use crate::fleet;
 use crate::load::Bench;
 use crate::profile::sampled;
 use crate::report::Report;
@@ -71,8 +71,8 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
 async fn measure(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::Result<()> {
     let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the data of both")?;
     let members = Members::start(&settings.etcd, folder.path()).await?;
-    let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
-    let cluster = Cluster::new(fleet.client(Options::default()).await?);
+    let fleet = fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
+    let cluster = Cluster::new(fleet.client_with(Options::default()).await?);
     cluster.whole(2).await?;
     cluster.cut(settings.shards).await?;
     let etcd = Arc::new(members.client().await?);

@@ -21,7 +21,7 @@ pub struct Thermocline {
 
 impl Thermocline {
     pub async fn of(fleet: &Fleet) -> anyhow::Result<Self> {
-        let client = fleet.client(Options::default()).await?;
+        let client = fleet.client_with(Options::default()).await?;
         let cluster = Cluster::new(client.clone());
         client.route(b"").await.context("ask for the first shard")?;
         let mut target = Self { nodes: Vec::new(), prefixes: Vec::new(), leaders: Vec::new() };

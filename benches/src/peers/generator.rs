@@ -168,7 +168,7 @@ impl Connection {
         let node = client % system.redis.len();
         Ok(match command {
             Command::GrpcGet => {
-                let client = system.nodes()?.fleet.client(Options::default()).await?;
+                let client = system.nodes()?.fleet.client_with(Options::default()).await?;
                 // Loads the routes and connects to the leaders before the measurement.
                 client.batch_get(&(0..64).map(grpc_key).collect::<Vec<_>>()).await?;
                 Self::Library(client)

@@ -7,6 +7,7 @@ use anyhow::Context;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tempfile::NamedTempFile;
+use thermocline_harness::stdout_of;
 
 use super::harness::{Harness, await_settled};
 use super::settings::ADDRESSES;
@@ -23,7 +24,7 @@ pub async fn run(harness: &mut Harness<'_>) -> anyhow::Result<()> {
     let input = write_input(harness).context("write the file to import")?;
     let ours = harness.start_cluster(ADDRESSES[0], harness.settings.sizes()).await?;
     let (records, cpu, start) = (ours.records as f64, ours.cpu_time()?, Instant::now());
-    ours.nodes()?.fleet.import(input.path())?;
+    stdout_of(ours.nodes()?.fleet.command().arg("import").arg(input.path()))?;
     let rate = records / start.elapsed().as_secs_f64();
     let cpu_micros = ours.cpu_time()?.saturating_sub(cpu).as_micros() as f64 / records;
     drop(input);

@@ -15,7 +15,7 @@ use super::kvrocks;
 use super::settings::Settings;
 use super::workload::{KEY_BYTES, VALUE_BYTES};
 use crate::cluster::{Cluster, FIRST_SHARD};
-use crate::fleet::Fleet;
+use crate::fleet::{self, Fleet};
 use crate::tiers::dataset::MIB;
 use crate::tiers::devices::{Device, Devices, PerDevice, Speed, Traffic};
 use crate::tiers::usage::usage;
@@ -116,8 +116,8 @@ impl System {
         devices.share_queues()?;
         let logs = format!("*/nodes/*/{LOGS}/*");
         let environment = devices.environment_with(&[(Device::Fast, logs.as_str())]);
-        let fleet = Fleet::launch(address, thermoctl, &manifests, directory.path(), environment)?;
-        let client = fleet.client(Options::default()).await?;
+        let fleet = fleet::launch(address, thermoctl, &manifests, directory.path(), environment)?;
+        let client = fleet.client_with(Options::default()).await?;
         let kv: Result<Vec<SocketAddr>, _> = client.nodes().iter().map(|node| node.kv.parse()).collect();
         let (kv, cluster) = (kv.context("parse a node's address")?, Cluster::new(client));
         cluster.whole(2).await?;
@@ -172,7 +172,7 @@ impl System {
     pub fn stored(&self) -> anyhow::Result<Stored> {
         let (roots, copies, slow_logs) = match &self.servers {
             Servers::Thermocline(Nodes { fleet, .. }) => {
-                (fleet.processes()?.keys().map(|node| fleet.node_folder(node)).collect::<Vec<_>>(), COPIES, 0)
+                (fleet.processes()?.keys().map(|node| fleet.node_directory(node)).collect::<Vec<_>>(), COPIES, 0)
             }
             Servers::Kvrocks { .. } => {
                 let root = self.directory.path();

@@ -40,7 +40,7 @@ const LOADS: [(Load, u32); 12] = [
 pub async fn run(bench: &Bench) -> anyhow::Result<()> {
     let directory = tempfile::tempdir_in(&bench.folder).context("create the data directory")?;
     let system = System::thermocline(None, directory, ADDRESSES[0], Sizes::new(RECORDS, 30)).await?;
-    let client = system.nodes()?.fleet.client(Options::default()).await?;
+    let client = system.nodes()?.fleet.client_with(Options::default()).await?;
     let records = Records::load(&client, 20_000, 256, bench.seed).await?;
     let load = ClosedLoop { clients: 32, length: LENGTH, seed: bench.seed, rate: None };
     records.puts(&client, load).await?;

@@ -9,7 +9,7 @@ use thermocline_client::{Client, Credentials, Options};
 use super::settings::{ADDRESSES, Part, Settings};
 use crate::closed_loop::ClosedLoop;
 use crate::cluster::Cluster;
-use crate::fleet::Fleet;
+use crate::fleet::{self, Fleet};
 use crate::load::Bench;
 use crate::records::{BATCH_KEYS, Records};
 use crate::report::Report;
@@ -52,10 +52,14 @@ impl Loaded {
         let manifests = directory.path().join("cluster.yaml");
         let text = if has_tls { secured(MANIFESTS) } else { MANIFESTS.to_owned() };
         std::fs::write(&manifests, text).context("write the manifests")?;
-        let fleet = Fleet::launch(address, settings.thermoctl.as_deref(), &manifests, directory.path(), Vec::new())?;
-        let credentials =
-            if has_tls { fleet.trust("bench").with_login(USER, PASSWORD) } else { Credentials::default() };
-        let client = fleet.client_with(Options::default(), &credentials).await?;
+        let fleet = fleet::launch(address, settings.thermoctl.as_deref(), &manifests, directory.path(), Vec::new())?;
+        let ca = fleet.site.state().join("secrets/bench-client-ca/ca.crt");
+        let credentials = if has_tls {
+            Credentials::default().with_ca_file(ca).with_login(USER, PASSWORD)
+        } else {
+            Credentials::default()
+        };
+        let client = Client::connect_with(fleet.endpoints()?, Options::default(), &credentials).await?;
         let cluster = Cluster::new(client.clone());
         cluster.whole(2).await?;
         let records = Records::load(&client, RECORDS, VALUE_BYTES, bench.seed).await?;

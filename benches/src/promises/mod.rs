@@ -9,20 +9,20 @@ mod writers;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use futures::{StreamExt, TryStreamExt, stream};
 use thermocline_client::{Batch, Client, Options};
+use thermocline_harness::{eventually, stdout_of};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 
 use self::stages::{Stage, Stages};
 use self::writers::{Met, Writers};
 use crate::cluster::{Cluster, FIRST_SHARD, LOOK};
-use crate::fleet::Fleet;
+use crate::fleet::{self, Fleet};
 use crate::load::{Bench, key, value};
 use crate::report::{Report, median};
 
@@ -93,8 +93,8 @@ pub fn run(bench: &Bench, report: &mut Report, settings: &Settings) -> anyhow::R
 
 async fn measure(bench: &Bench, report: &mut Report, settings: &Settings, promises: &[Promise]) -> anyhow::Result<()> {
     let folder = tempfile::tempdir_in(&bench.folder).context("make a folder for the nodes")?;
-    let fleet = Fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
-    let client = fleet.client(Options { timeout: Duration::from_secs(30), ..Options::default() }).await?;
+    let fleet = fleet::start(settings.thermoctl.as_deref(), &settings.manifests, folder.path())?;
+    let client = fleet.client_with(Options { timeout: Duration::from_secs(30), ..Options::default() }).await?;
     let measured = Measured { bench, settings, fleet, cluster: Cluster::new(client.clone()), client };
     measured.cluster.whole(SHARDS).await?;
     let wanted = |promise| promises.contains(&promise);
@@ -144,7 +144,7 @@ impl Measured<'_> {
             let led = self.cluster.led(FIRST_SHARD).await?;
             let writers = self.writers(round);
             tokio::time::sleep(CALM).await;
-            signal(&self.fleet, &led.node, "KILL")?;
+            self.fleet.kill(&led.node)?;
             self.cluster.whole(SHARDS).await?;
             let met = writers.end().await?;
             eprintln!("leader killed, round {round}: {met:?}");
@@ -191,9 +191,15 @@ impl Measured<'_> {
     async fn restarts(&self, report: &mut Report) -> anyhow::Result<()> {
         let writers = self.writers(0);
         let before = self.fleet.processes()?;
-        self.fleet.restart_in_turn()?;
+        // A little more memory restarts the nodes in turn.
+        let mut pool = self.fleet.run(&["get", "tcp", "main"])?;
+        pool["spec"]["resources"]["limits"]["memory"] = "1025Mi".into();
+        self.fleet.apply_manifests(&pool.to_string())?;
         for (name, old) in &before {
-            until("a node is back", || Ok(self.fleet.processes()?.get(name).is_some_and(|now| now != old))).await?;
+            eventually("a node is back", async || {
+                (self.fleet.pid(name)? != *old).then_some(()).context("it has not restarted")
+            })
+            .await?;
         }
         self.cluster.whole(SHARDS).await?;
         tokio::time::sleep(CALM).await;
@@ -319,9 +325,11 @@ impl Measured<'_> {
     async fn drained(&self, report: &mut Report) -> anyhow::Result<()> {
         let (mut beyond, mut noticed) = (Vec::new(), 0);
         for round in 0..self.bench.rounds {
-            let cluster = Cluster::new(self.fleet.client(Options::default()).await?);
+            let cluster = Cluster::new(self.fleet.client_with(Options::default()).await?);
             let (led, begun) = (cluster.led(FIRST_SHARD).await?, Instant::now());
-            let drained = self.during(round, async { self.fleet.drain(&led.node) }).await?;
+            let drained = self
+                .during(round, async { stdout_of(self.fleet.command().args(["drain", &led.node])).map(drop) })
+                .await?;
             // As long: the longest of many gaps grows with their number.
             let calm = self.during(round, wait(begun.elapsed().saturating_sub(2 * CALM))).await?;
             eprintln!("drained: {drained:?}; calm: {calm:?}");
@@ -345,14 +353,15 @@ impl Measured<'_> {
         let (writers, begun) = (self.writers(0), Instant::now());
         let before = self.fleet.processes()?;
         // Away before it ends, so that it cannot be started from them again.
-        let folder = self.fleet.node_folder(&status.node);
+        let folder = self.fleet.node_directory(&status.node);
         let gone = folder.with_extension("gone");
         std::fs::rename(&folder, &gone).context("take the disks away")?;
-        signal(&self.fleet, &status.node, "KILL")?;
+        self.fleet.kill(&status.node)?;
         std::fs::remove_dir_all(gone).context("destroy the disks")?;
-        let is_replaced = || Ok(self.fleet.processes()?.keys().any(|node| !before.contains_key(node)));
-        until("another node runs in its place", is_replaced).await?;
-        Cluster::new(self.fleet.client(Options::default()).await?).whole(SHARDS).await?;
+        let is_replaced =
+            async || self.fleet.processes()?.into_keys().find(|node| !before.contains_key(node)).context("none is new");
+        eventually("another node runs in its place", is_replaced).await?;
+        Cluster::new(self.fleet.client_with(Options::default()).await?).whole(SHARDS).await?;
         let took = seconds(begun.elapsed());
         let stored = |status: &v1::NodeStatus| status.tiers.iter().map(|tier| tier.used_bytes).sum::<u64>() >> 20;
         let stored = stored(status);
@@ -374,22 +383,4 @@ async fn wait(length: Duration) -> anyhow::Result<()> {
 
 fn seconds(span: Duration) -> f64 {
     span.as_secs_f64()
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(120) {
-        if holds()? {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    bail!("waited too long until {what}")
-}
-
-fn signal(fleet: &Fleet, node: &str, signal: &str) -> anyhow::Result<()> {
-    let process = fleet.processes()?.get(node).copied().with_context(|| format!("{node} does not run"))?;
-    let done = Command::new("kill").args([&format!("-{signal}"), &process.to_string()]).status().context("run kill")?;
-    ensure!(done.success(), "kill -{signal} {process}: {done}");
-    Ok(())
 }

@@ -17,10 +17,11 @@ use clap::{Args, ValueEnum};
 use procfs_core::FromRead;
 use procfs_core::process::Status;
 use thermocline_client::Options;
+use thermocline_harness::stdout_of;
 
 use crate::closed_loop::{ClosedLoop, Measured};
 use crate::cluster::Cluster;
-use crate::fleet::{FIRST_ADDRESS, Fleet};
+use crate::fleet::{self, FIRST_ADDRESS, Fleet};
 use crate::load::Bench;
 use growth::{Growth, Tolerance};
 use traffic::Traffic;
@@ -119,8 +120,8 @@ pub fn run(bench: &Bench, settings: &Settings) -> anyhow::Result<()> {
 
 async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration) -> anyhow::Result<()> {
     let directory = tempfile::tempdir_in(&bench.folder).context("create the data directory")?;
-    let fleet = Arc::new(Fleet::start_at(settings.address, &settings.manifests, directory.path())?);
-    let client = fleet.client(Options::default()).await?;
+    let fleet = Arc::new(fleet::launch(settings.address, None, &settings.manifests, directory.path(), Vec::new())?);
+    let client = fleet.client_with(Options::default()).await?;
     let cluster = Cluster::new(client.clone());
     cluster.whole(2).await?;
     cluster.cut_at(traffic::split_keys()).await?;
@@ -140,7 +141,7 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     run.sample(0..BACKUP_WINDOW).await?;
     let source = Arc::clone(&fleet);
     let backup = tokio::task::spawn_blocking(move || {
-        source.back_up().inspect_err(|error| eprintln!("the backup failed: {error:#}"))
+        back_up(&source).inspect_err(|error| eprintln!("the backup failed: {error:#}"))
     });
     let remainder = run.sample(BACKUP_WINDOW..WINDOWS).await;
     // Even after an error, so that the nodes stop before their directory is removed.
@@ -163,6 +164,15 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     ensure!(grown.is_empty(), "these grew under the {load:?} load: {}", grown.join("; "));
     ensure!(mean_rate >= 0.9 * f64::from(rate.get()), "the cluster served only {mean_rate:.0} of {rate} requests/s");
     Ok(())
+}
+
+/// Backs the cluster up to a directory, verifies the backup, and returns the output of both commands.
+fn back_up(fleet: &Fleet) -> anyhow::Result<String> {
+    let directory = fleet.directory().join("backups");
+    std::fs::create_dir_all(&directory).context("create the backup repository")?;
+    let mut backup = fleet.command();
+    backup.args(["backup", &format!("file://{}", directory.display())]);
+    Ok([stdout_of(&mut backup)?, stdout_of(backup.arg("--verify"))?].concat())
 }
 
 /// One load on one cluster.

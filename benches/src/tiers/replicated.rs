@@ -11,7 +11,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
-use rustix::process::{Pid, Signal, kill_process};
 use thermocline_client::{Batch, Client, Options};
 use thermocline_proto::v1::NodeStatus;
 use tokio::task::JoinSet;
@@ -26,7 +25,7 @@ use super::tables::{percentages, rate};
 use super::timeline::Tally;
 use super::workload::{Phase, Workload};
 use crate::cluster::{Cluster, FIRST_SHARD, LOOK};
-use crate::fleet::Fleet;
+use crate::fleet::{self, Fleet};
 
 const MANIFESTS: &str = include_str!("../../manifests/tiers.yaml.in");
 /// The memory limit of a node. Its row cache is then smaller than the standard hot set.
@@ -49,9 +48,9 @@ pub fn run(overrides: &Overrides, thermoctl: Option<&Path>, root: &Path, seed: u
     let manifests = root.join("cluster.yaml");
     std::fs::write(&manifests, render(&dataset)).context("write the manifests")?;
     let devices = Devices::create(root)?;
-    let fleet = Fleet::start_with(thermoctl, &manifests, root, devices.environment())?;
+    let fleet = fleet::launch(fleet::FIRST_ADDRESS, thermoctl, &manifests, root, devices.environment())?;
     tokio::runtime::Runtime::new().context("start the runtime of the clients")?.block_on(async {
-        let client = fleet.client(Options { timeout: Duration::from_secs(60), ..Options::default() }).await?;
+        let client = fleet.client_with(Options { timeout: Duration::from_secs(60), ..Options::default() }).await?;
         let cluster = Cluster::new(client.clone());
         cluster.whole(SHARDS).await?;
         load(&client, &dataset, seed).await?;
@@ -146,7 +145,7 @@ async fn data_leader(cluster: &Cluster) -> anyhow::Result<String> {
 async fn fail_over(fleet: &Fleet, cluster: &Cluster) -> anyhow::Result<(String, Instant)> {
     let old = data_leader(cluster).await?;
     for _ in 0..MAX_KILLS {
-        kill(fleet, &old)?;
+        fleet.kill(&old)?;
         let killed = Instant::now();
         let new = data_leader(cluster).await?;
         if new != old {
@@ -155,12 +154,6 @@ async fn fail_over(fleet: &Fleet, cluster: &Cluster) -> anyhow::Result<(String, 
         eprintln!("cluster failover: {old} restarted and leads again");
     }
     bail!("{old} won the election after each of {MAX_KILLS} kills")
-}
-
-fn kill(fleet: &Fleet, node: &str) -> anyhow::Result<()> {
-    let process = fleet.processes()?.get(node).and_then(|id| Pid::from_raw(i32::try_from(*id).ok()?));
-    let process = process.with_context(|| format!("{node} does not run"))?;
-    kill_process(process, Signal::KILL).with_context(|| format!("kill {node}"))
 }
 
 async fn read(client: &Client, key: Key) -> anyhow::Result<()> {

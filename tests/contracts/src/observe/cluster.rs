@@ -7,20 +7,22 @@ use std::{
     time::Instant,
 };
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
+use thermocline_harness::{Programs, Site, stdout_of, until};
 
 use super::{
     files::{find, read},
     input,
-    process::{TIMEOUT, collect, result, run, succeed, until, version},
+    process::{TIMEOUT, collect, result, run, version},
 };
 use crate::{Build, Outline};
 
 /// Stopped and removed when it is dropped.
 pub struct Cluster<'a> {
     build: &'a Build,
+    pub local: thermocline_harness::Cluster,
     directory: TempDir,
     expected: &'a Outline,
     /// After one wait for expected facts has timed out, the test fails anyway, and no other wait is made.
@@ -39,7 +41,8 @@ impl<'a> Cluster<'a> {
                 fs::write(copy, read(&file)?.replace("VERSION", &version))?;
             }
         }
-        Ok(Self { build, directory, expected, timed_out: false, seen: Outline::default() })
+        let local = thermocline_harness::Cluster::at(Site::free(directory.path())?, Programs::at(&build.programs)?);
+        Ok(Self { build, local, directory, expected, timed_out: false, seen: Outline::default() })
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
@@ -49,7 +52,7 @@ impl<'a> Cluster<'a> {
     /// `thermoctl -o json` with the words of `line`.
     pub fn command(&self, line: &str) -> Result<Command> {
         let mut command = self.build.command("thermoctl")?;
-        command.current_dir(self.directory.path()).env("THERMOCLINE_HOME", self.path("state"));
+        command.current_dir(self.directory.path()).env("THERMOCLINE_HOME", self.local.site.state());
         command.args(["-o", "json"]).args(line.split(' '));
         if !line.contains("--timeout") {
             command.arg(format!("--timeout={}s", TIMEOUT.as_secs()));
@@ -92,15 +95,9 @@ impl<'a> Cluster<'a> {
     pub fn wait_for(&self, line: &str, mut condition: impl FnMut(&Value) -> bool) -> Result<Value> {
         let mut command = self.command(line)?;
         until(&format!("`{line}` shows the awaited state"), || {
-            let output = succeed(&mut command).ok();
-            Ok(output.and_then(|text| serde_json::from_str(&text).ok()).filter(&mut condition))
+            let output: Value = serde_json::from_str(&stdout_of(&mut command)?)?;
+            ensure!(condition(&output), "{output}");
+            Ok(output)
         })
-    }
-}
-
-impl Drop for Cluster<'_> {
-    fn drop(&mut self) {
-        // This fails if the cluster was never started or is destroyed already.
-        let _ = self.command("local down --destroy --yes").and_then(|mut command| run(&mut command));
     }
 }

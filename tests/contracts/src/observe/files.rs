@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use thermocline_harness::stdout_of;
 
-use super::process::succeed;
 use crate::{Build, Outline, extract};
 
 const PROTOS: &str = "node/proto/proto";
@@ -25,7 +25,7 @@ pub fn grpc(build: &Build) -> Result<Outline> {
 /// The chart's files are what users install, and `crdgen` shows what the programs accept. They must agree.
 pub fn crds(build: &Build) -> Result<Outline> {
     let generated = tempfile::tempdir()?;
-    succeed(build.command("crdgen")?.arg(generated.path()))?;
+    stdout_of(build.command("crdgen")?.arg(generated.path()))?;
     let (installed, accepted) = (definitions(&crd_directory(build))?, definitions(generated.path())?);
     ensure!(installed == accepted, "the CRDs in the chart differ from the types; run crdgen");
     Ok(installed)

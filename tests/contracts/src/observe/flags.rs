@@ -3,12 +3,13 @@
 use std::{os::unix::process::CommandExt, process::Command};
 
 use anyhow::{Context, Result};
+use thermocline_harness::stdout_of;
 
 use super::{
     files::lines,
     input,
     plugin::PLUGIN,
-    process::{run, succeed, version},
+    process::{run, version},
 };
 use crate::{Build, Outline, extract::help::Help};
 
@@ -19,7 +20,7 @@ pub fn outline(build: &Build) -> Result<Outline> {
     // A default that is the program's version changes with every release.
     let version = format!("[default: {}]", version(build)?);
     let help = |line: &str| -> Result<Help> {
-        Ok(Help::parse(&succeed(&mut asking_for_help(build, line)?)?.replace(&version, "[default: VERSION]")))
+        Ok(Help::parse(&stdout_of(&mut asking_for_help(build, line)?)?.replace(&version, "[default: VERSION]")))
     };
     for program in PROGRAMS {
         let root = help(program)?;

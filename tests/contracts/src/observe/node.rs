@@ -9,13 +9,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::Signal;
 use serde_json::Value;
+use thermocline_harness::{Process, Signal, until};
 
 use super::{
     files::{find, read},
     input,
-    process::{Running, TIMEOUT, exit, result, run, until},
+    process::{TIMEOUT, exit, result, run},
 };
 use crate::{Build, Outline, extract};
 
@@ -40,10 +40,10 @@ pub fn process(build: &Build) -> Result<Outline> {
     fs::copy(input("node/minimal.yaml"), directory.join("node.yaml"))?;
     let mut outline = Outline::default();
     let refused = |case: &str, flags: &[&str]| -> Result<Outline> {
-        Ok(exit(case, Running::spawn(command(build, directory)?.args(flags))?.wait()?))
+        Ok(exit(case, Process::spawn(command(build, directory)?.args(flags))?.exit_status()?))
     };
 
-    let (node, ready) = start(build, directory)?;
+    let (mut node, ready) = start(build, directory)?;
     outline.merge(extract::json::outline("ready file", &ready));
     outline.merge(refused("data directory in use", &[])?);
     outline.merge(exit("SIGTERM", node.stop(Signal::TERM)?));
@@ -55,9 +55,14 @@ pub fn process(build: &Build) -> Result<Outline> {
     outline.merge(refused("port in use", &["--listen-kv", &taken.local_addr()?.to_string()])?);
 
     for (case, signal) in [("second SIGINT", Signal::INT), ("second SIGTERM", Signal::TERM)] {
-        let (node, ready) = start(build, directory)?;
+        let (mut node, ready) = start(build, directory)?;
         let _delays_the_shutdown = silent_client(&ready)?;
-        outline.merge(exit(case, node.stop_insistently(signal)?));
+        // Two signals in quick succession can arrive as one.
+        let status = until("the node exits", || {
+            node.signal(signal)?;
+            node.try_wait()?.context("it still runs")
+        })?;
+        outline.merge(exit(case, status));
     }
     Ok(outline)
 }
@@ -70,15 +75,15 @@ fn command(build: &Build, directory: &Path) -> Result<Command> {
 }
 
 /// Starts a node and returns it with its ready file.
-fn start(build: &Build, directory: &Path) -> Result<(Running, Value)> {
+fn start(build: &Build, directory: &Path) -> Result<(Process, Value)> {
     let own = tempfile::tempdir_in(directory)?;
     let file = own.path().join("ready.json");
-    let mut node = Running::spawn(command(build, directory)?.arg("--ready-file").arg(&file))?;
-    until("the node is ready", || {
-        ensure!(node.0.try_wait()?.is_none(), "the node exited before it was ready");
-        Ok(file.exists().then_some(()))
+    let mut node = Process::spawn(command(build, directory)?.arg("--ready-file").arg(&file))?;
+    let ready = until("the node is ready", || {
+        ensure!(node.try_wait()?.is_none(), "the node exited before it was ready");
+        read(&file)
     })?;
-    Ok((node, serde_json::from_str(&read(&file)?)?))
+    Ok((node, serde_json::from_str(&ready)?))
 }
 
 /// A gRPC connection that never acknowledges the node's GOAWAY, so that a graceful shutdown waits for it.

@@ -9,14 +9,14 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
 use serde_json::json;
+use thermocline_harness::{Process, Signal, Site, scrape, until};
 
 use super::{
     api_server::{Objects, serve},
     files::{crd_directory, find, yaml},
     input,
-    process::{Running, TIMEOUT, collect, exit, loopback, scrape, until},
+    process::{TIMEOUT, collect, exit},
 };
 use crate::{Build, Outline, extract};
 
@@ -25,22 +25,23 @@ const LEADER_ONLY: &str = "thermocline_cluster_";
 
 pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
     let directory = tempfile::tempdir()?;
-    let http = format!("{}:8080", loopback(1));
+    let http = SocketAddr::from((Site::free(directory.path())?.address, 8080));
     let definitions = find(&crd_directory(build), "yaml")?.iter().map(|file| yaml(file)).collect::<Result<_>>()?;
     let resources = serde_json::from_value(yaml(&input("operator.yaml"))?)?;
     let with_crds = serve(Objects { definitions, resources })?;
     let without_crds = serve(Objects { definitions: Vec::new(), resources: Vec::new() })?;
     let start = |server, flags: &[&str]| {
-        Running::spawn(command(build, directory.path(), server)?.args(["--http", &http]).args(flags))
+        Process::spawn(command(build, directory.path(), server)?.args(["--http", &http.to_string()]).args(flags))
     };
 
     let mut operator = start(with_crds, &[])?;
     until("the operator leads", || {
-        ensure!(operator.0.try_wait()?.is_none(), "the operator exited");
-        Ok(scrape(&http).ok().filter(|text| text.contains(LEADER_ONLY)))
+        ensure!(operator.try_wait()?.is_none(), "the operator exited");
+        ensure!(scrape(http)?.contains(LEADER_ONLY), "it has no metrics of clusters");
+        Ok(())
     })?;
     let metrics = expected.filtered(|fact| fact.aspect != "exit");
-    let mut outline = collect(&metrics, Instant::now() + TIMEOUT, || Ok(extract::metrics::outline(&scrape(&http)?)))?;
+    let mut outline = collect(&metrics, Instant::now() + TIMEOUT, || Ok(extract::metrics::outline(&scrape(http)?)))?;
     outline.merge(exit("SIGTERM", operator.stop(Signal::TERM)?));
 
     for (case, server, flag) in [
@@ -48,7 +49,7 @@ pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
         ("--check without CRDs", without_crds, "--check"),
         ("unknown flag", with_crds, "--no-such-flag"),
     ] {
-        outline.merge(exit(case, start(server, &[flag])?.wait()?));
+        outline.merge(exit(case, start(server, &[flag])?.exit_status()?));
     }
     Ok(outline)
 }

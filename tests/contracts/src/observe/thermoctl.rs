@@ -10,12 +10,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::Signal;
 use serde_json::Value;
+use thermocline_harness::{Process, Signal, scrape};
 
 use super::{
     cluster::Cluster,
-    process::{Running, exit, loopback, result, scrape},
+    process::{exit, result},
 };
 use crate::{Build, Outline, extract};
 
@@ -26,7 +26,7 @@ pub fn outline(build: &Build, expected: &Outline) -> Result<Outline> {
     without_a_cluster(&mut cluster)?;
     let node = start(&mut cluster)?;
     let metrics = expected.filtered(|fact| fact.subject.starts_with(METRIC_PREFIX));
-    cluster.collect(&metrics, || Ok(extract::metrics::outline(&scrape(&node.http)?)))?;
+    cluster.collect(&metrics, || Ok(extract::metrics::outline(&scrape(node.http.parse()?)?)))?;
     records(&mut cluster)?;
     transfers(&mut cluster)?;
     inspection(&mut cluster)?;
@@ -48,8 +48,8 @@ pub fn demo(build: &Build) -> Result<Outline> {
     let record = |number| (0..64).map(|word| noise((number, word))).collect::<String>() + "\n";
     let records: String = (0..2000).map(record).collect();
     fs::write(cluster.path("data.txt"), records)?;
-    let mut command =
-        cluster.command(&format!("demo --data data.txt --seconds 20 --seed 1 --address {}", loopback(2)))?;
+    let mut command = cluster
+        .command(&format!("demo --data data.txt --seconds 20 --seed 1 --address {}", cluster.local.site.address))?;
     cluster.run_as("demo", command.arg("-f").arg(build.sources.join("examples/make-run")))?;
     Ok(std::mem::take(&mut cluster.seen))
 }
@@ -86,7 +86,7 @@ fn without_a_cluster(cluster: &mut Cluster<'_>) -> Result<()> {
 }
 
 fn start(cluster: &mut Cluster<'_>) -> Result<Node> {
-    let mut command = cluster.command(&format!("local up -f cluster.yaml --address {}", loopback(0)))?;
+    let mut command = cluster.command(&format!("local up -f cluster.yaml --address {}", cluster.local.site.address))?;
     let output = cluster.run_as("local up", &mut command)?;
     ensure!(output.status.success(), "`local up` failed");
     let started: Value = serde_json::from_slice(&output.stdout)?;
@@ -133,8 +133,8 @@ fn transfers(cluster: &mut Cluster<'_>) -> Result<()> {
             "bench ycsb-a --records 20 --operations 100 --workers 2 --seed 1 --rate 1000",
         ],
     )?;
-    let mut import = Running::spawn(cluster.command("import --batch 1")?.stdin(Stdio::piped()).stdout(Stdio::null()))?;
-    let mut input = import.0.stdin.take().context("the import has no standard input")?;
+    let mut import = Process::spawn(cluster.command("import --batch 1")?.stdin(Stdio::piped()).stdout(Stdio::null()))?;
+    let mut input = import.stdin.take().context("the import has no standard input")?;
     writeln!(input, r#"{{"key": "streamed", "value": "1"}}"#)?;
     cluster.wait_for("get streamed", |_| true)?;
     cluster.seen.merge(exit("import until SIGINT", import.stop(Signal::INT)?));
@@ -227,7 +227,7 @@ fn objects(cluster: &mut Cluster<'_>) -> Result<()> {
 fn drain(cluster: &mut Cluster<'_>) -> Result<()> {
     const LINE: &str = "drain main-2";
     let printed = cluster.path("drain.json");
-    let status = Running::spawn(cluster.command(LINE)?.stdout(File::create(&printed)?))?.wait()?;
+    let status = Process::spawn(cluster.command(LINE)?.stdout(File::create(&printed)?))?.exit_status()?;
     cluster.seen.merge(result(LINE, &Output { status, stdout: fs::read(printed)?, stderr: Vec::new() }));
     Ok(())
 }
