@@ -1,7 +1,7 @@
 //! Seeded scripts of three devices that go offline, reconnect, are killed and conflict, over a network that loses, delays and
 //! duplicates calls. Other steps run between the calls of a sync.
 //!
-//! `MOBILE_SCRIPTS` sets the number of scripts, and `MOBILE_SEED` the first seed.
+//! `MOBILE_SCRIPTS` sets the number of scripts, and `THERMOCLINE_SEED` the first seed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,13 +32,13 @@ type Coverage = RefCell<BTreeMap<&'static str, u64>>;
 #[test]
 fn seeded_scripts_converge_with_no_write_lost_or_applied_twice() {
     let setting = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (first, scripts) = (setting("MOBILE_SEED", 0), setting("MOBILE_SCRIPTS", 400));
+    let (first, scripts) = (setting("THERMOCLINE_SEED", 0), setting("MOBILE_SCRIPTS", 400));
     let coverage = Coverage::default();
     // Scripts reuse the connections, because preparing the statements would take most of their time.
     let mut connections: Vec<_> = (0..DEVICES).map(|device| in_memory(&device.to_string())).collect();
     for seed in first..first + scripts {
         connections = catch_unwind(AssertUnwindSafe(|| World::new(seed, connections, &coverage).run()))
-            .unwrap_or_else(|_| panic!("replay with MOBILE_SEED={seed} MOBILE_SCRIPTS=1"));
+            .unwrap_or_else(|_| panic!("replay with THERMOCLINE_SEED={seed} MOBILE_SCRIPTS=1"));
     }
     let coverage = coverage.into_inner();
     println!("{scripts} scripts: {coverage:?}");

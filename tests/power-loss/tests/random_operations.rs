@@ -1,6 +1,6 @@
 //! Random operations against a model that copies what a sync covers, where the crate undoes what none covered.
 //!
-//! A failure prints the seed; `POWER_LOSS_SEED=<seed>` runs that case alone. `POWER_LOSS_CASES` sets how many cases run.
+//! A failure prints the seed; `THERMOCLINE_SEED=<seed>` starts with that case. `POWER_LOSS_CASES` sets how many cases run.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::disallowed_methods)] // a seed of the day, printed
 
@@ -266,12 +266,10 @@ fn run(seed: u64) {
 
 #[test]
 fn random_operations_leave_what_the_model_says_is_durable() {
-    if let Ok(seed) = env::var("POWER_LOSS_SEED") {
-        return run(seed.parse().expect("POWER_LOSS_SEED is a number"));
-    }
     let cases: u64 =
         env::var("POWER_LOSS_CASES").map_or(10, |cases| cases.parse().expect("POWER_LOSS_CASES is a number"));
-    let first = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+    let first = env::var("THERMOCLINE_SEED").map_or(now, |seed| seed.parse().expect("THERMOCLINE_SEED is a number"));
     println!("seeds from {first}");
     (first..first + cases).for_each(run);
 }

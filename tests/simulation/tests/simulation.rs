@@ -126,18 +126,18 @@ fn a_snapshot_that_conflicts_with_a_deposed_leaders_log_truncates_nothing_commit
     holds(617_936_564, 25);
 }
 
-/// `SIMULATION_SEED` replays one, `SIMULATION_SEEDS` tries so many new ones. None without either.
+/// `THERMOCLINE_SEED` replays one, `SIMULATION_SEEDS` tries so many new ones. None without either.
 #[test]
 fn invariants_hold_for_seeds_that_nobody_has_tried() {
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    let asked = number("SIMULATION_SEED");
+    let asked = number("THERMOCLINE_SEED");
     let first = asked.unwrap_or(since.as_millis() as u64 % 1_000_000_000);
     let seconds = number("SIMULATION_SECONDS").unwrap_or(SECONDS);
     let seeds = number("SIMULATION_SEEDS").unwrap_or_else(|| u64::from(asked.is_some()));
     // Overlapping faults can leave a run without a quorum most of the time. It must hold, but another seed is counted in its place.
     let runs = (first..first + seeds + seeds / 10).map(|seed| {
-        println!("SIMULATION_SEED={seed} replays this one");
+        println!("THERMOCLINE_SEED={seed} replays this one");
         holds(seed, seconds)
     });
     let counted = runs.filter(|run| run.shortfall(seconds).is_none()).take(seeds as usize).count();

@@ -162,8 +162,8 @@ fn options() -> LogOptions {
 }
 
 fn seeds(count: u64) -> Vec<u64> {
-    let given = std::env::var("THERMOCLINE_SEED").ok().map(|seed| seed.parse().expect("THERMOCLINE_SEED is a number"));
-    given.map_or_else(|| (0..count).collect(), |seed| vec![seed])
+    let first = std::env::var("THERMOCLINE_SEED").map_or(0, |seed| seed.parse().expect("THERMOCLINE_SEED is a number"));
+    (first..first + count).collect()
 }
 
 #[test]

@@ -260,8 +260,8 @@ fn an_entry_of_a_later_version_ends_the_replica_instead_of_being_passed_over() {
 /// The rule of replication: equal logs, equal state and equal answers, whatever is applied together.
 #[test]
 fn the_same_log_leads_to_the_same_state_and_answers_in_any_chunks_and_stores() {
-    let seed = std::env::var("SHARD_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(20);
-    println!("SHARD_SEED={seed}");
+    let seed = std::env::var("THERMOCLINE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(20);
+    println!("THERMOCLINE_SEED={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut commands = Vec::new();
     let mut epoch = 1;

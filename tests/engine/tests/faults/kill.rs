@@ -1,7 +1,7 @@
 //! A killed process: everything acknowledged as `Wal` or `Sync` is there, whole, in order, and nothing comes back.
 //!
 //! `CRASH_CYCLES` sets the number of cycles (by default, each crash point once and as many random moments),
-//! `CRASH_SEED` the seed that a failure names.
+//! `THERMOCLINE_SEED` the seed that a failure names.
 
 use std::fs;
 use std::path::Path;
@@ -44,7 +44,7 @@ fn check(base: &Path, task: &Task, model: &mut Model, zone: &mut Zone) -> Vec<St
 #[test]
 fn a_killed_process_leaves_everything_that_was_acknowledged_as_logged() {
     let cycles = number("CRASH_CYCLES", 2 * CrashPoint::ALL.len() as u64);
-    let seed = number("CRASH_SEED", 20_261_121);
+    let seed = number("THERMOCLINE_SEED", 20_261_121);
     println!("{cycles} cycles, seed {seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let (mut steps, mut promised) = (0, 0);

@@ -1,7 +1,7 @@
 //! A lost power supply, emulated below the process: everything acknowledged as `Sync` is there, no slower tier is ahead
 //! of a faster one, and the store works on.
 //!
-//! `POWER_LOSS_CYCLES` sets the number of cycles (52: one round of [`crashes`]), `CRASH_SEED` the seed that a failure names.
+//! `POWER_LOSS_CYCLES` sets the number of cycles (52: one round of [`crashes`]), `THERMOCLINE_SEED` the seed that a failure names.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -109,7 +109,7 @@ fn crashes(random: &mut ChaCha8Rng) -> Vec<Crash> {
 
 #[test]
 fn a_power_loss_leaves_everything_that_was_acknowledged_as_synced() {
-    let seed = number("CRASH_SEED", 20_261_121);
+    let seed = number("THERMOCLINE_SEED", 20_261_121);
     let cycles = number("POWER_LOSS_CYCLES", 4 * CrashPoint::ALL.len() as u64);
     println!("{cycles} cycles, seed {seed}");
     let [mut order, mut random] = [seed, seed.wrapping_add(1)].map(ChaCha8Rng::seed_from_u64);

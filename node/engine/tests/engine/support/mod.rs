@@ -75,14 +75,13 @@ pub fn hooked(hook: impl Fn(CrashPoint) -> std::result::Result<(), String> + Sen
 /// another for each name, so that they do not all miss the same.
 const USUAL_SEED: u64 = 20_261_121;
 
-/// The seed of a test: `ENGINE_SEED` replays one, and `ENGINE_SEED=random` draws one (`make random` does).
+/// The seed of a test: `THERMOCLINE_SEED` replays one.
 pub fn seed(test: &str) -> (u64, ChaCha8Rng) {
-    let seed = match std::env::var("ENGINE_SEED") {
-        Ok(text) if text == "random" => u64::from(std::process::id()) ^ SystemClock::default().wall().as_nanos() as u64,
-        Ok(text) => text.parse().expect("ENGINE_SEED is a whole number or `random`"),
+    let seed = match std::env::var("THERMOCLINE_SEED") {
+        Ok(text) => text.parse().expect("THERMOCLINE_SEED is a whole number"),
         Err(_) => USUAL_SEED ^ xxhash_rust::xxh3::xxh3_64(test.as_bytes()),
     };
-    println!("{test}: replay with ENGINE_SEED={seed}");
+    println!("{test}: replay with THERMOCLINE_SEED={seed}");
     (seed, ChaCha8Rng::seed_from_u64(seed))
 }
 

@@ -118,8 +118,8 @@ fn checked(folder: &Path) -> (std::process::Child, usize) {
 
 #[test]
 fn a_process_that_is_killed_at_any_moment_has_all_that_it_acknowledged() {
-    let seed = std::env::var("CRASH_SEED").map_or_else(|_| u64::from(std::process::id()), |seed| seed.parse().unwrap());
-    println!("CRASH_SEED={seed}");
+    let seed = std::env::var("THERMOCLINE_SEED").map_or_else(|_| u64::from(std::process::id()), |seed| seed.parse().unwrap());
+    println!("THERMOCLINE_SEED={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let folder = tempfile::tempdir().unwrap();
     for _ in 0..KILLS {
