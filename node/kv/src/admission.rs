@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::batching::BatchingWorkers;
+use crate::bulk_share::BulkShare;
 use crate::byte_bound::{ByteBound, HeldBytes};
 use crate::device_speed::DeviceSpeed;
 use crate::permit_queue::PermitQueue;
@@ -34,6 +35,11 @@ const ANSWER_WAIT: Duration = Duration::from_secs(5);
 const ANSWER_POLL: Duration = Duration::from_millis(1);
 
 const DRAIN_POLL: Duration = Duration::from_millis(10);
+
+/// Bulk reads hold at most one in so many of a tier's permits.
+const BULK_PERMIT_SHARE: usize = 8;
+/// The scans whose snapshots may spill at once. Each spill copies its range of the fastest tier.
+const SPILLING_SCANS: usize = 16;
 
 const NO_RESULT: &str = "its thread panicked, or the node is stopping";
 
@@ -102,6 +108,7 @@ struct Inner {
     answers: ByteBound,
     /// The fixed cost of open streams.
     streams: ByteBound,
+    spilling_scans: Arc<Semaphore>,
     /// Reads that wait for memory for their first bytes take turns.
     answer_turn: tokio::sync::Mutex<()>,
     value_sizes: ValueSizes,
@@ -114,6 +121,8 @@ struct Queue {
     /// Orders the waiters of a slower tier. Those of the first wait at the semaphore.
     shedding: Option<Arc<PermitQueue>>,
     script_turns: Arc<Semaphore>,
+    bulk_slots: Arc<Semaphore>,
+    bulk_share: Arc<BulkShare>,
     depth: Arc<QueueDepth>,
     speed: DeviceSpeed,
     waiting: AtomicUsize,
@@ -166,6 +175,8 @@ impl AdmissionPool {
                     permits: Arc::new(Semaphore::new(limits.running)),
                     shedding: (tier > 0).then(Arc::default),
                     script_turns: Arc::new(Semaphore::new(limits.running.div_ceil(2))),
+                    bulk_slots: Arc::new(Semaphore::new(limits.running.div_ceil(BULK_PERMIT_SHARE))),
+                    bulk_share: Arc::default(),
                     waiting: AtomicUsize::new(0),
                     workers: Arc::default(),
                     speed: if tier == 0 { DeviceSpeed::default() } else { DeviceSpeed::slow() },
@@ -174,6 +185,7 @@ impl AdmissionPool {
                 bytes: bound("in-flight requests", limits.bytes),
                 answers: answers("in-flight responses", limits.bytes),
                 streams: ByteBound::new("open scans", limits.bytes),
+                spilling_scans: Arc::new(Semaphore::new(SPILLING_SCANS)),
                 answer_turn: tokio::sync::Mutex::default(),
                 value_sizes: ValueSizes::default(),
                 refused: AtomicU64::new(0),
@@ -237,6 +249,32 @@ impl AdmissionPool {
             call(permit)
         });
         until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT))
+    }
+
+    /// Runs a step of a bulk read within its [share](BulkShare) of a tier. It is never refused or shed, so callers bound their number.
+    pub(crate) async fn run_bulk<T: Send + 'static>(
+        &self,
+        tier: usize,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, AdmissionError> {
+        let queue = self.queue(tier);
+        let slot = Arc::clone(&queue.bulk_slots).acquire_owned().await.map_err(lost)?;
+        let turn = if queue.speed.is_quick() { None } else { queue.bulk_share.turn().await };
+        let permit = Arc::clone(&queue.permits).acquire_owned().await.map_err(lost)?;
+        let task = queue.workers.spawn(move || {
+            let _held = (slot, turn, permit);
+            step()
+        });
+        task.await.map_err(|_| lost(NO_RESULT))
+    }
+
+    /// Makes bulk reads yield a tier to a client that has read it outside its queue.
+    pub(crate) fn note_client_read(&self, tier: usize) {
+        drop(self.queue(tier).bulk_share.client_read());
+    }
+
+    pub(crate) fn spilling_scans(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.inner.spilling_scans)
     }
 
     fn queue(&self, tier: usize) -> &Queue {
@@ -306,10 +344,11 @@ impl AdmissionPool {
         F: FnOnce() -> T + Send + 'static,
     {
         let (queue, permit) = (self.queue(tier), self.permit(tier, limit, deadline).await?);
-        let depth = Arc::clone(&queue.depth);
+        let (depth, client) = (Arc::clone(&queue.depth), queue.bulk_share.client_read());
         Ok(queue.workers.spawn(move || {
             let start = Instant::now();
             let outcome = call();
+            drop(client);
             depth.finish(permit, start.elapsed());
             outcome
         }))

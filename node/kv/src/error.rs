@@ -43,6 +43,8 @@ pub enum ErrorKind {
     DeadlineExceeded,
     /// The response would exceed its size limit.
     TooLarge,
+    /// The change feed does not reach back to the consumer's position.
+    FeedGap,
     /// This node's engine cannot read the data. Another replica may.
     Unreadable,
     DataLoss,

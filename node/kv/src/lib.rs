@@ -15,6 +15,7 @@
 //! | `spill` | Has another replica read a record for which the leader's device has a backlog |
 //! | [`Router`] | Knows where shards are, and which peers respond |
 //! | [`Reader`] | Reads the engine: memory in place, each tier through its own queue |
+//! | [`RangeReader`] | Reads ranges of the engine, for scans and bulk work |
 //! | [`environment`] | The traits that the server implements |
 
 #![doc(hidden)]
@@ -25,6 +26,7 @@
 pub mod admission;
 mod backlog;
 mod batching;
+mod bulk_share;
 pub mod byte_bound;
 pub mod cold;
 mod context;
@@ -40,6 +42,7 @@ mod in_flight;
 pub mod limits;
 mod permit_queue;
 mod queue_depth;
+pub mod range;
 mod reader;
 mod replicas;
 pub mod restore_fence;
@@ -60,6 +63,7 @@ pub use context::{Api, Context};
 pub use coordinator::Isolation;
 pub use dispatcher::{Dispatcher, Found};
 pub use error::{ErrorKind, KvError, Result, printable};
+pub use range::RangeReader;
 pub use reader::{PAGE_BYTES, PAGE_KEYS, ReadPlan, Reader, View};
 pub use replicas::{IndependentReads, Permit, ReadGroup, ReadOutcome, Replicas, Served, staleness_ms};
 pub use router::{Access, Attempts, FORWARD_TIMEOUT, Router, ShardHint};

@@ -27,7 +27,7 @@ pub(crate) fn fits_memory(bytes: usize, memory: u64) -> Result<()> {
     at_most("mutations", "bytes in memory, too many for the memory limit of this node", bytes, most)
 }
 
-pub(crate) fn at_most(field: &str, what: &str, actual: usize, limit: usize) -> Result<()> {
+pub fn at_most(field: &str, what: &str, actual: usize, limit: usize) -> Result<()> {
     if actual > limit {
         return Err(ErrorKind::Invalid.error(format!("{field} has {actual} {what}, the limit is {limit}")));
     }

@@ -45,7 +45,7 @@ impl ErrorKind {
             Self::Restoring => Code::Unavailable,
             Self::Overloaded | Self::Shed | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
             Self::DeadlineExceeded => Code::DeadlineExceeded,
-            Self::TooLarge => Code::OutOfRange,
+            Self::TooLarge | Self::FeedGap => Code::OutOfRange,
             Self::Unreadable | Self::DataLoss => Code::DataLoss,
             Self::Aborted => Code::Aborted,
             Self::Cancelled => Code::Cancelled,

@@ -19,7 +19,7 @@ use crate::coordinator::{Coordinator, Isolation, error_of};
 use crate::dispatcher::ReadLimit;
 use crate::environment::{Feature, Node, Peers, Topology};
 use crate::visibility::{Archive, ArchiveReader, STUBS_PER_FETCH, is_stub};
-use crate::{Call, Context, Dispatcher, ErrorKind, KvError, Reader, Replicas, Result, Router};
+use crate::{Call, Context, Dispatcher, ErrorKind, KvError, RangeReader, Reader, Replicas, Result, Router};
 
 /// How often an operation recalls stubs before it gives up. Only a concurrent archive run makes it need more than one.
 const MAX_RECALLS: usize = 3;
@@ -50,6 +50,10 @@ impl Store {
 
     pub fn dispatcher(&self) -> &Dispatcher {
         &self.dispatcher
+    }
+
+    pub fn ranges(&self) -> RangeReader {
+        self.dispatcher.replicas().reader().ranges()
     }
 
     /// Serves a call that another node has forwarded.

@@ -3,7 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use thermocline_engine::{Attributes, RecordType};
+use thermocline_engine::{Attributes, RecordType, TieredRecord};
+use thermocline_proto::replica::v1::FeedChange;
 use thermocline_proto::v1;
 use thermocline_shard::operation::is_expired;
 
@@ -80,16 +81,12 @@ impl Archive {
     }
 
     /// Turns the first stubs among some records into plain records: at least one, and no more after a few MiB.
-    pub(crate) async fn fill_some(&self, mut stubs: Vec<&mut v1::DetailedRecord>, heat: bool) -> Result<()> {
-        stubs.retain(|record| is_stub(record));
+    pub async fn fill_some<R: Stub>(&self, mut stubs: Vec<&mut R>, heat: bool) -> Result<()> {
+        stubs.retain(|record| record.is_stub());
         stubs.truncate(STUBS_PER_FETCH);
-        let wanted =
-            stubs.iter().map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version });
-        let fetched = self.fetch_some(wanted.collect(), heat).await?;
-        for (stub, fetched) in stubs.into_iter().zip(fetched) {
-            stub.value = fetched.value;
-            stub.set_type(v1::RecordType::Plain);
-        }
+        let wanted = stubs.iter().filter_map(|stub| stub.archived()).collect();
+        let fetched = self.fetch_some(wanted, heat).await?;
+        stubs.into_iter().zip(fetched).for_each(|(stub, fetched)| stub.fill(fetched.value));
         Ok(())
     }
 
@@ -105,4 +102,53 @@ impl Archive {
 /// Whether a record's value is in the archive.
 pub(crate) fn is_stub(record: &v1::DetailedRecord) -> bool {
     record.r#type() == v1::RecordType::Archived
+}
+
+/// A record whose value may be in the archive.
+pub trait Stub {
+    /// Its key and version, if it is a stub.
+    fn archived(&self) -> Option<v1::Record>;
+
+    /// Makes it a plain record.
+    fn fill(&mut self, value: Bytes);
+
+    fn is_stub(&self) -> bool {
+        self.archived().is_some()
+    }
+}
+
+fn wanted(key: &Bytes, version: u64) -> v1::Record {
+    v1::Record { key: key.clone(), value: Bytes::new(), version }
+}
+
+impl Stub for v1::DetailedRecord {
+    fn archived(&self) -> Option<v1::Record> {
+        is_stub(self).then(|| wanted(&self.key, self.version))
+    }
+
+    fn fill(&mut self, value: Bytes) {
+        (self.value, self.r#type) = (value, v1::RecordType::Plain.into());
+    }
+}
+
+impl Stub for FeedChange {
+    fn archived(&self) -> Option<v1::Record> {
+        (self.record_type == i32::from(v1::RecordType::Archived)).then(|| wanted(&self.key, self.version))
+    }
+
+    fn fill(&mut self, value: Bytes) {
+        (self.value, self.record_type) = (value, v1::RecordType::Plain.into());
+    }
+}
+
+impl Stub for TieredRecord {
+    fn archived(&self) -> Option<v1::Record> {
+        (self.attributes.record_type == RecordType::Archived).then(|| wanted(&self.key, self.version))
+    }
+
+    /// A restore puts it into the slowest tier.
+    fn fill(&mut self, value: Bytes) {
+        (self.value, self.rank, self.reads) = (value, u32::MAX, 0);
+        self.attributes.record_type = RecordType::Plain;
+    }
 }

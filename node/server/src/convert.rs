@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+pub use thermocline_cluster::clock::millis;
 use thermocline_engine::{EngineStats, MoveTotal, TierForecast, TierReport};
 use thermocline_proto::v1;
-
-use crate::system::Load;
+use thermocline_system::Load;
 
 /// The part of the status that the engine knows; the caller fills in the rest.
 pub fn status(stats: &EngineStats, paused: bool) -> v1::NodeStatus {
@@ -114,11 +114,6 @@ fn move_total(total: &MoveTotal) -> v1::MoveTotal {
         records: total.records,
         bytes: total.bytes,
     }
-}
-
-/// Milliseconds, as many as fit.
-pub fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn micros(duration: Duration) -> u64 {

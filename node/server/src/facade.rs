@@ -7,17 +7,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_cluster::{Cluster, Feature};
 use thermocline_engine::classify::Policy;
 use thermocline_engine::{Engine, EngineStats};
 use thermocline_proto::v1;
 use thermocline_shard::Upkeep;
 use thermocline_shard::fitness::Cause;
+use thermocline_system::{Load, LoadSampler, space_of};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::AdmissionPool;
-use crate::cluster::{Cluster, Feature};
 use crate::convert;
 use crate::health_board::{HealthBoard, NodeHealth};
 use crate::memory;
@@ -25,7 +26,6 @@ use crate::metrics::snapshot::{self, Facts};
 use crate::metrics::{NodeMetrics, ReplicaFigures, StorageFigures};
 use crate::owned_range::OwnedRange;
 use crate::shard_status;
-use crate::system::{Load, LoadSampler, space_of};
 
 /// How often the system is asked for the load.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,19 +10,11 @@
 // The futures of requests nest deeply.
 #![recursion_limit = "256"]
 
-mod archive;
 pub mod args;
 mod audit;
-mod clock;
-pub mod cluster;
 pub mod config;
 mod convert;
-mod cuts;
-mod disks;
-mod expiry;
 pub mod facade;
-mod feed;
-mod frames;
 pub mod health;
 mod health_board;
 pub mod http;
@@ -33,21 +25,35 @@ mod memory;
 pub mod metrics;
 pub mod node;
 pub mod owned_range;
-mod peers;
 mod prefetch;
 pub mod process;
 pub mod ready_file;
 mod redis;
-mod scrub;
 mod security;
 pub mod service;
 mod shard_status;
 pub mod shutdown;
-pub mod system;
 pub mod telemetry;
 
 #[doc(inline)]
 pub use thermocline_kv::{admission, byte_bound};
+
+/// The node as a member of a cluster with shards.
+pub mod cluster {
+    pub use thermocline_cluster::{
+        Book, BookError, Cluster, ClusterError, ClusterSettings, Copied, Copies, Directory, DirectoryError, Feature,
+        FeaturesService, Figures, Lines, NodeEntry, NodeHost, NotEnabled, ReplicasService, RoundTrips, Router,
+        SplitKey, Wire, only_for,
+    };
+}
+
+/// The operating system's statistics of the process and its devices.
+pub mod system {
+    pub use thermocline_system::{
+        ControlGroup, CpuLimit, DeviceNumber, FileSystemSpace, Load, LoadSampler, Roots, busy_milliseconds, device_of,
+        io_stalled_microseconds, machine_memory_bytes, resident_bytes, space_of, used_cpu_ticks,
+    };
+}
 
 /// The version that the node says it is: that of the sources, unless `THERMOCLINE_VERSION` named another one while it was built.
 pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {
@@ -56,4 +62,4 @@ pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {
 };
 
 #[doc(hidden)]
-pub use memory::gate::GatedAllocator;
+pub use thermocline_system::GatedAllocator;

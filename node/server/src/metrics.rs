@@ -5,25 +5,21 @@
 //! when somebody asks ([`snapshot`]).
 
 pub(crate) mod clock;
-mod expiry;
 mod feed;
+mod maintenance;
 mod mobile;
 mod redis;
 mod replicas;
 mod requests;
 mod resources;
-mod scrub;
 mod security;
 pub mod snapshot;
 mod storage;
 mod traffic;
 
-pub(crate) use expiry::ExpiryMetrics;
-pub(crate) use feed::{ArchiveMetrics, WatchMetrics};
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
-pub(crate) use scrub::ScrubMetrics;
 pub(crate) use security::SecurityMetrics;
 pub(crate) use storage::StorageFigures;
 pub use traffic::{Metered, MeteredResponse};

@@ -19,8 +19,11 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
+use thermocline_cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
 use thermocline_engine::log::StorageFailure;
 use thermocline_engine::{Engine, Environment, OpenError, Tuning, is_in_use};
+use thermocline_maintenance::disks::DiskWatch;
+use thermocline_system::{LoadSampler, Roots, SaturationSampler};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -29,9 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
-use crate::cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
 use crate::config::{Configuration, Protocols, Settings};
-use crate::disks::DiskWatch;
 use crate::facade::{self, Facade};
 use crate::health::{self, HealthBoard};
 use crate::identity::{self, IdentityError, Owner};
@@ -40,7 +41,6 @@ use crate::metrics::NodeMetrics;
 use crate::ready_file::Addresses;
 use crate::security::Security;
 use crate::service::admin::MoveBoard;
-use crate::system::{LoadSampler, Roots, SaturationSampler};
 
 use descriptors::ConnectionLimits;
 use listener::Bound;
@@ -176,7 +176,8 @@ impl Node {
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
-                let journal = crate::cluster::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
+                let journal =
+                    thermocline_cluster::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
                 Some(
                     Box::pin(Cluster::open_within(
                         (budget, dialer, journal),
@@ -193,8 +194,10 @@ impl Node {
         };
         // After the store was opened, for the folders exist from then on.
         let sampler = LoadSampler::new(Roots::default(), &folders, memory_limit);
-        let (loads, load) =
-            watch::channel(crate::system::Load { memory_limit_bytes: budget.limit, ..crate::system::Load::default() });
+        let (loads, load) = watch::channel(thermocline_system::Load {
+            memory_limit_bytes: budget.limit,
+            ..thermocline_system::Load::default()
+        });
         let fitness = cluster.as_ref().map(|cluster| cluster.host.fitness().clone()).unwrap_or_default();
         let facade = Arc::new(Facade {
             node: settings.node.clone(),
@@ -217,7 +220,7 @@ impl Node {
         });
         // A first reading, for the case that a device hangs before anybody asks.
         drop(facade.storage_figures().await);
-        let disks = DiskWatch::start(&facade)
+        let disks = health::watch_disks(Arc::clone(&facade))
             .map_err(|error| NodeError::Ended { listener: "the disk probes", reason: error.to_string() })?;
         let mut node = Self {
             facade,

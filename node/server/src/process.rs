@@ -9,13 +9,14 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use thermocline_cluster::{BookError, ClusterError};
 use thermocline_engine::{Loss, OpenError, is_out_of_descriptors};
 use thermocline_node_config::{STATE_DAMAGED_EXIT, STATE_MISSING_EXIT};
+use thermocline_system::allocator;
 use thiserror::Error;
 
 use self::any_node::AnyNode;
 use crate::args::{Args, RequestLimits};
-use crate::cluster::{BookError, ClusterError};
 use crate::config::{self, ConfigError, Configuration};
 use crate::identity::IdentityError;
 use crate::layers::LayerError;
@@ -26,7 +27,6 @@ use crate::node::{NodeError, Stopped};
 use crate::ready_file::{self, Ready, ReadyFileError};
 use crate::security::Security;
 use crate::shutdown::{StopSignal, StopSignals};
-use crate::system::allocator;
 use crate::telemetry::{self, TelemetryError};
 
 /// What is still under way when the node has stopped may take so long.

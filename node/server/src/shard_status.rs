@@ -1,13 +1,12 @@
 //! The status of the node's replicas, as the control plane and the metrics report it.
 
+use thermocline_cluster::{Cluster, Copies, SplitKey};
 use thermocline_engine::Engine;
+use thermocline_maintenance::scrub;
 use thermocline_proto::v1;
 use thermocline_shard::host::{FaultKind, MemberFault, Resident};
 use thermocline_shard::job::{Job, JobEnd, JobKind, JobOutcome};
 use thermocline_shard::{ReplicaId, Role};
-
-use crate::cluster::{Cluster, Copies, SplitKey};
-use crate::scrub;
 
 /// How the replicas of a node are; `tiers` are the names of the node's.
 pub fn statuses(cluster: &Cluster, tiers: &[&str]) -> Vec<v1::ShardStatus> {

@@ -315,9 +315,15 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// A scan of a held snapshot, which adds no heat.
-    pub(super) fn of_held(reader: &'a Reader, cursor: Cursor, options: ScanOptions, taken: Duration) -> Self {
-        Self { adds_heat: false, ..Self::new(reader, Source::Held(cursor), options, taken) }
+    /// A scan of a held snapshot.
+    pub(super) fn of_held(
+        reader: &'a Reader,
+        cursor: Cursor,
+        options: ScanOptions,
+        taken: Duration,
+        adds_heat: bool,
+    ) -> Self {
+        Self { adds_heat, ..Self::new(reader, Source::Held(cursor), options, taken) }
     }
 
     /// Ends the scan with [`EngineError::Cancelled`] once this is asked for, also between two records far apart.

@@ -25,7 +25,7 @@ pub(crate) use self::runs::RunPlan;
 use self::view::ReadSet;
 pub use self::view::View;
 use crate::admission::AdmissionPool;
-use crate::{Result, cold};
+use crate::{RangeReader, Result, cold};
 
 /// The single misses that one [`Reader::run`] spills. It starts over after each.
 const MAX_SPILLS: usize = 4;
@@ -68,6 +68,10 @@ impl Reader {
 
     pub const fn pool(&self) -> &AdmissionPool {
         &self.pool
+    }
+
+    pub fn ranges(&self) -> RangeReader {
+        RangeReader { engine: self.engine.clone(), pool: self.pool.clone() }
     }
 
     /// Reads a stored record, expired or not.

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{select_all, try_join_all};
-use prost::Message;
-use thermocline_engine::{Engine, EngineError, KeyRange, ScanOptions};
+use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::host::Consistency;
@@ -17,11 +16,6 @@ use thermocline_shard::{ShardId, program};
 
 use super::{Permit, Replicas, Served};
 use crate::{Call, Context, ErrorKind, KvError, ReadPlan, Result, tick};
-
-/// A page of a scan ends once it has read this much.
-const SCAN_PAGE_BYTES: usize = 1 << 20;
-/// The memory of a record besides its encoding.
-const OVERHEAD_BYTES: usize = 256;
 
 /// A read's outcome, and the latest expiry among the records that it hid.
 type Read = (Outcome, u64);
@@ -132,11 +126,9 @@ impl Replicas {
                 Ok((ran.outcome, ran.hidden_until_ms))
             }
             Call::Scan(scan) => {
-                let (engine, range, scan) = (self.reader.engine().clone(), range.clone(), scan.clone());
-                // A scan seeks in every tier.
-                let slowest = engine.tier_count().saturating_sub(1);
-                let read = move || scan_page(&engine, &range, &scan, now_ms);
-                Ok(Box::pin(self.reader.pool().run_on(slowest, OVERHEAD_BYTES, context.deadline, read)).await??)
+                let (records, rest) =
+                    Box::pin(self.reader.ranges().page(range, scan, now_ms, context.deadline)).await?;
+                Ok(page_of(records, rest.as_ref().map(span_of), now_ms))
             }
             _ => Err(ErrorKind::Invalid.error("the call is not a read")),
         }
@@ -328,24 +320,4 @@ fn page_of(mut records: Vec<DetailedRecord>, rest: Option<wire::Span>, now_ms: u
     let expired = records.extract_if(.., |record| is_expired(record.expires_at_ms, now_ms));
     let hidden_until_ms = expired.map(|record| record.expires_at_ms).max().unwrap_or(0);
     (Outcome::Page(wire::Page { records, rest, ..wire::Page::default() }), hidden_until_ms)
-}
-
-fn scan_page(engine: &Engine, keys: &KeyRange, scan: &wire::ReadPage, now_ms: u64) -> Result<Read, EngineError> {
-    let wire::ReadPage { reverse, keys_only, limit, .. } = *scan;
-    let snapshot = engine.snapshot()?;
-    let (mut records, mut bytes, mut live) = (Vec::new(), 0, 0);
-    let options = ScanOptions { reverse, keys_only, ..ScanOptions::default() };
-    let found = if keys_only { snapshot.peek_scan(keys, options) } else { snapshot.scan(keys, options) };
-    for found in found {
-        let (key, record) = found?;
-        let record = detailed(key.clone(), record);
-        bytes += record.encoded_len() + OVERHEAD_BYTES;
-        live += u64::from(!is_expired(record.expires_at_ms, now_ms));
-        records.push(record);
-        if bytes >= SCAN_PAGE_BYTES || live >= limit {
-            let rest = if reverse { keys.until_key(&key) } else { keys.from_key(&[&key[..], &[0]].concat()) };
-            return Ok(page_of(records, Some(span_of(&rest)), now_ms));
-        }
-    }
-    Ok(page_of(records, None, now_ms))
 }

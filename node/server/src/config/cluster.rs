@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use thermocline_cluster::ClusterSettings;
 use thermocline_node_config::{NodeConfig, OwnedRange, ShardsConfig};
 
 use super::error::Problems;
-use crate::cluster::ClusterSettings;
 
 const ID_ALLOWED: &str = "1 to 63 letters, digits or `-`";
 const ADDRESS_ALLOWED: &str = "host:port of the `listen.peer` of another node";

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use thermocline_cluster::ClusterSettings;
 use thermocline_node_config::DefaultDurability;
 
 use super::byte_size::ByteSize;
-use crate::cluster::ClusterSettings;
 use crate::owned_range::OwnedRange;
 
 /// Everything a node needs to start.

@@ -10,6 +10,7 @@ use thermocline_node_config::AuthorityConfig;
 use thermocline_proto::authority::v1::ValidatorPhase;
 use thermocline_proto::{TIERS_ARE_FULL, v1};
 use thermocline_security::{Dialer, MemberRole};
+use thermocline_system::space_of;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -23,7 +24,6 @@ use crate::metrics::snapshot::Families;
 use crate::security::keys;
 use crate::service::kv::Counted;
 use crate::service::limits::ARRIVAL;
-use crate::system::space_of;
 
 /// The validator's directory under the node's root.
 const DIRECTORY: &str = "authority";

@@ -8,6 +8,7 @@ use axum::response::Response;
 use axum::routing::get;
 use prometheus::TextEncoder;
 use thermocline_proto::v1;
+use thermocline_system::Load;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -18,7 +19,6 @@ use crate::health::{self, HealthBoard};
 use crate::http;
 use crate::metrics::snapshot::Families;
 use crate::metrics::{self as table, NodeMetrics};
-use crate::system::Load;
 
 /// The counterpart of [`Facade`](crate::facade::Facade) for a layer.
 pub(crate) struct Reporter {

@@ -1,12 +1,12 @@
 //! Metrics of the node's clock and of its shards' clocks.
 
 use prometheus::TextEncoder;
+use thermocline_cluster::Cluster;
+use thermocline_cluster::clock::offset_seconds;
 use thermocline_shard::clock::Standing;
 
 use super::snapshot::Families;
 use super::{CLOCK_OFFSET, CLOCK_STATE, REPLICAS_CLOCK_AHEAD};
-use crate::clock::offset_seconds;
-use crate::cluster::Cluster;
 
 /// The metrics in the text format. A standalone node expires nothing, and counts as trusted.
 pub(crate) fn render(cluster: Option<&Cluster>) -> Result<String, prometheus::Error> {

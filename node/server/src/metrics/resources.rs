@@ -2,12 +2,15 @@
 
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
-use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
+use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use thermocline_changes::{ArchiveMetrics, WatchMetrics};
+use thermocline_maintenance::expiry::ExpiryMetrics;
+use thermocline_maintenance::scrub::ScrubMetrics;
 
 use super::redis::RedisMetrics;
 use super::{
-    ACCEPT_ERRORS, ArchiveMetrics, BUCKETS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CUT_PAUSE, Definition,
-    ExpiryMetrics, IO_SATURATION, LAST_BACKUP, ScrubMetrics, SecurityMetrics, WatchMetrics,
+    ACCEPT_ERRORS, BUCKETS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CUT_PAUSE, Definition, IO_SATURATION,
+    LAST_BACKUP, SecurityMetrics,
 };
 
 /// The instruments of all listeners and devices.
@@ -23,6 +26,7 @@ pub(crate) struct ResourceMetrics {
     pub(crate) scrub: ScrubMetrics,
     pub(crate) last_backup: IntGauge,
     pub(crate) cut_pause: Histogram,
+    registry: Registry,
     open: IntGaugeVec,
     limit: IntGaugeVec,
     dropped: IntCounterVec,
@@ -44,14 +48,18 @@ pub(crate) struct ListenerMetrics {
 impl ResourceMetrics {
     pub(super) fn new() -> Result<Self, prometheus::Error> {
         let options = |definition: &Definition| Opts::new(definition.name, definition.help);
+        let registry = Registry::new();
+        let (watch, archive) = super::feed::register(&registry)?;
+        let (expiry, scrub) = super::maintenance::register(&registry)?;
         Ok(Self {
             io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
             security: SecurityMetrics::new()?,
             redis: RedisMetrics::new()?,
-            watch: WatchMetrics::new()?,
-            archive: ArchiveMetrics::new()?,
-            expiry: ExpiryMetrics::new()?,
-            scrub: ScrubMetrics::new()?,
+            watch,
+            archive,
+            expiry,
+            scrub,
+            registry,
             last_backup: IntGauge::with_opts(options(&LAST_BACKUP))?,
             cut_pause: Histogram::with_opts(HistogramOpts::from(options(&CUT_PAUSE)).buckets(BUCKETS.to_vec()))?,
             open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
@@ -84,10 +92,7 @@ impl ResourceMetrics {
             .chain(self.cut_pause.collect())
             .chain(self.security.collect())
             .chain(self.redis.collect())
-            .chain(self.expiry.collect())
-            .chain(self.scrub.collect())
-            .chain(self.watch.collect())
-            .chain(self.archive.collect())
+            .chain(self.registry.gather())
             .collect()
     }
 }

@@ -10,11 +10,11 @@ use thermocline_engine::{
 use thermocline_node_config::MemoryBudget;
 use thermocline_shard::fitness::{Cause, Fitness};
 use thermocline_shard::raft::Leases;
+use thermocline_system::Load;
 
 use super::{self as table, Definition, Kind, NodeMetrics, ReplicaFigures};
 use crate::admission::{AdmissionPool, AdmissionState};
 use crate::health_board::NodeHealth;
-use crate::system::Load;
 
 /// The reasons of moves that exist; each pair of neighbouring tiers begins at zero with each.
 const REASONS: [MoveReason; 6] = [

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_proto::v1::security_server::SecurityServer;
+use thermocline_system::{Load, LoadSampler, Roots};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -24,7 +25,6 @@ use crate::layers::{self, Context, LayerError, Reporter, StatusService};
 use crate::metrics::NodeMetrics;
 use crate::ready_file::Addresses;
 use crate::security::{Port, Security, SecurityService};
-use crate::system::{Load, LoadSampler, Roots};
 use crate::{facade, memory};
 
 /// A running node without Raft shards.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::log::StorageFailure;
+use thermocline_maintenance::disks::{Disks, Outcome};
 use thermocline_shard::fitness::Cause;
 
-use crate::disks::{Disks, Outcome};
 use crate::facade::Facade;
 
 /// Also the shortest time between two restarts.
@@ -23,7 +23,7 @@ pub(super) async fn restart_due(facade: Arc<Facade>, disks: Disks) {
     let mut good_checks = 0;
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
-        if facade.store_health().is_ready() || disks.has_fault() {
+        if facade.store_health().is_ready() || disks.fault().is_some() {
             good_checks = 0;
             continue;
         }
@@ -53,7 +53,7 @@ pub(super) async fn logs_failed(facade: &Facade, disks: Disks) -> Arc<StorageFai
         tokio::time::sleep(LOGS_EVERY).await;
     };
     let has_peers = cluster.book.nodes().len() > 1;
-    if has_peers && (disks.has_fault() || matches!(check(&disks).await, Outcome::Full | Outcome::Failed(_))) {
+    if has_peers && (disks.fault().is_some() || matches!(check(&disks).await, Outcome::Full | Outcome::Failed(_))) {
         return std::future::pending().await;
     }
     failure

@@ -5,8 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
+use thermocline_changes::{Archiver, Backups, Cuts, Feed, Watches};
+use thermocline_cluster::frames::Handler;
+use thermocline_cluster::{
+    FeaturesService, FitnessService, FrameService, Mesh, RelayService, RepairService, ReplicasService, SalvageService,
+    ShardCallsService, only_members,
+};
 use thermocline_engine::Durability;
-use thermocline_kv::Store;
+use thermocline_maintenance::clocks::ClocksService;
+use thermocline_maintenance::expiry;
+use thermocline_maintenance::recovery::RecoveryService;
+use thermocline_maintenance::scrub::Scrubber;
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::replica::v1::cut_peers_server::CutPeersServer;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
@@ -45,26 +54,16 @@ use super::connections::{Acceptor, Connection, Timeouts, protocols};
 use super::descriptors::ConnectionLimits;
 use super::listener::Listeners;
 use super::{Node, NodeError, seed};
-use crate::archive::Archiver;
-use crate::cluster::{
-    FeaturesService, FitnessService, Mesh, RelayService, RepairService, ReplicasService, SalvageService, only_members,
-};
-use crate::cuts::{CutsService, Participant};
-use crate::feed::{Feed, WatchService};
-use crate::frames::Handler;
 use crate::metrics::Metered;
-use crate::peers::{FrameService, ShardCallsService};
 use crate::prefetch::Chains;
 use crate::redis::PeersService;
-use crate::scrub::Scrubber;
 use crate::security::{Port, Security, SecurityService};
 use crate::service::admin::{AdminService, CapacityService, StatisticsService};
 use crate::service::backups::BackupsService;
-use crate::service::clocks::ClocksService;
+use crate::service::feed::{ArchiveService, FeedService, WatchService};
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
 use crate::service::limits::{ARRIVAL, MAX_MESSAGE_BYTES};
 use crate::service::records::RecordsService;
-use crate::service::recovery::RecoveryService;
 use crate::{health, http};
 
 /// Calls of one connection that are read at once. What they all hold together is bounded by [`Counted`] while they
@@ -98,22 +97,16 @@ impl Node {
             scans: facade.scans.clone(),
             metrics: Arc::clone(&facade.metrics),
         });
-        let plane = match &facade.cluster {
-            None => Plane::Alone(plane),
-            Some(cluster) => {
-                let chains = Chains::new(facade.load.borrow().memory_limit_bytes, seed("prefetch"));
-                Plane::Shards(Arc::new(ShardPlane::new(Arc::clone(cluster), plane, chains)))
-            }
-        };
-        let shards = match &plane {
-            Plane::Alone(_) => None,
-            Plane::Shards(plane) => Some(Arc::clone(plane)),
-        };
+        let shards = facade.cluster.clone().map(|cluster| {
+            let chains = Chains::new(facade.load.borrow().memory_limit_bytes, seed("prefetch"));
+            Arc::new(ShardPlane::new(cluster, Arc::clone(&plane), chains))
+        });
+        let plane = shards.clone().map_or(Plane::Alone(plane), Plane::Shards);
         let store = shards.as_ref().map(|plane| Arc::clone(&plane.store));
         let redis = listeners.redis.zip(shards.as_deref());
         let redis = redis.and_then(|(listener, plane)| self.serve_redis(listener, plane, &mut limits));
         let reads = shards.map(|plane| ReadsServer::new(ReadsService(plane)));
-        let transfer = TransferService::new(plane.clone(), store.clone(), self.accepting.clone(), || seed("import"));
+        let transfer = TransferService::new(plane.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let transfer = Counted::new(transfer, facade.requests.clone(), ARRIVAL);
         let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics), self.protocols.batch_get_limit))
@@ -122,28 +115,29 @@ impl Node {
         let kv = Metered::new(kv, Arc::clone(&facade.metrics));
         let statistics = StatisticsServer::new(StatisticsService::new(Arc::clone(&facade)));
         let admin = AdminService::new(Arc::clone(&facade), Arc::clone(&self.moves), self.accepting.clone());
-        let admin = AdminServer::new(admin.with_checkpoint_directory(checkpoint_directory));
+        let admin = Arc::new(admin.with_checkpoint_directory(checkpoint_directory));
         let replicated = facade.cluster.clone().zip(store.clone());
         if let Some((cluster, store)) = replicated.clone() {
-            let sweeping = crate::expiry::run(cluster, store, redis.clone(), facade.metrics.resources.expiry.clone());
+            let sweeping = expiry::run(cluster, store, redis.clone(), facade.metrics.resources.expiry.clone());
             self.background.spawn(self.accepting.clone().run_until_cancelled_owned(sweeping).map(drop));
         }
         let clocks = replicated
             .clone()
             .map(|(cluster, store)| ClocksServer::new(ClocksService::new(cluster, store, self.accepting.clone())));
-        let backups = replicated.map(|(cluster, store)| {
-            Arc::new(BackupsService::new(cluster, store, &facade.metrics, self.accepting.clone()))
+        let (metrics, stop) = (&facade.metrics.resources, self.accepting.clone());
+        let changes = replicated.map(|(cluster, store)| {
+            Arc::new(BackupsService {
+                cluster_id: cluster.id.clone(),
+                cuts: Cuts::new(Arc::clone(&cluster), metrics.cut_pause.clone(), seed("cuts")),
+                feed: Feed::new(Arc::clone(&cluster), Arc::clone(&store)),
+                backups: Backups::new(cluster, store, admin.clone(), metrics.last_backup.clone(), stop.clone()),
+                stop,
+            })
         });
-        let restores = backups.clone().map(RestoresServer::from_arc);
-        let backups =
-            backups.map(|service| BackupsServer::from_arc(service).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES));
-        let pauses = facade.metrics.resources.cut_pause.clone();
-        let participant = facade.cluster.clone().map(|cluster| Arc::new(Participant::new(cluster, pauses)));
-        let cuts = participant.clone().map(|local| {
-            CutsServer::new(CutsService::new(local, seed("cuts"), self.accepting.clone()))
-                .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES)
-        });
-        let archive = self.start_archive(archive, store.clone())?;
+        let admin = AdminServer::from_arc(admin);
+        let feed = changes.as_ref().map(|changes| changes.feed.clone());
+        let archive = archive.zip(feed.clone()).map(|(config, feed)| self.start_archive(config, feed));
+        let archive = archive.transpose()?.map(ArchiveServer::new);
         let scrub = facade.cluster.clone().map(|cluster| {
             let scrubber = Scrubber::new(cluster, facade.metrics.resources.scrub.clone());
             scrubber.run(&mut self.background, &self.accepting);
@@ -152,13 +146,16 @@ impl Node {
         let recovery = facade.cluster.clone().map(|cluster| RecoveryServer::new(RecoveryService(cluster)));
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
-            let routes = restores.iter().cloned().fold(routes, Routes::add_service);
             let routes = recovery.iter().cloned().fold(routes, Routes::add_service);
             let routes = scrub.iter().cloned().fold(routes, Routes::add_service);
             let routes = clocks.iter().cloned().fold(routes, Routes::add_service);
-            let routes = cuts.iter().cloned().fold(routes, Routes::add_service);
             let routes = archive.iter().cloned().fold(routes, Routes::add_service);
-            backups.iter().cloned().fold(routes, Routes::add_service)
+            let Some(changes) = changes.clone() else { return routes };
+            let limit = MAX_BACKUP_MESSAGE_BYTES;
+            routes
+                .add_service(BackupsServer::from_arc(Arc::clone(&changes)).max_decoding_message_size(limit))
+                .add_service(CutsServer::from_arc(Arc::clone(&changes)).max_decoding_message_size(limit))
+                .add_service(RestoresServer::from_arc(changes))
         };
 
         let (reporter, service) = tonic_health::server::health_reporter();
@@ -177,12 +174,12 @@ impl Node {
                 Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
         }
-        if let (Some(cluster), Some(store)) = (facade.cluster.clone(), store.clone()) {
-            let feed = Feed::new(cluster);
+        if let Some(feed) = feed {
             let upkeep = self.running.clone().run_until_cancelled_owned(feed.clone().maintain_retention());
             self.background.spawn(upkeep.map(drop));
-            let watch = WatchService::new(feed, store, &facade, self.accepting.clone());
-            routes = watch.add_to(routes, &facade, ARRIVAL);
+            let memory_limit = facade.load.borrow().memory_limit_bytes;
+            let watches = Watches::new(feed, metrics.watch.clone(), memory_limit, self.accepting.clone());
+            routes = WatchService(watches).add_to(routes, &facade);
         }
         if self.security.is_some() {
             // Users have no client certificate, which the admin port requires.
@@ -201,13 +198,15 @@ impl Node {
         let acceptor = self.acceptor("admin", limits.admin, &self.accepting);
         self.listen(acceptor, listeners.admin, self.grpc(Port::Members, server(), routes));
 
-        if let (Some(cluster), Some(store), Some(listener)) = (&facade.cluster, store, listeners.peer) {
+        if let (Some(cluster), Some((store, changes)), Some(listener)) =
+            (&facade.cluster, store.zip(changes), listeners.peer)
+        {
             let service =
                 ReplicasService::new(Arc::clone(&cluster.host), facade.engine.clone(), Arc::clone(&cluster.book))
                     .with_clock(Arc::clone(&cluster.clock));
             let service = ReplicasServer::new(service).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let only_ours = only_members(cluster.id.clone(), Arc::clone(&cluster.book));
-            let features = InterceptedService::new(FeaturesServer::new(FeaturesService), only_ours.clone());
+            let features = InterceptedService::new(FeaturesServer::new(FeaturesService::default()), only_ours.clone());
             let handler: Arc<dyn Handler> =
                 Arc::new(FrameService { store: Arc::clone(&store), host: Arc::clone(&cluster.host) });
             let mesh = Arc::clone(cluster.mesh());
@@ -215,7 +214,7 @@ impl Node {
             let calls = ShardCallsServer::new(ShardCallsService { store, stop: self.running.clone() });
             let calls =
                 InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
-            let feed = InterceptedService::new(FeedServer::new(Feed::new(Arc::clone(cluster))), only_ours.clone());
+            let feed = InterceptedService::new(FeedServer::new(FeedService(changes.feed.clone())), only_ours.clone());
             let redis = PeersService { frontend: redis, cluster: Arc::clone(cluster) };
             let redis = RedisPeersServer::new(redis).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let redis = InterceptedService::new(redis, only_ours.clone());
@@ -227,17 +226,15 @@ impl Node {
             let salvage = InterceptedService::new(salvage, only_ours.clone());
             let relay = RelayServer::new(RelayService::new(cluster.lines.clone(), limits.peer, self.running.clone()));
             let relay = InterceptedService::new(relay, only_ours.clone());
-            let cut_peers = participant.map(|local| {
-                let peers = CutPeersServer::from_arc(local).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
-                InterceptedService::new(peers, only_ours.clone())
-            });
+            let cuts = CutPeersServer::from_arc(changes).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
+            let cuts = InterceptedService::new(cuts, only_ours.clone());
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
             let routes =
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
             let routes = routes.add_service(fitness).add_service(repair).add_service(salvage).add_service(relay);
-            let routes = cut_peers.into_iter().fold(routes, Routes::add_service);
+            let routes = routes.add_service(cuts);
             self.listen(acceptor, listener, peer_port(self.security.clone(), mesh, routes));
         }
 
@@ -247,18 +244,11 @@ impl Node {
         Ok(())
     }
 
-    fn start_archive(
-        &mut self,
-        config: Option<&ArchiveConfig>,
-        store: Option<Arc<Store>>,
-    ) -> Result<Option<ArchiveServer<Archiver>>, NodeError> {
-        let (Some(config), Some(cluster), Some(store)) = (config, self.facade.cluster.clone(), store) else {
-            return Ok(None);
-        };
-        let archiver = Archiver::new(config, cluster, store, self.facade.metrics.resources.archive.clone())
+    fn start_archive(&mut self, config: &ArchiveConfig, feed: Feed) -> Result<ArchiveService, NodeError> {
+        let archiver = Archiver::new(config, feed, self.facade.metrics.resources.archive.clone())
             .map_err(|error| NodeError::Ended { listener: "the archive client", reason: error.to_string() })?;
         archiver.run(&mut self.background, &self.running);
-        Ok(Some(ArchiveServer::from_arc(archiver)))
+        Ok(ArchiveService(archiver))
     }
 
     pub(super) fn acceptor(&self, listener: &'static str, limit: u64, stop: &CancellationToken) -> Acceptor {

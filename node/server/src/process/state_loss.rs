@@ -1,9 +1,9 @@
 //! Recognizes the failures of a replicated node that only its replacement repairs.
 
+use thermocline_cluster::{BookError, ClusterError};
 use thermocline_engine::Loss;
 use thermocline_shard::host::HostError;
 
-use crate::cluster::{BookError, ClusterError};
 use crate::identity::IdentityError;
 use crate::node::NodeError;
 

@@ -8,12 +8,12 @@ mod storage;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thermocline_cluster::Cluster;
 use thermocline_redis::{Frontend, Host, HostStatus};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
-use crate::cluster::Cluster;
 use crate::facade::Facade;
 use crate::memory;
 use crate::service::kv::ShardPlane;

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use parking_lot::Mutex;
+use thermocline_cluster::{Cluster, RedisPeer};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_redis::{KeyCount, Message, Peers, Topic};
 use thermocline_shard::NodeId;
@@ -16,7 +17,6 @@ use tokio::time::{Instant, timeout};
 use tonic::{Response, Status};
 
 use super::key_counts::Reports;
-use crate::cluster::{Cluster, RedisPeer};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that refuses calls is still called for this long, so that its subscribers miss nothing after a restart.

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use thermocline_cluster::Cluster;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeers;
 use thermocline_redis::{Frontend, Message, Topic};
 use tonic::{Request, Response, Result};
-
-use crate::cluster::Cluster;
 
 /// A node without a Redis listener has no subscribers and no cursors.
 pub(crate) struct PeersService {

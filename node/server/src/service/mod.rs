@@ -2,17 +2,18 @@
 
 pub mod admin;
 pub(crate) mod backups;
-pub(crate) mod clocks;
 pub mod consistency;
 pub mod deadline;
+pub(crate) mod feed;
 pub mod kv;
 pub mod limits;
 pub(crate) mod records;
-pub(crate) mod recovery;
 pub mod rejection;
 pub mod status;
 
 pub use rejection::Rejection;
+
+type Reply<T> = Result<tonic::Response<T>, tonic::Status>;
 
 /// The engine's reports as messages.
 pub mod convert {

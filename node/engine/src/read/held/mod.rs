@@ -1,4 +1,4 @@
-//! Snapshots that are held for minutes, by shard moves, their verification, backups and exports. Each keeps the store open
+//! Snapshots that are held for minutes, by shard moves, their verification, backups, exports and scans. Each keeps the store open
 //! and declares the range that it reads.
 //!
 //! An ordinary snapshot may read anything, so a wipe beside it drops no file unread and has to rewrite the whole range. A node
@@ -26,7 +26,7 @@ pub(crate) use self::registry::{HeldSnapshots, run_spiller};
 use self::spill::Spill;
 use self::view::View;
 use super::Reader;
-use super::scan::{Reach, Scan, ScanOptions};
+use super::scan::{Reach, Scan, ScanOptions, Snapshot};
 use crate::error::Result;
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
@@ -77,12 +77,18 @@ impl HeldSnapshot {
         Ok(Self { taken: reader.storage.environment.clock.monotonic(), view: View::take(reader)? })
     }
 
-    /// As [`Snapshot::caller_records`](crate::Snapshot::caller_records).
+    /// As [`Snapshot::caller_records`].
     ///
     /// # Errors
     /// When they cannot be read.
     pub fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
         self.view.snapshot()?.caller_records(prefix)
+    }
+
+    /// For brief reads: nothing is spilled until it is confined. Internal to Thermocline.
+    #[doc(hidden)]
+    pub fn unconfined(&self) -> Result<&Snapshot<'_>> {
+        self.view.snapshot()
     }
 
     /// Gives up all but a range.
@@ -119,14 +125,26 @@ impl RangeSnapshot {
         &self.lost
     }
 
-    /// As [`Snapshot::peek_scan`](crate::Snapshot::peek_scan), for the part of `range` that lies in this snapshot.
+    /// As [`Snapshot::peek_scan`], for the part of `range` that lies in this snapshot.
     #[must_use]
     pub fn peek_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
+        self.scan(range, options, Reach::Few)
+    }
+
+    /// As [`peek_scan`](Self::peek_scan), for a client: it adds heat. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resume_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
+        self.scan(range, options, Reach::Scan)
+    }
+
+    fn scan(&self, range: &KeyRange, options: ScanOptions, reach: Reach) -> Scan<'_> {
         let (part, options) = match self.range.intersection(range) {
             Some(part) => (part, options),
             None => (self.range.clone(), ScanOptions { limit: Some(0), ..options }),
         };
-        Scan::of_held(self.reader(), Cursor::new(&self.held, part, options.reverse, Reach::Few), options, self.taken)
+        let cursor = Cursor::new(&self.held, part, options.reverse, reach);
+        Scan::of_held(self.reader(), cursor, options, self.taken, reach == Reach::Scan)
     }
 
     pub(crate) const fn range(&self) -> &KeyRange {
@@ -142,8 +160,9 @@ impl RangeSnapshot {
         Cursor::new(&self.held, part, false, Reach::Whole)
     }
 
-    /// Promises that no key before this one is read again, so that a spill leaves those out.
-    pub(crate) fn release_before(&self, key: &[u8]) {
+    /// Promises that no key before this one is read again, so that a spill leaves those out. Internal to Thermocline.
+    #[doc(hidden)]
+    pub fn release_before(&self, key: &[u8]) {
         *self.held.needed.lock() = self.range.from_key(key);
     }
 }

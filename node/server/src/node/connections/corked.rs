@@ -11,10 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures::task::AtomicWaker;
+use thermocline_cluster::frames::driver::wake_next_turn;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::{Connected, TcpConnectInfo};
-
-use crate::frames::driver::wake_next_turn;
 
 /// A write that would fill the buffer goes to the socket at once.
 const MAX_BUFFERED_BYTES: usize = 16 << 10;

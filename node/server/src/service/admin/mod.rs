@@ -5,7 +5,6 @@ mod checkpoint;
 mod heat;
 mod moves;
 mod policy;
-mod shards;
 mod statistics;
 pub(crate) mod status;
 mod tiers;
@@ -15,7 +14,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
+use thermocline_cluster::Cluster;
 use thermocline_engine::{Engine, EngineError};
+use thermocline_maintenance::{shard_changes, tier_moves};
 use thermocline_proto::v1;
 use thermocline_proto::v1::admin_server::Admin;
 use tokio::time::Instant;
@@ -24,8 +25,9 @@ use tonic::{Request, Response, Status};
 
 pub use crate::shard_status::statuses as shard_statuses;
 pub(crate) use capacity::CapacityService;
-pub use moves::MoveBoard;
 pub use statistics::StatisticsService;
+#[doc(inline)]
+pub use thermocline_maintenance::tier_moves::MoveBoard;
 
 use super::{Rejection, deadline, limits};
 use crate::admission::{AdmissionPool, Limits};
@@ -58,6 +60,11 @@ impl AdminService {
     /// Confines checkpoints to a directory.
     pub(crate) fn with_checkpoint_directory(self, checkpoint_directory: Option<PathBuf>) -> Self {
         Self { checkpoint_directory, ..self }
+    }
+
+    fn cluster(&self) -> Result<&Arc<Cluster>, Status> {
+        let standalone = || Status::unimplemented("this node is standalone: its configuration has no `shards`");
+        self.facade.cluster.as_ref().ok_or_else(standalone)
     }
 
     /// Calls the engine on a blocking thread.
@@ -142,9 +149,10 @@ impl Admin for AdminService {
     type MoveRangeStream = MessageStream<v1::MoveProgress>;
 
     async fn move_range(&self, request: Request<v1::MoveRangeRequest>) -> Answer<Self::MoveRangeStream> {
-        let order = moves::Order::parse(request.into_inner(), &self.facade.range)?;
-        let progress = self.moves.start(&self.facade, order)?;
-        Ok(Response::new(moves::stream(progress, self.stop.clone())))
+        let order = moves::parse(request.into_inner(), &self.facade.range)?;
+        let facade = Arc::clone(&self.facade);
+        let progress = self.moves.start(facade.engine.clone(), order, move || facade.changed())?;
+        Ok(Response::new(tier_moves::stream(progress, self.stop.clone())))
     }
 
     async fn list_moves(&self, _request: Request<v1::ListMovesRequest>) -> Answer<v1::ListMovesResponse> {
@@ -176,16 +184,19 @@ impl Admin for AdminService {
     }
 
     async fn initialize(&self, request: Request<v1::InitializeRequest>) -> Answer<v1::InitializeResponse> {
-        let cluster = shards::cluster(self.facade.cluster.as_ref())?;
+        let cluster = self.cluster()?;
         let awaits_restore = request.metadata().contains_key(thermocline_proto::AWAIT_RESTORE_METADATA);
-        let answer = shards::initialize(cluster, request.into_inner(), awaits_restore).await?;
+        let answer = shard_changes::initialize(cluster, request.into_inner(), awaits_restore).await?;
         self.facade.changed();
         Ok(Response::new(answer))
     }
 
     async fn change_shard(&self, request: Request<v1::ChangeShardRequest>) -> Answer<v1::ChangeShardResponse> {
-        let cluster = shards::cluster(self.facade.cluster.as_ref())?;
-        let answer = shards::change(cluster, &self.facade.engine, request.into_inner()).await?;
+        let cluster = self.cluster()?;
+        if let Some(v1::change_shard_request::Change::Split(split)) = &request.get_ref().change {
+            limits::at_most("split.at", "bytes", split.at.len(), thermocline_proto::MAX_KEY_BYTES)?;
+        }
+        let answer = shard_changes::change(cluster, &self.facade.engine, request.into_inner()).await?;
         self.facade.changed();
         Ok(Response::new(answer))
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thermocline_cluster::Cluster;
 use thermocline_engine::LsmStats;
 use thermocline_proto::v1;
 use thermocline_proto::v1::statistics_server::Statistics;
@@ -10,7 +11,6 @@ use tonic::{Request, Response};
 
 use super::{Answer, LIMITS};
 use crate::admission::AdmissionPool;
-use crate::cluster::Cluster;
 use crate::facade::Facade;
 use crate::service::{convert, deadline, status};
 

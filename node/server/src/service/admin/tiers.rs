@@ -37,7 +37,7 @@ pub(super) async fn set(
         })
         .await?;
     if let Some(cluster) = &service.facade.cluster {
-        cluster.host.limit_logs(service.call(deadline, |engine| Ok(crate::cluster::log_room(engine))).await?);
+        cluster.host.limit_logs(service.call(deadline, |engine| Ok(thermocline_cluster::log_room(engine))).await?);
     }
     for setting in request.tiers.iter().filter(|setting| tiers.iter().any(|open| open.name == setting.name)) {
         service.facade.tier_prices.lock().extend(setting.cost_per_gib_month.map(|price| (setting.name.clone(), price)));

@@ -1,8 +1,9 @@
 //! `thermocline.v1.Kv`: the data plane.
 //!
 //! Every call goes the same way: header, limits and ownership are checked here, and the request core (`thermocline_kv`) does the rest.
-//! A standalone node uses only its reader.
+//! A standalone node (`compat`) uses only its readers.
 
+mod compat;
 mod counted;
 pub(crate) mod message_size;
 mod prime;
@@ -14,7 +15,7 @@ mod write;
 
 use std::sync::Arc;
 
-use thermocline_engine::{Durability, Engine};
+use thermocline_engine::{Durability, Engine, KeyRange};
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_server::Kv;
 use tonic::{Request, Response, Status};
@@ -22,12 +23,13 @@ use tonic::{Request, Response, Status};
 use crate::admission::AdmissionPool;
 use crate::byte_bound::HeldBytes;
 use crate::config::ByteSize;
-use crate::metrics::{NodeMetrics, Rpc};
+use crate::metrics::{NodeMetrics, RequestTimer, Rpc};
 use crate::owned_range::OwnedRange;
 use crate::security::Caller;
 use crate::security::keys::authorized;
 use crate::service::{deadline, status};
 
+pub use compat::Plane;
 use counted::AnswerHeld;
 pub use counted::Counted;
 use sharded::Outcomes;
@@ -36,6 +38,7 @@ pub(crate) use sharded::{request_id, update_of};
 #[doc(inline)]
 pub use thermocline_kv::with_routes;
 pub(crate) use transfer::TransferService;
+use transfer::export::Exporter;
 
 /// The answer to a Get is counted from this size on; a smaller one is a part of what its call costs.
 const COUNTED_VALUE_BYTES: usize = 16 << 10;
@@ -43,19 +46,30 @@ const COUNTED_VALUE_BYTES: usize = 16 << 10;
 /// The data plane of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct KvService {
-    plane: Plane,
+    backend: Arc<dyn Backend>,
     batch_get_limit: Option<ByteSize>,
     metrics: Arc<NodeMetrics>,
 }
 
-/// Whose keys the node answers for.
-#[derive(Clone)]
-pub enum Plane {
-    /// Its own: it stands alone.
-    Alone(Arc<DataPlane>),
-    /// Those of the cluster's shards.
-    Shards(Arc<ShardPlane>),
+/// Serves authorized calls, from a cluster's shards or from a standalone node's engine.
+#[tonic::async_trait]
+trait Backend: Send + Sync {
+    fn local(&self) -> &DataPlane;
+    /// For the calls that only a cluster supports. A standalone node refuses them with its `limitation`.
+    fn shards(self: Arc<Self>, limitation: &str) -> Result<Arc<ShardPlane>, Status>;
+    async fn get(&self, request: Request<v1::GetRequest>) -> Result<v1::GetResponse, Status>;
+    async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<HeldBatch, Status>;
+    async fn put(&self, request: Request<v1::PutRequest>) -> Result<v1::WriteResponse, Status>;
+    async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<v1::WriteResponse, Status>;
+    async fn write(&self, request: Request<v1::WriteRequest>) -> Result<v1::WriteResponse, Status>;
+    async fn start_scan(self: Arc<Self>, request: Request<v1::ScanRequest>, timer: RequestTimer) -> ScanResult;
+    async fn start_export(&self, exporter: Exporter, request: Request<v1::ExportRequest>, keys: KeyRange) -> Export;
 }
+
+/// A response and its memory.
+type HeldBatch = (v1::BatchGetResponse, HeldBytes);
+type ScanResult = Result<Response<scan::ScanStream>, Status>;
+type Export = Result<transfer::export::Responses, Status>;
 
 /// What the calls share.
 pub struct DataPlane {
@@ -76,7 +90,7 @@ pub struct DataPlane {
 impl KvService {
     /// The service over these parts.
     pub fn new(plane: Plane, metrics: Arc<NodeMetrics>, batch_get_limit: Option<ByteSize>) -> Self {
-        Self { plane, batch_get_limit, metrics }
+        Self { backend: plane.backend(), batch_get_limit, metrics }
     }
 
     /// A Get, and the memory that its answer holds if the value is large.
@@ -84,10 +98,7 @@ impl KvService {
         &self,
         request: Request<v1::GetRequest>,
     ) -> Result<(v1::GetResponse, Option<HeldBytes>), Status> {
-        let requests = match &self.plane {
-            Plane::Alone(plane) => &plane.requests,
-            Plane::Shards(plane) => &plane.local.requests,
-        };
+        let requests = &self.backend.local().requests;
         let refused = |error| status::of_admission(&error);
         let expected = requests.value_sizes().expected();
         let mut held = None;
@@ -96,10 +107,7 @@ impl KvService {
             // A refusal lowers the prediction too: clients that do not take their large answers must not block small ones.
             held = Some(reserved.inspect_err(|_| requests.value_sizes().read(0)).map_err(refused)?);
         }
-        let answer = match &self.plane {
-            Plane::Alone(plane) => plane.get(request).await?,
-            Plane::Shards(plane) => plane.get(request).await?,
-        };
+        let answer = self.backend.get(request).await?;
         let bytes = answer.record.as_ref().map_or(0, |record| record.value.len());
         requests.value_sizes().read(bytes);
         if bytes < COUNTED_VALUE_BYTES {
@@ -132,10 +140,7 @@ impl Kv for KvService {
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {
         let request = message_size::with_default_limit(authorized(request)?, self.batch_get_limit);
-        let answered = match &self.plane {
-            Plane::Alone(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,
-            Plane::Shards(plane) => self.timed(Rpc::BatchGet, plane.batch_get(request)).await?,
-        };
+        let answered = self.timed(Rpc::BatchGet, self.backend.batch_get(request)).await?;
         let (metadata, (answer, held), mut extensions) = answered.into_parts();
         extensions.insert::<AnswerHeld>(Arc::new(held));
         Ok(Response::from_parts(metadata, answer, extensions))
@@ -143,30 +148,17 @@ impl Kv for KvService {
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        match &self.plane {
-            Plane::Alone(plane) => self.timed(Rpc::Put, plane.put(request)).await,
-            Plane::Shards(plane) => self.timed(Rpc::Put, plane.put(request)).await,
-        }
+        self.timed(Rpc::Put, self.backend.put(request)).await
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        match &self.plane {
-            Plane::Alone(plane) => self.timed(Rpc::Delete, plane.delete(request)).await,
-            Plane::Shards(plane) => self.timed(Rpc::Delete, plane.delete(request)).await,
-        }
+        self.timed(Rpc::Delete, self.backend.delete(request)).await
     }
 
     async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        match &self.plane {
-            Plane::Alone(plane) => self.timed(Rpc::Write, plane.write(request)).await,
-            Plane::Shards(plane) => {
-                let deadline = deadline::of(request.metadata());
-                let is_bulk = request.metadata().contains_key(thermocline_proto::BULK_METADATA);
-                self.timed(Rpc::Write, plane.write(request.into_inner(), deadline, is_bulk)).await
-            }
-        }
+        self.timed(Rpc::Write, self.backend.write(request)).await
     }
 
     type WriteManyStream = Outcomes;
@@ -176,17 +168,10 @@ impl Kv for KvService {
         &self,
         request: Request<v1::WriteManyRequest>,
     ) -> Result<Response<Self::WriteManyStream>, Status> {
-        match &self.plane {
-            Plane::Alone(_) => Err(Status::unimplemented(
-                "this node is standalone and does not support WriteMany; send each write as its own request or in a \
-                 batch",
-            )),
-            Plane::Shards(plane) => {
-                let outcomes =
-                    Arc::clone(plane).write_many(Caller::restricted(&request).as_ref(), request.into_inner())?;
-                Ok(Response::new(prime::primed(outcomes).await))
-            }
-        }
+        let shards = Arc::clone(&self.backend)
+            .shards("does not support WriteMany; send each write as its own request or in a batch")?;
+        let outcomes = shards.write_many(Caller::restricted(&request).as_ref(), request.into_inner())?;
+        Ok(Response::new(prime::primed(outcomes).await))
     }
 
     type ScanStream = scan::ScanStream;
@@ -194,18 +179,11 @@ impl Kv for KvService {
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
         let request = authorized(request)?;
         let timer = self.metrics.start(Rpc::Scan);
-        match &self.plane {
-            Plane::Alone(plane) => scan::start(Arc::clone(plane), request, timer).await,
-            Plane::Shards(plane) => Arc::clone(plane).scan(request, timer).await,
-        }
+        Arc::clone(&self.backend).start_scan(request, timer).await
     }
 
     async fn route(&self, request: Request<v1::RouteRequest>) -> Result<Response<v1::RouteResponse>, Status> {
-        match &self.plane {
-            Plane::Alone(_) => Err(Status::unimplemented(
-                "this node is standalone and has no routes; its status reports its key range",
-            )),
-            Plane::Shards(plane) => plane.route(request.into_inner()).await,
-        }
+        let shards = Arc::clone(&self.backend).shards("has no routes; its status reports its key range")?;
+        shards.route(request.into_inner()).await
     }
 }

@@ -1,15 +1,15 @@
-//! Get and BatchGet.
+//! Builds the responses of Get and BatchGet.
 
 use bytes::Bytes;
 use thermocline_engine::Record;
-use thermocline_kv::{KvError, PAGE_BYTES, ReadPlan, Reader};
+use thermocline_kv::{KvError, PAGE_BYTES, Reader};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::{DataPlane, message_size};
 use crate::byte_bound::HeldBytes;
-use crate::service::{Rejection, consistency, deadline, limits};
+use crate::service::Rejection;
 
 /// Reserved for each key of a page while recent values were small.
 const SMALL_RECORD_BYTES: usize = 16 << 10;
@@ -43,39 +43,6 @@ impl ResponseSize {
 impl DataPlane {
     pub(super) fn reader(&self) -> Reader {
         Reader::new(self.engine.clone(), self.requests.clone())
-    }
-
-    pub(super) async fn get(&self, request: Request<v1::GetRequest>) -> Result<v1::GetResponse, Status> {
-        let deadline = deadline::of(request.metadata());
-        let request = request.into_inner();
-        limits::header(request.header.as_ref())?;
-        // There is no other copy: it has everything.
-        consistency::of(request.read)?;
-        limits::owned_key("key", &request.key, &self.range)?;
-        let record = self.reader().get(&request.key, deadline).await?;
-        Ok(answer(request.key, record))
-    }
-
-    /// The answer, and what it holds.
-    pub(super) async fn batch_get(
-        &self,
-        request: Request<v1::BatchGetRequest>,
-    ) -> Result<(v1::BatchGetResponse, HeldBytes), Status> {
-        let (deadline, size) = (deadline::of(request.metadata()), ResponseSize::of(&request)?);
-        let request = request.into_inner();
-        limits::header(request.header.as_ref())?;
-        consistency::of(request.read)?;
-        limits::at_most("keys", "keys", request.keys.len(), limits::MAX_BATCH_GET_KEYS)?;
-        for (index, key) in request.keys.iter().enumerate() {
-            limits::named(format_args!("keys[{index}]"), |name| limits::key(name, key))?;
-        }
-        limits::owned_keys(request.keys.iter().map(AsRef::as_ref), &self.range)?;
-        let read_page = |keys| async move {
-            let records = self.reader().get_many(ReadPlan { keys, heats: true, deadline }).await?;
-            let results = keys.iter().zip(records).map(|(key, record)| answer(key.clone(), record)).collect();
-            Ok(v1::BatchGetResponse { results, staleness_ms: 0 })
-        };
-        self.read_pages(&request.keys, size, deadline, read_page).await
     }
 
     /// Builds a response page by page, so that one which grows too large for its limit or for the node is refused before all of it

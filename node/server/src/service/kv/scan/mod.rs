@@ -7,10 +7,10 @@
 pub(super) mod local;
 mod position;
 mod sink;
-mod snapshot;
 
 use std::sync::Arc;
 
+use thermocline_kv::visibility::Archive;
 use thermocline_proto::v1;
 use tonic::{Request, Response, Status};
 
@@ -33,7 +33,8 @@ pub(super) async fn start(
     respond(plane.scans.clone(), deadline, timer, move |sink| async move {
         let mut position = check(&plane, &request)?;
         let _slot = sink.open()?;
-        local::scan(&plane, &mut position, Box::new(|| Ok(0)), local::Presentation::default(), &sink).await.map(drop)
+        let records = plane.reader().ranges().scan(0, Archive::default());
+        local::scan(&plane, &mut position, Box::new(|| Ok(0)), records, &sink).await.map(drop)
     })
     .await
 }

@@ -1,4 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -37,14 +38,18 @@ impl Clock for SlowClock {
     }
 }
 
-fn open(folder: &Path, clock: Arc<SlowClock>) -> Engine {
+fn options(folder: &Path) -> EngineOptions {
     // Two of them: in the last tier nothing is kept of what was deleted.
     let tiers = [("hot", 0, Medium::Nvme), ("cold", 10, Medium::Hdd)].map(|(name, rank, medium)| {
         let mut tier = TierSpec::new(name, rank, medium, folder.join(name), 1 << 30);
         tier.settings.reserve_bytes = 1 << 20;
         tier
     });
-    let mut options = EngineOptions::new(tiers.to_vec(), 64 << 20);
+    EngineOptions::new(tiers.to_vec(), 64 << 20)
+}
+
+fn open(folder: &Path, clock: Arc<SlowClock>) -> Engine {
+    let mut options = options(folder);
     options.background_moves = false;
     Engine::open(options, Environment { clock, ..Environment::system(7) }).unwrap()
 }
@@ -149,4 +154,26 @@ async fn unread_large_values_are_bounded_and_do_not_block_scans_of_small_ones() 
     assert_eq!(count(scan_from(&plane, "small").await.unwrap()).await, 1);
     drop(idle);
     assert_eq!(count(scan_from(&plane, "").await.unwrap()).await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_scan_spills_at_an_eviction_and_keeps_its_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut options = options(folder.path());
+    options.tiers[0].settings.size_bytes = 16 << 20;
+    let plane = plane(Engine::open(options, Environment::system(7)).unwrap(), 1 << 30);
+    let put = |number: usize| {
+        let noise =
+            (0..512).flat_map(|word| BuildHasherDefault::<DefaultHasher>::new().hash_one((number, word)).to_le_bytes());
+        plane.engine.put(number.to_string().as_bytes(), &noise.collect::<Vec<_>>(), Durability::Wal).unwrap();
+    };
+    (0..1000).for_each(put);
+    let stalled = scan_from(&plane, "").await.unwrap();
+    let has_spilled = |number| {
+        put(number);
+        let mut files = folder.path().join("cold/incoming").read_dir().into_iter().flatten().flatten();
+        files.any(|file| file.path().extension() == Some("spill".as_ref()))
+    };
+    assert!((0..50_000).any(has_spilled));
+    assert_eq!(count(stalled).await, 1000);
 }

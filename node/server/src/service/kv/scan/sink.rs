@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt, future, stream};
 use thermocline_engine::EngineError;
+use thermocline_kv::range::size_of_record;
 use thermocline_proto::v1;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -29,8 +30,6 @@ const FREE_CHUNK_BYTES: usize = 2 * SMALL_CHUNK_BYTES;
 const OPEN_SCAN_BYTES: usize = 64 << 10;
 /// A scan pauses while this much of it is in transit.
 const BYTES_AHEAD: usize = 2 * CHUNK_BYTES;
-/// The cost of a record beyond its key and value.
-const RECORD_OVERHEAD: usize = 32;
 /// A snapshot keeps deleted data on disk, so no client may hold one for longer.
 const SNAPSHOT_LIFETIME: Duration = Duration::from_secs(120);
 /// At the deadline, the producer has this long to report its own reason.
@@ -116,11 +115,6 @@ fn messages(
         future::ready(outcome.err().map(Err))
     });
     Box::pin(messages.chain(ending))
-}
-
-/// The memory of a record in a chunk.
-pub(super) fn size_of_record(record: &v1::Record) -> usize {
-    record.key.len() + record.value.len() + RECORD_OVERHEAD
 }
 
 impl Sink {

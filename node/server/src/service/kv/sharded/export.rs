@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, stream};
 use thermocline_engine::KeyRange;
+use thermocline_kv::range::TypedPages;
 use thermocline_kv::{Access, Attempts, Context, ErrorKind, KvError, Permit, Served};
 use thermocline_proto::v1::transfer_client::TransferClient;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
@@ -18,14 +19,13 @@ use super::ShardPlane;
 use super::streams::Lease;
 use crate::service::Rejection;
 use crate::service::kv::transfer::export::{Exporter, Responses};
-use crate::service::kv::transfer::pages::Pages;
 use crate::service::limits::MAX_MESSAGE_BYTES;
 
 /// For finding the leader and taking its snapshot, in a call without a deadline.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 enum Started {
-    Local(Box<Pages>),
+    Local(Box<TypedPages>),
     Relayed(Box<Streaming<v1::ExportResponse>>, Lease),
 }
 
@@ -89,18 +89,15 @@ impl ShardPlane {
 
     fn snapshot(&self, attempts: &Attempts<'_>, permit: &Permit, omit_elements: bool) -> Result<Started, KvError> {
         let (keys, start) = (attempts.keys, attempts.keys.start());
-        let snapshot = self.local.engine.hold_snapshot()?;
-        self.replicas().confirm(permit, start)?;
-        // The confirmation does not cover a part that has split off.
-        let shard = permit.resident.descriptor().map(|descriptor| descriptor.range).filter(|shard| shard.covers(keys));
-        let snapshot = snapshot.confine(shard.ok_or_else(|| self.router().changed(start))?);
+        let clock_ms = self.replicas().filter(permit).clock_ms;
+        let pages = self.store.ranges().typed(keys.clone(), clock_ms, omit_elements, || {
+            self.replicas().confirm(permit, start)?;
+            // The confirmation does not cover a part that has split off.
+            let shard = permit.resident.descriptor().map(|descriptor| descriptor.range);
+            shard.filter(|shard| shard.covers(keys)).ok_or_else(|| self.router().changed(start))
+        })?;
         self.replicas().count_read(attempts.context, permit, [start]);
-        Ok(Started::Local(Box::new(Pages::new(
-            snapshot,
-            keys.clone(),
-            self.replicas().filter(permit).clock_ms,
-            omit_elements,
-        ))))
+        Ok(Started::Local(Box::new(pages)))
     }
 
     async fn open_export(

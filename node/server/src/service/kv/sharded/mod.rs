@@ -1,8 +1,8 @@
 //! The `Kv` service of a node in a replicated cluster: it checks requests, passes them to the request core, and encodes the results.
 
+mod backend;
 mod export;
 mod get_many;
-mod read;
 mod scan;
 mod streams;
 mod write;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 pub use get_many::ReadsService;
 use streams::ScanConnections;
+use thermocline_cluster::{Cluster, LocalNode, PeerLinks};
 use thermocline_kv::{Context, Replicas, Router, Store};
 use thermocline_proto::{FIRST_OWN_KEY, ZONE_METADATA, v1};
 use thermocline_shard::session::{ClientId, RequestId};
@@ -22,8 +23,6 @@ pub(crate) use write::update_of;
 pub use write_many::Outcomes;
 
 use super::{DataPlane, message_size};
-use crate::cluster::{Cluster, LocalNode};
-use crate::peers::PeerLinks;
 use crate::prefetch::Chains;
 use crate::service::{Rejection, limits};
 use crate::telemetry::chain;
@@ -62,7 +61,7 @@ fn check_key(context: &Context, field: &str, key: &[u8]) -> Result<(), Rejection
 impl ShardPlane {
     /// The data plane over a node's replicas.
     pub(crate) fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>, chains: Chains) -> Self {
-        let node = Arc::new(LocalNode::new(Arc::clone(&cluster), crate::system::enforced_limit()));
+        let node = Arc::new(LocalNode::new(Arc::clone(&cluster), thermocline_system::enforced_limit()));
         let peers = Arc::new(PeerLinks::new(Arc::clone(&cluster)));
         let store = Arc::new(Store::new(node, Arc::<Cluster>::clone(&cluster), peers, local.reader()));
         Self { cluster, local, store, chains, scan_connections: ScanConnections::default() }

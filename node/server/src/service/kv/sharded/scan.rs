@@ -143,12 +143,12 @@ impl Call {
         let (replicas, permit, start) = (self.plane.replicas(), Arc::new(permit), position.keys().start().to_vec());
         replicas.count_read(&self.context, &permit, [start.as_slice()]);
         let archive = self.plane.store.archived().clone();
-        let presentation = local::Presentation { clock_ms: replicas.filter(&permit).clock_ms, archive };
+        let records = self.plane.store.ranges().scan(replicas.filter(&permit).clock_ms, archive);
         let (plane, confirmed) = (Arc::clone(&self.plane), Arc::clone(&permit));
         let confirm = Box::new(move || Ok(plane.replicas().confirm(&confirmed, &start)?));
         let scanned = tokio::select! {
             biased;
-            scanned = local::scan(&self.plane.local, position, confirm, presentation, &self.sink).err_into() => scanned,
+            scanned = local::scan(&self.plane.local, position, confirm, records, &self.sink).err_into() => scanned,
             error = permit.withdrawal() => Err(error),
         };
         scanned.map_err(|error| replicas.unless_readable_elsewhere(error, position.keys().start()))

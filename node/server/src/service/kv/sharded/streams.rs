@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thermocline_cluster::{Cluster, PeerPath};
 use thermocline_proto::replica::v1::Listener;
 use thermocline_security::Transport;
 use thermocline_shard::NodeId;
 use tonic::transport::{Channel, Endpoint};
-
-use crate::cluster::{Cluster, PeerPath};
 
 /// The bytes that an idle stream buffers on this node.
 pub(super) const STREAM_WINDOW: u32 = 128 << 10;

@@ -4,32 +4,14 @@ use bytes::Bytes;
 use thermocline_proto::v1;
 use thermocline_shard::operation::{Change, Update, plain};
 use tokio::time::Instant;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use super::{ShardPlane, check_key, context_of, request_id};
 use crate::service::kv::write::parse;
-use crate::service::{Rejection, deadline, limits};
+use crate::service::{Rejection, limits};
 
 impl ShardPlane {
-    pub(in crate::service::kv) async fn put(
-        &self,
-        request: Request<v1::PutRequest>,
-    ) -> Result<v1::WriteResponse, Status> {
-        let deadline = deadline::of(request.metadata());
-        let v1::PutRequest { header, key, value, .. } = request.into_inner();
-        self.write_key(header, deadline, key, Some(value)).await
-    }
-
-    pub(in crate::service::kv) async fn delete(
-        &self,
-        request: Request<v1::DeleteRequest>,
-    ) -> Result<v1::WriteResponse, Status> {
-        let deadline = deadline::of(request.metadata());
-        let v1::DeleteRequest { header, key, .. } = request.into_inner();
-        self.write_key(header, deadline, key, None).await
-    }
-
-    async fn write_key(
+    pub(super) async fn write_key(
         &self,
         header: Option<v1::RequestHeader>,
         deadline: Option<Instant>,
@@ -43,7 +25,7 @@ impl ShardPlane {
         Ok(self.store.update_plain(&context, update, id).await?)
     }
 
-    pub(in crate::service::kv) async fn write(
+    pub(super) async fn write_batch(
         &self,
         request: v1::WriteRequest,
         deadline: Option<Instant>,

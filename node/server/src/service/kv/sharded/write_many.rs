@@ -63,7 +63,7 @@ impl ShardPlane {
         let leads = |key: &Bytes| self.cluster.host.owner(key).is_some_and(|resident| resident.replica().leads());
         let forwarded_key = write.mutations.iter().find_map(key_of).filter(|key| !leads(key)).cloned();
         let result = match permission {
-            Ok(()) => self.write(write, deadline, false).await,
+            Ok(()) => self.write_batch(write, deadline, false).await,
             Err(denied) => Err(denied),
         };
         timer.finish(result.as_ref().err().map(Status::code));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use prost::Message;
+use thermocline_kv::range::{TYPED_PAGE_BYTES, TypedPage, TypedPages};
 use thermocline_kv::visibility::Archive;
 use thermocline_proto::v1;
 use tokio::sync::mpsc;
@@ -14,7 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use super::pages::{PAGE_BYTES, Page, Pages};
 use crate::admission::AdmissionPool;
 use crate::byte_bound::HeldBytes;
 use crate::service::status;
@@ -24,7 +24,7 @@ const SNAPSHOT_LIFETIME: Duration = Duration::from_secs(120);
 /// A client that takes no response for this long loses its stream.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The memory of an open export: one page that is read, and one in transit.
-const OPEN_EXPORT_BYTES: usize = 2 * PAGE_BYTES;
+const OPEN_EXPORT_BYTES: usize = 2 * TYPED_PAGE_BYTES;
 
 pub(in crate::service::kv) type Responses = BoxStream<'static, Result<v1::ExportResponse, Status>>;
 
@@ -47,7 +47,7 @@ impl Exporter {
     /// Streams the pages of a local snapshot. `end` is the `next_key` after the last one. `failed` makes the client's error.
     pub(in crate::service::kv) fn stream(
         self,
-        pages: Pages,
+        pages: TypedPages,
         archive: Archive,
         end: Bytes,
         failed: impl FnOnce(Status) -> Status + Send + 'static,
@@ -100,13 +100,12 @@ struct Sink {
 }
 
 impl Sink {
-    async fn send_pages(&self, mut pages: Pages, archive: &Archive, end: Bytes) -> Result<(), Status> {
+    async fn send_pages(&self, mut pages: TypedPages, archive: &Archive, end: Bytes) -> Result<(), Status> {
         let started = Instant::now();
         loop {
-            let read = self.scans.run_admitted(None, move || (pages.read(), pages)).await;
             let page;
-            (page, pages) = read.map_err(|error| status::of_admission(&error))?;
-            self.send_page(page.map_err(|error| status::of_engine(&error))?, archive).await?;
+            (page, pages) = pages.next().await?;
+            self.send_page(page, archive).await?;
             let next_key = match pages.next_key() {
                 _ if pages.is_inside_collection() => continue,
                 Some(_) if started.elapsed() < SNAPSHOT_LIFETIME => continue,
@@ -119,8 +118,8 @@ impl Sink {
     }
 
     /// Fetches the values of stubs a few MiB at a time. An empty page is sent too, so that the client sees progress.
-    async fn send_page(&self, page: Page, archive: &Archive) -> Result<(), Status> {
-        let (Page { mut records, mut stubs, .. }, mut sent) = (page, 0);
+    async fn send_page(&self, page: TypedPage, archive: &Archive) -> Result<(), Status> {
+        let (TypedPage { mut records, mut stubs, .. }, mut sent) = (page, 0);
         while !stubs.is_empty() {
             let stub = |(index, version): &(usize, u64)| v1::Record {
                 key: records[index - sent].key.clone(),
@@ -146,7 +145,7 @@ impl Sink {
         let permit = timeout(IDLE_TIMEOUT, self.sender.reserve()).await.map_err(idle)?;
         let permit = permit.map_err(|_| Status::cancelled("the client closed the export"))?;
         // The slot covers an ordinary page.
-        let held = self.scans.reserve_answer(response.encoded_len().saturating_sub(PAGE_BYTES), None).await;
+        let held = self.scans.reserve_answer(response.encoded_len().saturating_sub(TYPED_PAGE_BYTES), None).await;
         permit.send(Ok((response, held.map_err(|error| status::of_admission(&error))?)));
         Ok(())
     }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_kv::{Isolation, Store};
+use thermocline_kv::Isolation;
+use thermocline_kv::range::COLLECTION_TYPES;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
@@ -16,7 +17,6 @@ use thermocline_structures::portable::{self, Element, Head, Type};
 use thermocline_structures::{Program, Protocol, keys};
 use tonic::Status;
 
-use super::COLLECTION_TYPES;
 use crate::owned_range::printable;
 use crate::service::kv::{ShardPlane, request_id, with_routes};
 use crate::service::{Rejection, limits, status};
@@ -30,7 +30,6 @@ const CHANGE_OVERHEAD_BYTES: usize = 96;
 
 pub(super) struct Importer<'a> {
     pub(super) plane: &'a Arc<ShardPlane>,
-    pub(super) store: &'a Store,
     pub(super) random: fn() -> u64,
 }
 
@@ -41,7 +40,7 @@ impl Importer<'_> {
         check(&records)?;
         if records.iter().any(|record| record.r#type() == v1::ValueType::Stream || record.key.starts_with(keys::PREFIX))
         {
-            self.store.require_v2_programs().await?;
+            self.plane.store.require_v2_programs().await?;
         }
         if let Some(part) = records.pop_if(|record| record.offset > 0) {
             return self.extend(part).await;
@@ -56,7 +55,7 @@ impl Importer<'_> {
         let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, random)).await;
         let (length, changes) = computed.map_err(|error| status::of_admission(&error))??;
         let changes = changes.into_iter().map(|change| Change { bulk, ..change }).collect();
-        self.store.update(Update { changes, ..Update::default() }, request_id(header.as_ref())?).await?;
+        self.plane.store.update(Update { changes, ..Update::default() }, request_id(header.as_ref())?).await?;
         Ok(length)
     }
 
@@ -108,7 +107,7 @@ impl Importer<'_> {
 
     /// The head of a part's collection, and its version.
     async fn stored_head(&self, part: &v1::TypedRecord) -> Result<(Head, u64), Status> {
-        let stored = self.store.get(part.key.clone()).await?;
+        let stored = self.plane.store.get(part.key.clone()).await?;
         let stored = stored.filter(|stored| stored.r#type() == v1::RecordType::Collection);
         let found = stored.and_then(|stored| Some((Head::parse(stored.value)?, stored.version)));
         found.filter(|(head, _)| Some(head.of()) == collection_type(part)).ok_or_else(|| changed(&part.key))
@@ -120,7 +119,7 @@ impl Importer<'_> {
         program.watch(key.clone(), Some(version));
         commands.iter().for_each(|command| program.push(command));
         let program = wire::Program { keys: vec![key.clone()], code: program.encode(), ..wire::Program::default() };
-        let replies = self.store.run(program, Isolation::Atomic).await?;
+        let replies = self.plane.store.run(program, Isolation::Atomic).await?;
         let replies = replies.filter(|replies| !replies.is_empty());
         replies.ok_or_else(|| Status::unavailable("the collection changed during the write; try again"))
     }

@@ -1,0 +1,9 @@
+//! The meta shard's records, and routing by its index of shards.
+
+mod directory;
+pub(crate) mod publishing;
+mod routing;
+pub(crate) mod sweeping;
+
+pub use directory::{Directory, DirectoryError};
+pub use routing::Router;

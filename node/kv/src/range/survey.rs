@@ -1,0 +1,151 @@
+//! Reads the start of a range and separates garbage from live records. It adds no heat.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thermocline_engine::{Engine, EngineError, KeyRange, Record, RecordType, ScanOptions, Snapshot};
+use thermocline_shard::host::{Consistency, Resident};
+use thermocline_shard::operation::{detailed, is_expired};
+use thermocline_shard::program::entry_of;
+use thermocline_structures::{Entry, generation_prefix, head_of, is_orphan};
+use tokio::time::{Duration, Instant};
+
+use super::{RangeReader, confirmed};
+use crate::Result;
+
+/// The weight that one survey reads. A record weighs 1, and 1 more for each KiB.
+pub const SWEEP_WEIGHT: u64 = 4096;
+/// The cost of seeking past the elements of a live collection.
+const SEEK_WEIGHT: u64 = 16;
+
+/// Keys with their versions.
+type Garbage = Vec<(Bytes, u64)>;
+
+#[derive(Default)]
+pub struct Survey {
+    pub expired: Garbage,
+    pub orphans: Garbage,
+    /// The collections with live elements.
+    pub heads: Vec<Bytes>,
+    /// The first key that was not read, if the range has one.
+    pub unread: Option<Bytes>,
+    pub records: u64,
+    weight: u64,
+    pub live_weight: u64,
+    /// Expiries and weights of live records.
+    pub expiring: Vec<(u64, u64)>,
+    /// Excludes the wait for its turn.
+    pub read_time: Duration,
+}
+
+impl RangeReader {
+    /// Surveys the start of `part` on its leader, by `now_ms` or the shard's clock if that is later. It waits for the transactions
+    /// that hold keys of `locked`, which must cover `part`.
+    pub async fn survey(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        locked: &KeyRange,
+        part: &KeyRange,
+        now_ms: u64,
+    ) -> Result<Survey> {
+        let part = part.clone();
+        let take = |shard, clock_ms| self.bulk(move |engine| Survey::take(engine, &shard, &part, now_ms.max(clock_ms)));
+        let mut survey = confirmed(resident, locked, Consistency::Leader, take).await?;
+        if !survey.orphans.is_empty() {
+            // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
+            let orphans = std::mem::take(&mut survey.orphans);
+            let check = |_, _| self.bulk(move |engine| still_orphans(engine, orphans));
+            survey.orphans = confirmed(resident, locked, Consistency::Leader, check).await?;
+        }
+        Ok(survey)
+    }
+}
+
+impl Survey {
+    /// Reads up to [`SWEEP_WEIGHT`] of `range`, which lies in `shard`.
+    fn take(engine: &Engine, shard: &KeyRange, range: &KeyRange, now_ms: u64) -> Result<Self, EngineError> {
+        let (snapshot, started) = (engine.snapshot()?, Instant::now());
+        let (mut survey, mut heads) = (Self::default(), Heads::new(&snapshot));
+        let mut scan = snapshot.peek_scan(range, ScanOptions::default());
+        while let Some((key, record)) = scan.next().transpose()? {
+            if survey.weight >= SWEEP_WEIGHT {
+                survey.unread = Some(key);
+                break;
+            }
+            survey.records += 1;
+            survey.weight += weight(&key, &record);
+            let is_element = record.value.attributes().record_type == RecordType::Element;
+            let Some(head_key) = head_of(&key).filter(|head| is_element && shard.contains(head)) else {
+                survey.add_record(key, &record, now_ms);
+                continue;
+            };
+            // An expired head still counts here. Only the log decides that it is gone, and that delete causes another sweep.
+            let head = heads.get(head_key)?;
+            if is_orphan(&key, head) {
+                survey.orphans.push((key, record.version));
+                continue;
+            }
+            survey.add_collection(key.slice_ref(head_key), head.map_or(0, |head| head.expires_at_ms));
+            let generation = generation_prefix(&key).map_or_else(|| KeyRange::single(&key), KeyRange::prefix);
+            let Some(next) = generation.end().filter(|next| range.contains(next)) else { break };
+            scan = snapshot.peek_scan(&range.from_key(next), ScanOptions::default());
+        }
+        Ok(Self { read_time: started.elapsed(), ..survey })
+    }
+
+    fn add_record(&mut self, key: Bytes, record: &Record, now_ms: u64) {
+        let (expires_at_ms, weight) = (record.value.attributes().expires_at_ms, weight(&key, record));
+        if is_expired(expires_at_ms, now_ms) {
+            self.expired.push((key, record.version));
+        } else {
+            self.live_weight += weight;
+            self.expiring.extend((expires_at_ms != 0).then_some((expires_at_ms, weight)));
+        }
+    }
+
+    fn add_collection(&mut self, head: Bytes, expires_at_ms: u64) {
+        self.heads.push(head);
+        self.weight += SEEK_WEIGHT;
+        self.live_weight += SEEK_WEIGHT;
+        self.expiring.extend((expires_at_ms != 0).then_some((expires_at_ms, SWEEP_WEIGHT)));
+    }
+}
+
+/// The elements that are orphans now too.
+fn still_orphans(engine: &Engine, elements: Garbage) -> Result<Garbage, EngineError> {
+    let snapshot = engine.snapshot()?;
+    let (mut heads, mut orphans) = (Heads::new(&snapshot), Vec::new());
+    for (key, version) in elements {
+        if let Some(head) = head_of(&key)
+            && is_orphan(&key, heads.get(head)?)
+        {
+            orphans.push((key, version));
+        }
+    }
+    Ok(orphans)
+}
+
+fn weight(key: &[u8], record: &Record) -> u64 {
+    1 + (key.len() + record.value.len()) as u64 / 1024
+}
+
+/// Looks up the head of consecutive elements once.
+struct Heads<'a> {
+    snapshot: &'a Snapshot<'a>,
+    key: Bytes,
+    entry: Option<Entry>,
+}
+
+impl<'a> Heads<'a> {
+    const fn new(snapshot: &'a Snapshot<'a>) -> Self {
+        Self { snapshot, key: Bytes::new(), entry: None }
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<&Entry>, EngineError> {
+        if self.key != key {
+            self.key = Bytes::copy_from_slice(key);
+            self.entry = self.snapshot.get(key)?.map(|record| entry_of(detailed(Bytes::new(), record)));
+        }
+        Ok(self.entry.as_ref())
+    }
+}

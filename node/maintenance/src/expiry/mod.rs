@@ -1,0 +1,159 @@
+//! The sweeper: each shard's leader deletes expired records and orphaned collection elements, without client reads.
+//!
+//! Reads hide such records anyway, so a sweep only frees space. `schedule` picks a `segment`, the range reader surveys it, and the
+//! deletes go through the shard's log, which checks each version and expiry again. While Redis keyspace notifications report
+//! expiry, a segment is swept as soon as one of its records expires, and the sweep publishes the events.
+
+mod schedule;
+#[cfg(test)]
+mod schedule_test;
+mod segment;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prometheus::IntCounter;
+use thermocline_cluster::Cluster;
+use thermocline_engine::{Engine, KeyRange, WriteObserver, chain};
+use thermocline_kv::range::Survey;
+use thermocline_kv::{ErrorKind, KvError, Store};
+use thermocline_redis::Frontend;
+use thermocline_shard::host::Resident;
+use tokio::time::sleep;
+
+use self::schedule::Schedule;
+use self::segment::Segment;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The sweeper rests for this many times as long as it has read.
+const REST: u32 = 4;
+const RETRY_MS: u64 = 10_000;
+
+#[derive(Debug, thiserror::Error)]
+enum SweepError {
+    #[error("cannot read the records")]
+    Read(#[source] KvError),
+    #[error("cannot delete the records")]
+    Reclaim(#[from] KvError),
+}
+
+#[derive(Debug, Clone)]
+pub struct ExpiryMetrics {
+    pub scanned: IntCounter,
+    pub expired: IntCounter,
+    pub orphaned: IntCounter,
+    pub failures: IntCounter,
+}
+
+struct Sweeper {
+    cluster: Arc<Cluster>,
+    store: Arc<Store>,
+    redis: Option<Arc<Frontend>>,
+    schedule: Arc<Schedule>,
+    metrics: ExpiryMetrics,
+}
+
+/// Sweeps the shards that this node leads, until the future is dropped.
+pub async fn run(cluster: Arc<Cluster>, store: Arc<Store>, redis: Option<Arc<Frontend>>, metrics: ExpiryMetrics) {
+    let schedule = Arc::new(Schedule::new());
+    if let Err(error) = cluster.host.store().observe_writes(Arc::<Schedule>::clone(&schedule)) {
+        tracing::error!(%error, "cannot start the expiry sweeper; expired records keep their space");
+        return;
+    }
+    let sweeper = Sweeper { cluster, store, redis, schedule, metrics };
+    let mut clocks = BTreeMap::new();
+    loop {
+        sleep(INTERVAL).await;
+        let earlier = std::mem::take(&mut clocks);
+        for resident in sweeper.cluster.host.all() {
+            let (replica, clock_ms) = (resident.replica().id(), resident.ledger().clock_ms());
+            // A shard without a clock has never had a record with attributes.
+            if clock_ms != 0
+                && let Some(descriptor) = resident.descriptor()
+            {
+                clocks.insert(replica, clock_ms);
+                // After a reset, the shard's sweeps are still scheduled by its former clock.
+                if earlier.get(&replica).is_some_and(|earlier_ms| *earlier_ms > clock_ms) {
+                    sweeper.schedule.replaced(&descriptor.range);
+                }
+                Box::pin(sweeper.sweep_shard(&resident, &descriptor.range)).await;
+            }
+        }
+    }
+}
+
+impl Sweeper {
+    fn now_ms(&self, resident: &Resident<Engine>) -> u64 {
+        self.cluster.host.now_millis().max(resident.ledger().clock_ms())
+    }
+
+    /// Sweeps the due segments once, in key order.
+    async fn sweep_shard(&self, resident: &Arc<Resident<Engine>>, shard: &KeyRange) {
+        // The setting is checked last, because an idle cluster should not read it.
+        if resident.replica().leads()
+            && self.schedule.has_expired(shard, self.now_ms(resident))
+            && self.redis.as_ref().is_some_and(Frontend::reports_expiry)
+        {
+            self.schedule.expedite(shard);
+        }
+        let mut rest = shard.clone();
+        while resident.replica().leads()
+            && !self.cluster.is_log_under_reserve()
+            && !resident.replica().needs_full_follower()
+        {
+            let now_ms = self.now_ms(resident);
+            let Some(range) = self.schedule.claim(&rest, now_ms) else { return };
+            let (segment, unread) = match self.sweep(resident, shard, &range, now_ms).await {
+                Ok(swept) => swept,
+                Err(error) => {
+                    self.report(resident, &error);
+                    let retry = Segment::due_at(now_ms.saturating_add(RETRY_MS));
+                    return self.schedule.finish(shard, range.start(), None, retry);
+                }
+            };
+            self.schedule.finish(shard, range.start(), unread.as_deref(), segment);
+            let Some(next) = unread.as_deref().or_else(|| range.end()).filter(|next| shard.contains(next)) else {
+                return;
+            };
+            rest = shard.from_key(next);
+        }
+    }
+
+    /// Sweeps the start of a range. Returns the summary of that part, and the first key after it if the range has more.
+    async fn sweep(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        shard: &KeyRange,
+        range: &KeyRange,
+        now_ms: u64,
+    ) -> Result<(Segment, Option<Bytes>), SweepError> {
+        let survey =
+            Box::pin(self.store.ranges().survey(resident, shard, range, now_ms)).await.map_err(SweepError::Read)?;
+        sleep(survey.read_time * REST).await;
+        self.metrics.scanned.inc_by(survey.records);
+        survey.heads.iter().for_each(|head| self.schedule.watch(head));
+        let segment = Segment::remaining(&survey, now_ms);
+        let Survey { expired, orphans, unread, .. } = survey;
+        let (keys, orphaned): (Vec<_>, _) = (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len());
+        Box::pin(self.store.reclaim(expired)).await?;
+        self.metrics.expired.inc_by(keys.len() as u64);
+        if let Some(redis) = self.redis.as_ref().filter(|_| !keys.is_empty()) {
+            Box::pin(redis.expired(keys)).await;
+        }
+        Box::pin(self.store.reclaim(orphans)).await?;
+        self.metrics.orphaned.inc_by(orphaned as u64);
+        Ok((segment, unread))
+    }
+
+    fn report(&self, resident: &Resident<Engine>, error: &SweepError) {
+        let (shard, cause) = (resident.shard(), chain(error));
+        if matches!(error, SweepError::Read(error) if error.kind() == ErrorKind::Unavailable) {
+            tracing::debug!(%shard, error = cause, "an expiry sweep was interrupted");
+        } else {
+            self.metrics.failures.inc();
+            tracing::warn!(%shard, error = cause, "an expiry sweep failed and will be retried");
+        }
+    }
+}
