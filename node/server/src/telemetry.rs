@@ -4,6 +4,22 @@ use thiserror::Error;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::{Directive, ParseError};
 
+/// Log targets under `thermocline_node`, and the targets in internal crates that they cover. A later entry prevails.
+const INTERNAL_TARGETS: &[(&str, &str)] = &[
+    ("", "changes"),
+    ("", "cluster"),
+    ("", "maintenance"),
+    ("", "system"),
+    ("::cluster", "cluster"),
+    ("::clock", "cluster::clock"),
+    ("::archive", "changes::archive"),
+    ("::cuts", "changes::cuts"),
+    ("::feed", "changes::feed"),
+    ("::disks", "maintenance::disks"),
+    ("::expiry", "maintenance::expiry"),
+    ("::scrub", "maintenance::scrub"),
+];
+
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
@@ -37,7 +53,7 @@ pub enum TelemetryError {
 pub fn init(format: LogFormat, filter: &str) -> Result<(), TelemetryError> {
     let invalid = |source: ParseError| TelemetryError::Filter { filter: filter.to_owned(), source };
     let audit: Directive = format!("{}=info", crate::audit::TARGET).parse().map_err(invalid)?;
-    let filter = EnvFilter::try_new(filter).map_err(invalid)?.add_directive(audit);
+    let filter = EnvFilter::try_new(with_internal_crates(filter)).map_err(invalid)?.add_directive(audit);
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -48,6 +64,15 @@ pub fn init(format: LogFormat, filter: &str) -> Result<(), TelemetryError> {
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
     }
     .map_err(|_| TelemetryError::Twice)
+}
+
+/// Repeats the directives for the node's targets for the crates that log on their behalf. The given ones come last, and so prevail.
+fn with_internal_crates(filter: &str) -> String {
+    let implied = INTERNAL_TARGETS.iter().flat_map(|(module, target)| {
+        let rests = filter.split(',').filter_map(move |one| one.strip_prefix("thermocline_node")?.strip_prefix(module));
+        rests.filter(|rest| !rest.starts_with([':', '_'])).map(move |rest| format!("thermocline_{target}{rest},"))
+    });
+    implied.collect::<String>() + filter
 }
 
 pub use thermocline_engine::chain;
@@ -62,6 +87,16 @@ mod tests {
     fn a_chain_names_every_cause_once() {
         let error = ConfigError::Read { path: "node.yaml".into(), source: std::io::Error::other("disk on fire") };
         assert_eq!(chain(&error), "cannot read the configuration file node.yaml: disk on fire");
+    }
+
+    #[test]
+    fn a_filter_for_the_node_covers_its_internal_crates() {
+        let parsed = |filter| EnvFilter::new(with_internal_crates(filter)).to_string();
+        let filter = parsed("thermocline_system=off,thermocline_node::cluster=trace,thermocline_node=debug");
+        for directive in ["thermocline_system=off", "thermocline_cluster=trace", "thermocline_changes=debug"] {
+            assert!(filter.contains(directive), "{filter}");
+        }
+        assert_eq!(parsed("thermocline_node_config=debug"), "thermocline_node_config=debug");
     }
 
     #[test]
