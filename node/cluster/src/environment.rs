@@ -145,6 +145,6 @@ impl Node for LocalNode {
     }
 
     fn count(&self, shard: ShardId, writes: bool, context: &Context, keys: &mut dyn Iterator<Item = &[u8]>) {
-        self.cluster.figures.used(shard, writes, keys, context.client_zone(&self.cluster.zone_bytes));
+        self.cluster.figures.count_request(shard, writes, keys, context.client_zone(&self.cluster.zone_bytes));
     }
 }

@@ -33,6 +33,6 @@ pub use repair::RepairService;
 pub use repair::salvage::SalvageService;
 pub use replication::{NodeHost, ReplicasService, Wire, only_for, only_members};
 pub use snapshots::{Copied, Copies};
-pub use statistics::{Figures, SplitKey};
+pub use statistics::{Figures, Named, SplitKey};
 pub use tasks::fitness::FitnessService;
 pub use transport::{FeaturesService, LineError, Lines, Mesh, PeerPath, RedisPeer, RelayService};

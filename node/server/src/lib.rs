@@ -42,7 +42,7 @@ pub use thermocline_kv::{admission, byte_bound};
 pub mod cluster {
     pub use thermocline_cluster::{
         Book, BookError, Cluster, ClusterError, ClusterSettings, Copied, Copies, Directory, DirectoryError, Feature,
-        FeaturesService, Figures, Lines, NodeEntry, NodeHost, NotEnabled, ReplicasService, RoundTrips, Router,
+        FeaturesService, Figures, Lines, Named, NodeEntry, NodeHost, NotEnabled, ReplicasService, RoundTrips, Router,
         SplitKey, Wire, only_for,
     };
 }

@@ -4,4 +4,4 @@ pub(crate) mod counts;
 pub(crate) mod figures;
 
 pub(crate) use counts::Counts;
-pub use figures::{Figures, SplitKey};
+pub use figures::{Figures, Named, SplitKey};

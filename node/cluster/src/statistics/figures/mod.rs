@@ -2,6 +2,7 @@
 //! (`usage`); rates and sizes are worked out now and then, in the background. All of it is estimated, none of it is kept over a
 //! restart.
 
+mod compat;
 mod rate;
 mod usage;
 mod zones;
@@ -20,6 +21,7 @@ use thermocline_shard::{ReplicaId, Role, ShardId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use self::compat::Named;
 use self::usage::Usage;
 use crate::replication::NodeHost;
 
@@ -85,7 +87,13 @@ struct Sized {
 
 impl Figures {
     /// Counts a request from a zone that has read or written these keys of a shard.
-    pub fn used<'a>(&self, shard: ShardId, writes: bool, keys: impl Iterator<Item = &'a [u8]>, zone: &[u8]) {
+    pub(crate) fn count_request<'a>(
+        &self,
+        shard: ShardId,
+        writes: bool,
+        keys: impl Iterator<Item = &'a [u8]>,
+        zone: &[u8],
+    ) {
         let count = match self.used.load().get(&shard) {
             Some(usage) => usage.note(keys, zone, writes),
             None => self.usage(shard).note(keys, zone, writes),
@@ -274,10 +282,10 @@ mod tests {
     fn client_writes_count_keys_without_reads_and_without_the_meta_shard() {
         let figures = Figures::default();
         let keys = |count| std::iter::repeat_n(&b"key"[..], count);
-        figures.used(ShardId(1), true, keys(3), b"");
-        figures.used(ShardId(2), true, keys(1), b"");
-        figures.used(ShardId(1), false, keys(10), b"");
-        figures.used(ShardId::META, true, keys(100), b"");
+        figures.used(ShardId(1), true, figures.name(keys(3), &Bytes::new()));
+        figures.count_request(ShardId(2), true, keys(1), b"");
+        figures.count_request(ShardId(1), false, keys(10), b"");
+        figures.count_request(ShardId::META, true, keys(100), b"");
         assert_eq!(figures.client_writes(), 4);
     }
 }
