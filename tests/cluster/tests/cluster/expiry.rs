@@ -27,7 +27,7 @@ fn stored_bytes(cluster: &Cluster) -> Result<f64> {
 }
 
 /// Writes records of 1 KiB that do not compress.
-async fn fill(client: &Client, prefix: &str, count: u64, expiry: Expiry) -> Result<()> {
+pub async fn fill(client: &Client, prefix: &str, count: u64, expiry: Expiry) -> Result<()> {
     let mut random = ChaCha8Rng::seed_from_u64(count);
     for first in (0..count).step_by(500) {
         let mut batch = Batch::new();

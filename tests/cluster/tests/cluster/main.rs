@@ -28,6 +28,7 @@ mod moves;
 mod outages;
 mod overload;
 mod pools;
+mod range_reads;
 mod read_shares;
 mod recovery;
 mod redis_applications;

@@ -17,23 +17,31 @@ use tokio::task::JoinSet;
 
 const MIB: u64 = 1 << 20;
 /// The key prefix of each shard.
-const SHARDS: [&str; 4] = ["a", "b", "c", "d"];
+pub const SHARDS: [&str; 4] = ["a", "b", "c", "d"];
 const BATCH_RECORDS: u64 = 250;
 const WRITERS_PER_NODE: usize = 2;
 /// A bound for hangs.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-struct Scale {
-    hot_mib: u64,
+pub struct Scale {
+    pub hot_mib: u64,
     /// Records of 1 KB. They are overwritten for as long as a move runs.
-    records: u64,
-    /// The rate limit of each move.
-    move_rate: &'static str,
+    pub records: u64,
+}
+
+impl Scale {
+    pub fn start(&self) -> Result<Cluster> {
+        let sizes = [("hot", self.hot_mib), ("warm", 4 * self.hot_mib), ("cold", 8192)];
+        let resize = |spec: Spec, (tier, mib)| spec.object("StorageTier", tier, json!({"size": format!("{mib}Mi")}));
+        let cluster = Cluster::start(sizes.into_iter().fold(Spec::default().paused(), resize))?;
+        SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
+        Ok(cluster)
+    }
 }
 
 /// What the writers and the sampler share with the test.
 #[derive(Default)]
-struct Load {
+pub struct Load {
     batches: AtomicU64,
     is_stopped: AtomicBool,
     /// The most bytes in each node's hot directory.
@@ -62,6 +70,25 @@ fn hot_bytes(node: &Path) -> u64 {
 }
 
 impl Load {
+    /// Returns when half of the records are written.
+    pub async fn start(cluster: &Cluster, scale: &Scale) -> Result<(Arc<Self>, JoinSet<()>)> {
+        let (load, mut tasks) = (Arc::new(Self::default()), JoinSet::new());
+        tasks.spawn(Arc::clone(&load).sample(NODES.map(|node| cluster.node_directory(node))));
+        for node in NODES.repeat(WRITERS_PER_NODE) {
+            tasks.spawn(Arc::clone(&load).write(cluster.client_of(cluster.kv(node)?).await?, scale.records));
+        }
+        load.until(scale, "half of the records are written", || Ok(load.records() >= scale.records / 2)).await?;
+        Ok((load, tasks))
+    }
+
+    pub async fn finish(&self, scale: &Scale, tasks: JoinSet<()>) -> Result<()> {
+        self.until(scale, "all records are written", || Ok(self.records() >= scale.records)).await?;
+        self.is_stopped.store(true, Ordering::Relaxed);
+        tokio::time::timeout(TIMEOUT, tasks.join_all()).await?;
+        ensure!(self.peaks_mib().iter().all(|peak| *peak > scale.hot_mib / 4), "a hot tier was hardly used");
+        Ok(())
+    }
+
     async fn write(self: Arc<Self>, client: Client, records: u64) {
         while !self.is_stopped.load(Ordering::Relaxed) {
             let first = self.batches.fetch_add(1, Ordering::Relaxed) * BATCH_RECORDS % records;
@@ -118,34 +145,23 @@ fn has_completed(cluster: &Cluster, name: &str) -> Result<bool> {
 }
 
 async fn move_under_load(scale: Scale) -> Result<()> {
-    let sizes = [("hot", scale.hot_mib), ("warm", 4 * scale.hot_mib), ("cold", 8192)];
-    let resize = |spec: Spec, (tier, mib)| spec.object("StorageTier", tier, json!({"size": format!("{mib}Mi")}));
-    let cluster = Cluster::start(sizes.into_iter().fold(Spec::default().paused(), resize))?;
-    SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
+    let cluster = scale.start()?;
     // The receiver gets a shard beforehand, so that its tier is full too.
     cluster.move_shard(SHARDS[3])?;
     let moved = [("first", cluster.shard_of(SHARDS[0])?), ("second", cluster.shard_of(SHARDS[1])?)];
 
-    let (load, mut tasks) = (Arc::new(Load::default()), JoinSet::new());
-    tasks.spawn(Arc::clone(&load).sample(NODES.map(|node| cluster.node_directory(node))));
-    for node in NODES.repeat(WRITERS_PER_NODE) {
-        tasks.spawn(Arc::clone(&load).write(cluster.client_of(cluster.kv(node)?).await?, scale.records));
-    }
-    load.until(&scale, "half of the records are written", || Ok(load.records() >= scale.records / 2)).await?;
+    let (load, tasks) = Load::start(&cluster, &scale).await?;
     for (name, shard) in &moved {
         let spec = json!({
             "kind": "MoveReplica", "shard": shard.id,
-            "from": shard.follower()?, "to": shard.witness()?, "bytesPerSecond": scale.move_rate,
+            "from": shard.follower()?, "to": shard.witness()?, "bytesPerSecond": "2Mi",
         });
         cluster.apply("Migration", name, spec)?;
     }
     for (name, _) in &moved {
         load.until(&scale, &format!("the {name} move has completed"), || has_completed(&cluster, name)).await?;
     }
-    load.until(&scale, "all records are written", || Ok(load.records() >= scale.records)).await?;
-    load.is_stopped.store(true, Ordering::Relaxed);
-    tokio::time::timeout(TIMEOUT, tasks.join_all()).await?;
-    ensure!(load.peaks_mib().iter().all(|peak| *peak > scale.hot_mib / 4), "a hot tier was hardly used");
+    load.finish(&scale, tasks).await?;
 
     for (prefix, (_, before)) in SHARDS.iter().zip(&moved) {
         cluster.transfer_leadership(prefix, before.witness()?)?;
@@ -164,11 +180,11 @@ async fn move_under_load(scale: Scale) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_hot_tier_keeps_its_size_during_throttled_moves() -> Result<()> {
-    move_under_load(Scale { hot_mib: 64, records: 160_000, move_rate: "2Mi" }).await
+    move_under_load(Scale { hot_mib: 64, records: 160_000 }).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-faults"]
 async fn a_hot_tier_of_128_mib_keeps_its_size_during_throttled_moves_of_700_000_records() -> Result<()> {
-    move_under_load(Scale { hot_mib: 128, records: 700_000, move_rate: "2Mi" }).await
+    move_under_load(Scale { hot_mib: 128, records: 700_000 }).await
 }

@@ -6,7 +6,7 @@ mod growth;
 mod health;
 mod repair;
 mod steady;
-mod surge;
+pub mod surge;
 
 use std::time::{Duration, Instant};
 

@@ -18,7 +18,7 @@ use super::{FIVE_NODES, Keys, completed, conclude, connect_many, median};
 
 const SHIM_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/shim/devices.c");
 /// A hard disk, so that a small host has the CPU to saturate five.
-const IOPS: u64 = 150;
+pub const IOPS: u64 = 150;
 const MEGABYTES_PER_SECOND: u64 = 150;
 /// 45 MiB: several times the row cache, and too little for a split.
 const RECORDS: u64 = 4608;
@@ -30,11 +30,11 @@ const READ_REPLICAS: usize = 2;
 const SPEEDUP: f64 = 2.0;
 
 /// The state file of the benchmarks' device shim. Each node has one device for its tiers, with a queue of its own.
-struct Devices(File);
+pub struct Devices(File);
 
 impl Devices {
     /// Builds the shim in `directory`, and returns a `Spec` that runs on it with small caches.
-    fn create(directory: &Path) -> Result<(Self, Spec)> {
+    pub fn create(directory: &Path) -> Result<(Self, Spec)> {
         let (shim, state) = (directory.join("devices.so"), directory.join("devices"));
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-O2", "-U_FORTIFY_SOURCE", SHIM_SOURCE, "-ldl", "-o"]).arg(&shim);
@@ -54,7 +54,7 @@ impl Devices {
     }
 
     /// Sets the speed of the first device in the shim's `struct shared`. With 0 it delays nothing.
-    fn set_iops(&self, iops: u64) -> Result<()> {
+    pub fn set_iops(&self, iops: u64) -> Result<()> {
         Ok(self.0.write_all_at(&[iops, MEGABYTES_PER_SECOND].map(u64::to_ne_bytes).concat(), 8)?)
     }
 }
