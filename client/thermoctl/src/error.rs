@@ -121,6 +121,15 @@ pub enum CommandError {
     },
 }
 
+impl From<thermocline_transfer::TransferError> for CommandError {
+    fn from(error: thermocline_transfer::TransferError) -> Self {
+        match error {
+            thermocline_transfer::TransferError::Client(error) => Self::Client(error),
+            error => Self::Transfer(TransferError(error)),
+        }
+    }
+}
+
 fn status_text(status: &tonic::Status) -> String {
     if status.message().is_empty() { status.code().description().to_owned() } else { status.message().to_owned() }
 }

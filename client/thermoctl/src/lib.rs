@@ -12,8 +12,6 @@ mod command;
 mod context;
 mod error;
 mod exit_code;
-#[cfg(any(test, fuzzing))]
-pub mod fuzz;
 mod home;
 mod interrupt;
 mod output;

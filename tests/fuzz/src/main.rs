@@ -8,8 +8,8 @@ static TARGET: LazyLock<fn(&[u8])> =
     LazyLock::new(|| match std::env::var("FUZZ_TARGET").unwrap_or_default().as_str() {
         "export-manifest" => thermocline_engine::fuzz::export_manifest,
         "heat-digest" => thermocline_fuzz::heat_digest,
-        "import-input" => thermoctl::fuzz::import_input,
-        "import-records" => thermoctl::fuzz::import_records,
+        "import-input" => thermocline_transfer::fuzz::import_input,
+        "import-records" => thermocline_transfer::fuzz::import_records,
         "log-entry" => thermocline_shard::raft::fuzz::log_entry,
         "log-store" => thermocline_engine::fuzz::log_store,
         "quantity" => thermocline_fuzz::quantity,

@@ -6,12 +6,10 @@ use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
+use thermocline_transfer::TextEncoding;
 
 use super::RangeArguments;
-use crate::{
-    output::{decode_base64, parse_some_time},
-    transfer::TextEncoding,
-};
+use crate::output::{decode_base64, parse_some_time};
 
 /// `put`
 #[derive(Debug, Default, Args)]

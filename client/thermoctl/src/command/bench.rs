@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream, stream::FuturesUnordered};
 use indicatif::ProgressBar;
 use serde::Serialize;
+use thermocline_transfer::import::{BatchSink, StoreSink};
 
 use super::{Ended, progress};
 use footprint::Footprint;
@@ -23,9 +24,8 @@ use crate::{
     CommandError, ExitCode,
     args::{BenchArguments, added::BenchOptions},
     context::Context,
-    interrupt::Interrupt,
+    interrupt::{self, Interrupt},
     output::{count, rate},
-    transfer::{BatchSink, StoreSink},
     workload::{KeySource, Live, Mix, NumberedKeys, Pace, Plan, Report, Stop, StoreTarget, run as run_load},
 };
 
@@ -64,7 +64,7 @@ pub(super) async fn run(context: &Context, arguments: &BenchArguments, options: 
     let footprint = Arc::new(Footprint::new(!arguments.keep && !arguments.skip_load, Arc::clone(&live)));
     let interrupt = {
         let (first, second) = (Arc::clone(&footprint), Arc::clone(&footprint));
-        Interrupt::listen(move || first.first_words(), move || second.last_words())?
+        interrupt::listen(move || first.first_words(), move || second.last_words())?
     };
     let client = context.connect_for_load().await?;
     let keys = match arguments.prefix.clone().map(Bytes::from).or_else(|| options.prefix.prefix_base64.clone()) {

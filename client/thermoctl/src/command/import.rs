@@ -1,222 +1,171 @@
-//! `import`: writes the records of a file, and goes on where an earlier run stopped.
+//! `import`: the arguments and the report for text files, RDB files and live Redis servers.
 
-use std::{
-    fs::{self, File},
-    io::Read,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fs, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use bytes::Bytes;
 use serde::Serialize;
-
-use super::{Ended, import_rdb, progress};
-use crate::{
-    CommandError, ExitCode,
-    args::{ImportArguments, added::ImportOptions},
-    context::{Context, typed_durability},
-    interrupt::Interrupt,
-    output::record_count,
-    transfer::{
-        Content, FileFormat, ImportPlan, ImportSummary, Importer, LineError, Mark, ProgressFile, ReadOptions,
-        RecordReader, Selection, Source, SourcePosition, StoreSink, StreamedInput, TransferError,
-    },
+use thermocline_fleet::local::{Layout, NodeAddresses};
+use thermocline_transfer::{
+    Counts, FileFormat, Input, ReadOptions, Selection, Tally,
+    import::{FileImport, Import, LiveImport, RERUN, Resumption, Server, StoreSink, import_rdb, verify_rdb},
 };
 
-/// The progress file is replaced at most this often: often enough that little is written twice.
-const SAVE_INTERVAL: Duration = Duration::from_millis(500);
+use super::{Ended, progress::TransferBar};
+use crate::{
+    CommandError, ExitCode,
+    args::{
+        ImportArguments,
+        added::{AddedOptions, ImportOptions},
+    },
+    context::{Context, typed_durability},
+    home,
+    interrupt::{self, Interrupt},
+    output::record_count,
+};
 
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Imported {
+/// The variable that redis-cli reads. Other users of the host can see a password in a URL.
+const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
+
+#[derive(Serialize)]
+struct FileReport {
     records: u64,
     lines: u64,
     seconds: f64,
 }
 
-/// An open file or pipe.
-pub(super) struct Input {
-    pub content: Content,
-    pub position: SourcePosition,
-    /// `None` unless it is a regular file.
-    pub length: Option<u64>,
+#[derive(Serialize)]
+struct RedisReport {
+    #[serde(flatten)]
+    counts: Counts,
+    seconds: f64,
 }
 
-impl Input {
-    pub(super) fn open(path: &Path, interrupt: &Interrupt) -> Result<Self, CommandError> {
-        let ((source, length), position) = (open(path, interrupt)?, SourcePosition::default());
-        let content = Content::open(source, &position).map_err(|source| {
-            if interrupt.asked() {
-                TransferError::Interrupted { records: 0, resume: "run the same command again".to_owned() }
-            } else {
-                TransferError::Refused { source: LineError::Read { line: 1, source } }
-            }
-        })?;
-        Ok(Self { content, position, length })
+pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &AddedOptions) -> Ended {
+    match &added.redis.from {
+        Some(url) => Box::pin(from_server(context, arguments, added, url)).await,
+        None => Box::pin(from_file(context, arguments, &added.import)).await,
     }
 }
 
-pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &ImportOptions) -> Ended {
-    let interrupt = Interrupt::listen(
+async fn from_file(context: &Context, arguments: &ImportArguments, added: &ImportOptions) -> Ended {
+    let interrupt = interrupt::listen(
         || "waiting for requests in flight; press Ctrl-C again to exit now".to_owned(),
         || "aborted: the last batches may or may not have been written".to_owned(),
     )?;
-    let format = format(arguments, added)?;
-    let is_streamed =
-        arguments.file.as_os_str() == "-" || fs::metadata(&arguments.file).is_ok_and(|file| !file.is_file());
-    let progress_path = progress_path(arguments, is_streamed)?;
-    let input = Input::open(&arguments.file, &interrupt)?;
-    if format.is_none() && (input.content.is_rdb() || arguments.file.extension().is_some_and(|name| name == "rdb")) {
-        return Box::pin(import_rdb::run(context, arguments, added, input, &interrupt)).await;
-    }
-    let Input { content, position, length } = input;
-    let resume_hint = resume_hint(progress_path.is_some());
-    let stopped = |source: LineError, records: u64| {
-        if interrupt.asked() {
-            TransferError::Interrupted { records, resume: resume_hint.to_owned() }
-        } else {
-            TransferError::Refused { source }
+    let (format, resumption) = (format(arguments, added)?, resumption(arguments, added)?);
+    let mut input = Input::open(&arguments.file, &interrupt)?;
+    let progress = TransferBar::new(context.printer, input.length, true);
+    let import = settings(arguments, added, interrupt.clone(), &progress);
+    let durability = typed_durability(arguments.durability);
+    if format.is_none() && (input.is_rdb() || arguments.file.extension().is_some_and(|name| name == "rdb")) {
+        check_rdb_options(arguments, added)?;
+        // The checksum comes last, so a file is read twice. A pipe cannot be.
+        if input.length.is_some() {
+            progress.bar.set_message("verifying");
+            verify_rdb(&import, input)?;
+            progress.bar.reset();
+            input = Input::open(&arguments.file, &interrupt)?;
         }
-    };
-    let mut reader = start_reading(content, format, added).map_err(|source| stopped(source, 0))?;
-    let progress_file = progress_path.map(|path| {
-        ProgressFile::new(path, reader.format(), arguments.prefix.clone()).with_options(typed_options(added))
-    });
-    let begun = progress_file.as_ref().map_or(Ok(None), |file| starting_point(arguments, file))?;
-
-    let records_before = begun.map_or(0, |(_, records)| records);
-    if let Some((mark, 1..)) = begun
-        && !reader.skip_to(mark).map_err(|source| stopped(source, records_before))?
-        && let Some(file) = &progress_file
-    {
-        let detail = "the part of the input that was already imported has changed".to_owned();
-        return Err(file.mismatch(detail).into());
+        let client = context.connect_to_import().await?.with_durability(durability);
+        let ((), seconds) = progress.time(import_rdb(&import, input, client)).await?;
+        return report_redis(context, &import, seconds);
     }
-    warn(context, reader.take_warnings());
 
-    let client = context.connect_to_import().await?.with_durability(typed_durability(arguments.durability));
-    let bar = progress::bar(&context.printer, length, true);
-    bar.set_position(position.bytes());
-    let plan = ImportPlan {
-        prefix: prefix(arguments, added),
-        batch_records: arguments.batch as usize,
-        concurrency: arguments.concurrency as usize,
-        now_ms: now_ms(),
-        resume_hint: resume_hint.to_owned(),
-    };
-    let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
-    let first = reader.mark();
-    if let Some(file) = &progress_file {
-        // Before the first record is written: where the file cannot be, the import could not be gone on with.
-        file.save(first, records_before)?;
-    }
-    let mut importer = Importer::new(sink, reader, plan, interrupt.clone(), records_before);
-
-    let start = Instant::now();
-    let mut latest: Option<ImportSummary> = None;
-    let mut saved = start;
-    let result = importer
-        .run(|step| {
-            bar.set_position(position.bytes());
-            bar.set_message(record_count(step.records));
-            latest = Some(step);
-            match &progress_file {
-                Some(file) if saved.elapsed() >= SAVE_INTERVAL => {
-                    saved = Instant::now();
-                    file.save(step.mark, step.records)
-                }
-                _ => Ok(()),
-            }
-        })
-        .await;
-    bar.finish_and_clear();
-    warn(context, importer.take_warnings());
-    match (result, &progress_file) {
-        (Ok(summary), file) => {
-            if let Some(file) = file {
-                file.remove()?;
-            }
-            if summary.records == 0 {
-                context.printer.warn("warning: the input contains no records");
-            }
-            report(context, summary, start.elapsed())?;
-            // It came too late to end anything, and whoever asked is answered so.
-            Ok(if interrupt.asked() { ExitCode::Interrupted } else { ExitCode::Success })
-        }
-        (Err(error), Some(file)) => {
-            // Also where nothing is written yet: the message says that --resume goes on.
-            let (mark, records) = latest.map_or((first, records_before), |step| (step.mark, step.records));
-            file.save(mark, records)?;
-            Err(error.into())
-        }
-        (Err(error), None) => Err(error.into()),
-    }
-}
-
-pub(super) fn prefix(arguments: &ImportArguments, added: &ImportOptions) -> Bytes {
-    added.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into())
-}
-
-pub(super) fn now_ms() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
-}
-
-fn warn(context: &Context, warnings: Vec<String>) {
-    for warning in warnings {
-        context.printer.warn(&format!("warning: {warning}"));
-    }
-}
-
-fn report(context: &Context, summary: ImportSummary, elapsed: Duration) -> Result<(), CommandError> {
-    let imported = Imported { records: summary.records, lines: summary.mark.line, seconds: elapsed.as_secs_f64() };
-    context.printer.print(&imported, |imported| {
-        format!("{} imported in {:.1} s", record_count(imported.records), imported.seconds)
-    })
-}
-
-/// The input, and its length where it is a file. What else it may be, standard input, a pipe, a device, can wait for ever, and
-/// is interrupted then.
-fn open(path: &Path, interrupt: &Interrupt) -> Result<(Source, Option<u64>), CommandError> {
-    let streamed = |input: StreamedInput| (Source::Stream(Box::new(input)), None);
-    if path.as_os_str() == "-" {
-        return Ok(streamed(StreamedInput::stdin(interrupt.clone())));
-    }
-    let failed = |source| CommandError::Read { path: path.to_owned(), source };
-    let metadata = fs::metadata(path).map_err(failed)?;
-    if metadata.is_dir() {
-        return Err(CommandError::Usage(format!("{} is a directory; pass a CSV or JSON file", path.display())));
-    }
-    if !metadata.is_file() {
-        return Ok(streamed(StreamedInput::file(path.to_owned(), interrupt.clone())));
-    }
-    let file = File::open(path).map_err(failed)?;
-    Ok((Source::File(file), Some(metadata.len())))
-}
-
-/// The format that the options or the file name give. `None` leaves it to the content.
-fn format(arguments: &ImportArguments, added: &ImportOptions) -> Result<Option<FileFormat>, CommandError> {
-    match (arguments.format, added.delimiter) {
-        (Some(FileFormat::Jsonl), Some(_)) => Err(CommandError::Usage("--delimiter applies only to CSV".to_owned())),
-        (None, Some(_)) => Ok(Some(FileFormat::Csv)),
-        (format, _) => Ok(format.or_else(|| FileFormat::named_by(&arguments.file))),
-    }
-}
-
-fn start_reading(
-    content: Content,
-    format: Option<FileFormat>,
-    added: &ImportOptions,
-) -> Result<RecordReader<Box<dyn Read>>, LineError> {
-    let text = content.into_text(added.encoding).map_err(|source| LineError::Read { line: 1, source })?;
     let options = ReadOptions {
         selection: Selection { key: added.key.clone(), value: added.value.clone() },
         delimiter: added.delimiter,
         trim: added.trim,
         skip_lines: added.skip_lines.unwrap_or(0),
     };
-    RecordReader::with_options(text, format, &options)
+    let file = FileImport::open(import.clone(), input, format, added.encoding, &options, resumption)?;
+    let client = context.connect_to_import().await?.with_durability(durability);
+    let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
+    let (lines, seconds) = progress.time(Box::pin(file.run(sink))).await?;
+    let report = FileReport { records: import.tally.counts().records, lines, seconds };
+    context.printer.print(&report, |report| format!("{} imported in {seconds:.1} s", record_count(report.records)))?;
+    // It came too late to end anything, and whoever asked is answered so.
+    Ok(if interrupt.asked() { ExitCode::Interrupted } else { ExitCode::Success })
+}
+
+async fn from_server(context: &Context, arguments: &ImportArguments, added: &AddedOptions, url: &str) -> Ended {
+    let from = Server::source(url, added.redis.from_ca_file.as_deref(), std::env::var(PASSWORD_VARIABLE).ok())?;
+    let to = match &added.redis.to {
+        Some(address) => Server::target(address.clone(), &context.explicit_credentials()?)?,
+        None => Server::target(local_redis_port(context)?, context.credentials(&context.endpoints()?)?)?,
+    };
+    let ((ask, interrupt), progress) = (Interrupt::asked_by(), TransferBar::new(context.printer, None, false));
+    let import = settings(arguments, &added.import, interrupt, &progress);
+    let live = LiveImport::connect(import.clone(), &from, &to, added.redis.to_database, context.global.timeout).await?;
+    interrupt::forward(
+        ask,
+        || "finishing the keys in flight; press Ctrl-C again to exit now".to_owned(),
+        || format!("aborted: some collections may be incomplete; {RERUN}"),
+    )?;
+    let ((), seconds) = progress.time(Box::pin(live.run())).await?;
+    report_redis(context, &import, seconds)
+}
+
+fn settings(arguments: &ImportArguments, added: &ImportOptions, interrupt: Interrupt, bar: &TransferBar) -> Import {
+    Import {
+        prefix: added.prefix.prefix_base64.clone().unwrap_or_else(|| arguments.prefix.clone().into()),
+        batch_records: arguments.batch as usize,
+        concurrency: arguments.concurrency as usize,
+        patience: arguments.patience,
+        clock: || u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0),
+        interrupt,
+        tally: Tally::new(Arc::new(bar.clone()), u64::MAX),
+    }
+}
+
+fn report_redis(context: &Context, import: &Import, seconds: f64) -> Ended {
+    let counts @ Counts { records, skipped, altered } = import.tally.counts();
+    context.printer.print(&RedisReport { counts, seconds }, |_| {
+        let altered = if altered > 0 { format!(", {altered} altered") } else { String::new() };
+        format!("{} imported in {seconds:.1} s, {skipped} skipped{altered}", record_count(records))
+    })?;
+    if import.interrupt.asked() {
+        context.printer.warn(&format!("interrupted; {RERUN}"));
+        return Ok(ExitCode::Interrupted);
+    }
+    Ok(if skipped + altered > 0 { ExitCode::Partial } else { ExitCode::Success })
+}
+
+fn local_redis_port(context: &Context) -> Result<String, CommandError> {
+    let usage = |text: &str| CommandError::Usage(text.to_owned());
+    if context.global.endpoints.is_some() {
+        return Err(usage(
+            "--from writes through the cluster's Redis port: pass --to HOST:PORT instead of --endpoints",
+        ));
+    }
+    let layout = Layout::new(home::state_directory(context.global.home.as_deref())?);
+    let nodes = NodeAddresses::read(&layout).map_err(|source| CommandError::Read { path: layout.layers(), source })?;
+    let address = nodes.iter().find_map(|node| node.redis).map(|address| address.to_string());
+    address.ok_or_else(|| usage("the cluster has no Redis port; set spec.listeners.redis in its StorageCluster"))
+}
+
+fn check_rdb_options(arguments: &ImportArguments, added: &ImportOptions) -> Result<(), CommandError> {
+    let options = [
+        ("--resume", arguments.resume),
+        ("--progress-file", arguments.progress_file.is_some()),
+        ("--key", added.key.is_some()),
+        ("--value", added.value.is_some()),
+        ("--encoding", added.encoding.is_some()),
+        ("--trim", added.trim),
+        ("--skip-lines", added.skip_lines.is_some()),
+    ];
+    match options.into_iter().find(|(_, is_set)| *is_set) {
+        Some((option, _)) => Err(CommandError::Usage(format!("{option} does not apply to an RDB file"))),
+        None => Ok(()),
+    }
+}
+
+/// The format that the options or the file name give. `None` leaves it to the content.
+fn format(arguments: &ImportArguments, added: &ImportOptions) -> Result<Option<FileFormat>, CommandError> {
+    match (arguments.format.map(FileFormat::from), added.delimiter) {
+        (Some(FileFormat::Jsonl), Some(_)) => Err(CommandError::Usage("--delimiter applies only to CSV".to_owned())),
+        (None, Some(_)) => Ok(Some(FileFormat::Csv)),
+        (format, _) => Ok(format.or_else(|| FileFormat::named_by(&arguments.file))),
+    }
 }
 
 /// The options that a resumed import must repeat.
@@ -234,38 +183,14 @@ fn typed_options(added: &ImportOptions) -> String {
     typed.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-fn progress_path(arguments: &ImportArguments, streamed: bool) -> Result<Option<PathBuf>, CommandError> {
-    match (&arguments.progress_file, streamed) {
-        (Some(path), _) => Ok(Some(path.clone())),
-        (None, false) => Ok(Some(ProgressFile::beside(&arguments.file))),
-        (None, true) if arguments.resume => Err(CommandError::Usage(
-            "--resume from standard input or a pipe requires the --progress-file FILE of the interrupted import"
-                .to_owned(),
-        )),
-        (None, true) => Ok(None),
+fn resumption(arguments: &ImportArguments, added: &ImportOptions) -> Result<Option<Resumption>, CommandError> {
+    let &ImportArguments { ref file, ref prefix, resume, restart, .. } = arguments;
+    let is_streamed = file.as_os_str() == "-" || fs::metadata(file).is_ok_and(|file| !file.is_file());
+    let beside = (!is_streamed).then(|| file.with_added_extension("progress"));
+    let path = arguments.progress_file.clone().or(beside);
+    if path.is_none() && resume {
+        let rule = "--resume from standard input or a pipe requires the --progress-file FILE of the interrupted import";
+        return Err(CommandError::Usage(rule.to_owned()));
     }
-}
-
-/// Where an earlier run stopped, with its record count. `None` starts at the top of the file.
-fn starting_point(arguments: &ImportArguments, file: &ProgressFile) -> Result<Option<(Mark, u64)>, CommandError> {
-    if arguments.restart {
-        file.remove()?;
-        return Ok(None);
-    }
-    match (file.load()?, arguments.resume) {
-        (Some(earlier), true) => Ok(Some(earlier)),
-        // Of an import that wrote nothing there is nothing to decide.
-        (Some((_, 0)), false) => Ok(None),
-        (Some((_, records)), false) => Err(TransferError::Unfinished { path: file.path().to_owned(), records }.into()),
-        (None, true) => Err(TransferError::NothingToResume { path: file.path().to_owned() }.into()),
-        (None, false) => Ok(None),
-    }
-}
-
-const fn resume_hint(has_progress_file: bool) -> &'static str {
-    if has_progress_file {
-        "run the same command with --resume to continue"
-    } else {
-        "import the remaining records again (--progress-file FILE makes such an import resumable)"
-    }
+    Ok(path.map(|path| Resumption { path, prefix: prefix.clone(), options: typed_options(added), resume, restart }))
 }

@@ -19,9 +19,6 @@ mod forecast;
 mod get;
 mod heat;
 mod import;
-mod import_rdb;
-mod import_redis;
-mod import_tally;
 mod key_range;
 mod local;
 mod manifests;
@@ -101,10 +98,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Del(arguments) if arguments.keys.is_empty() => del::range(context, &added.del, arguments.base64).await,
         Command::Del(arguments) => del::run(context, &arguments).await,
         Command::Scan(arguments) => scan::run(context, &arguments, &added.range).await,
-        Command::Import(arguments) if added.redis.from.is_some() => {
-            Box::pin(import_redis::run(context, &arguments, added)).await
-        }
-        Command::Import(arguments) => Box::pin(import::run(context, &arguments, &added.import)).await,
+        Command::Import(arguments) => import::run(context, &arguments, added).await,
         Command::Export(arguments) => export::run(context, &arguments, &added.export).await,
         Command::Heat(arguments) => heat::run(context, &arguments).await,
         Command::Explain(arguments) => explain::run(context, &arguments).await,

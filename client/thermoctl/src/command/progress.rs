@@ -1,10 +1,11 @@
 //! Progress on a terminal; nothing where there is none.
 
-use std::fmt::Write;
+use std::{fmt::Write, time::Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use thermocline_transfer::Observer;
 
-use crate::output::{Printer, count};
+use crate::output::{Printer, count, printable, record_count};
 
 /// A bar over a known total, or a counter where the total is not known. Drawn on standard error.
 pub(super) fn bar(printer: &Printer, total: Option<u64>, bytes: bool) -> ProgressBar {
@@ -22,6 +23,41 @@ pub(super) fn bar(printer: &Printer, total: Option<u64>, bytes: bool) -> Progres
     let rate =
         |state: &ProgressState, to: &mut dyn Write| write!(to, "{}", count(state.per_sec() as u64)).unwrap_or_default();
     bar.with_style(style.with_key("rate", rate))
+}
+
+/// Shows the warnings and the progress of an import or export.
+#[derive(Clone)]
+pub(super) struct TransferBar {
+    printer: Printer,
+    pub bar: ProgressBar,
+    counts_bytes: bool,
+}
+
+impl TransferBar {
+    pub(super) fn new(printer: Printer, total: Option<u64>, counts_bytes: bool) -> Self {
+        Self { printer, bar: bar(&printer, total, counts_bytes), counts_bytes }
+    }
+
+    /// Runs `work` and clears the bar. Also returns the seconds that it took.
+    pub(super) async fn time<T, E>(&self, work: impl Future<Output = Result<T, E>>) -> Result<(T, f64), E> {
+        let (start, result) = (Instant::now(), work.await);
+        self.bar.finish_and_clear();
+        Ok((result?, start.elapsed().as_secs_f64()))
+    }
+}
+
+impl Observer for TransferBar {
+    fn warn(&self, warning: &str) {
+        self.bar.suspend(|| self.printer.warn(&format!("warning: {}", printable(warning))));
+    }
+
+    fn written(&self, records: u64) {
+        if self.counts_bytes { self.bar.set_message(record_count(records)) } else { self.bar.set_position(records) }
+    }
+
+    fn read(&self, bytes: u64) {
+        self.bar.set_position(bytes);
+    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::{
     CommandError, ExitCode,
     args::TopArguments,
     context::Context,
-    interrupt::Interrupt,
+    interrupt,
     top::{Model, Update, draw},
 };
 
@@ -58,7 +58,7 @@ pub(super) async fn run(context: &Context, arguments: &TopArguments) -> Ended {
         move || watch_keyboard(&news, &quitting)
     });
     // Ctrl-C is a key here. Signals of others end it as that does, or they would leave them a terminal that shows nothing typed.
-    let asked = Interrupt::listen(String::new, String::new)?;
+    let asked = interrupt::listen(String::new, String::new)?;
     let mut terminal = ratatui::try_init().map_err(CommandError::output)?;
     let shown = tokio::select! {
         shown = show(&mut terminal, &mut model, &mut watchers, &mut inbox, arguments.interval, context.printer.styled) => shown,

@@ -10,7 +10,7 @@ use crate::{
     CommandError, ExitCode,
     cli::WatchArguments,
     context::{Context, typed_bytes},
-    interrupt::Interrupt,
+    interrupt,
     output::{Format, RecordView, TextField, record_view},
 };
 
@@ -47,7 +47,7 @@ pub(super) async fn run(context: &Context, arguments: &WatchArguments) -> Ended 
         .snapshot(arguments.snapshot)
         .keys_only(arguments.keys_only);
     let mut watch = context.connect_to_read(None).await?.watch(options)?;
-    let (interrupt, mut token) = (Interrupt::listen(String::new, String::new)?, Bytes::new());
+    let (interrupt, mut token) = (interrupt::listen(String::new, String::new)?, Bytes::new());
     let ended = loop {
         let batch = tokio::select! {
             () = interrupt.clone().wait() => break Ok(ExitCode::Interrupted),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use thermocline_crds::quantity::ByteSize;
+use thermocline_transfer::text::count;
 
 /// A size in binary units, e.g. `1.5 MiB`.
 #[must_use]
@@ -15,26 +16,6 @@ pub fn bytes(bytes: u64) -> String {
         unit += 1;
     }
     if unit == 0 { format!("{bytes} B") } else { format!("{value:.1} {}", UNITS[unit]) }
-}
-
-/// A count with thousands separated, e.g. `12,345`.
-#[must_use]
-pub fn count(count: u64) -> String {
-    let digits = count.to_string();
-    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// A number of records, e.g. `1 record` or `12,345 records`.
-#[must_use]
-pub fn record_count(records: u64) -> String {
-    format!("{} record{}", count(records), if records == 1 { "" } else { "s" })
 }
 
 /// A count that is estimated, e.g. `~12,345`.
@@ -111,7 +92,7 @@ mod tests {
         assert_eq!(bytes(3 << 30), "3.0 GiB");
         assert_eq!(count(7), "7");
         assert_eq!(count(1_234_567), "1,234,567");
-        assert_eq!([0, 1, 1_234].map(record_count), ["0 records", "1 record", "1,234 records"]);
+        assert_eq!([0, 1, 1_234].map(crate::output::record_count), ["0 records", "1 record", "1,234 records"]);
         assert_eq!(estimate(1_234), "~1,234");
         assert_eq!(nanos(999), "999 ns");
         assert_eq!(nanos(12_300), "12.3 us");

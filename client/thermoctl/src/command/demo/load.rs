@@ -12,12 +12,12 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 use thermocline_client::{Client, Error as ClientError};
+use thermocline_transfer::import::{BatchSink, StoreSink};
 
 use super::written::Written;
 use crate::{
     CommandError,
     interrupt::Interrupt,
-    transfer::{BatchSink, StoreSink},
     workload::{Operation, OperationKind, Outcome, Target},
 };
 

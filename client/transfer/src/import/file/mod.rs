@@ -1,0 +1,174 @@
+//! CSV and JSON files as a source.
+//!
+//! Records are acknowledged in the order of the file, so "written up to line N" is true of every line before. A batch is sent
+//! again only if it was certainly not written; else the import stops. A resumed run writes the batches that were in flight
+//! again, whatever became of them. A collection is one record, however many lines it has.
+
+mod progress_file;
+#[cfg(test)]
+mod tests;
+mod whole_record;
+
+use std::{
+    io::Read,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use thermocline_client::DisplayKey;
+
+use self::progress_file::ProgressFile;
+use super::{
+    pipeline::{Entry, Import, Source},
+    records::{BatchSink, Content},
+};
+use crate::{
+    error::{Stop, TransferError},
+    input::{Input, SourcePosition, TextEncoding},
+    parse::{FileFormat, LineError, Mark, ReadOptions, RecordReader},
+};
+
+/// The progress file is replaced at most this often: often enough that little is written twice.
+const SAVE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Makes an import resumable.
+#[derive(Debug, Default)]
+pub struct Resumption {
+    /// The progress file.
+    pub path: PathBuf,
+    /// The prefix as it was typed. A resumed import must repeat it.
+    pub prefix: String,
+    /// Likewise, the other options that decide which records the file yields.
+    pub options: String,
+    /// Whether to continue an earlier import.
+    pub resume: bool,
+    /// Whether to discard the progress of an earlier import.
+    pub restart: bool,
+}
+
+/// The import of one text file.
+pub struct FileImport {
+    import: Import,
+    reader: RecordReader<Box<dyn Read>>,
+    position: SourcePosition,
+    progress: Option<ProgressFile>,
+    saved_at: Instant,
+    acknowledged: Mark,
+    /// The number of records that had expired, and the first one's key. Only for a warning: the cluster's clock decides.
+    expired: Option<(u64, Bytes)>,
+}
+
+impl FileImport {
+    /// Reads up to the first record that is still to be written. Detects the format and the encoding unless they are given.
+    pub fn open(
+        import: Import,
+        Input { content, position, .. }: Input,
+        format: Option<FileFormat>,
+        encoding: Option<TextEncoding>,
+        options: &ReadOptions,
+        resumption: Option<Resumption>,
+    ) -> Result<Self, TransferError> {
+        let resume = resume_hint(resumption.is_some());
+        let stopped = |source| {
+            if import.interrupt.asked() {
+                TransferError::Interrupted { records: import.tally.counts().records, resume }
+            } else {
+                TransferError::Refused { source }
+            }
+        };
+        let text = content.into_text(encoding).map_err(|source| stopped(LineError::Read { line: 1, source }))?;
+        let mut reader = RecordReader::with_options(text, format, options).map_err(stopped)?;
+        let mut progress = None;
+        if let Some(Resumption { path, prefix, options, resume, restart }) = resumption {
+            let file = progress.insert(ProgressFile::new(path, reader.format(), prefix).with_options(options));
+            if restart {
+                file.remove()?;
+            } else if let Some((mark, records)) = file.starting_point(resume)? {
+                import.tally.copied(records);
+                if !reader.skip_to(mark).map_err(stopped)? {
+                    return Err(file.mismatch("the part of the input that was already imported has changed".to_owned()));
+                }
+            }
+        }
+        reader.take_warnings().iter().for_each(|warning| import.tally.warn(warning));
+        let acknowledged = reader.mark();
+        Ok(Self { import, reader, position, progress, saved_at: Instant::now(), acknowledged, expired: None })
+    }
+
+    /// Writes the remaining records, and returns the number of lines read.
+    pub async fn run(mut self, sink: Arc<impl BatchSink>) -> Result<u64, TransferError> {
+        // Fails before the first record is written if the import could not be resumed.
+        self.save()?;
+        let import = self.import.clone();
+        let copied = import.copy(&mut self, sink).await;
+        self.reader.take_warnings().iter().for_each(|warning| import.tally.warn(warning));
+        if let Some((records, first)) = &self.expired {
+            let what = "records that have expired, and whose keys are deleted";
+            import.tally.warn(&format!("{what}: {records}, first {}", DisplayKey(first)));
+        }
+        if let Err(stop) = copied {
+            self.save()?;
+            return Err(self.error(stop));
+        }
+        self.progress.iter().try_for_each(ProgressFile::remove)?;
+        if import.tally.counts().records == 0 {
+            import.tally.warn("the input contains no records");
+        }
+        Ok(self.acknowledged.line)
+    }
+
+    fn save(&mut self) -> Result<(), TransferError> {
+        self.saved_at = Instant::now();
+        self.progress.iter().try_for_each(|file| file.save(self.acknowledged, self.import.tally.counts().records))
+    }
+
+    fn error(&self, stop: Stop) -> TransferError {
+        let (records, resume) = (self.import.tally.counts().records, resume_hint(self.progress.is_some()));
+        match stop {
+            Stop::Collection { key, line, source } => TransferError::Collection { key, line, records, resume, source },
+            // A read or a batch that fails after the interruption mostly fails by it, and to resume is right after any.
+            _ if self.import.interrupt.asked() => TransferError::Interrupted { records, resume },
+            Stop::Line(source) => TransferError::Line { source, records, resume },
+            Stop::Store { line, source } => TransferError::Store { from_line: line, records, resume, source },
+            Stop::ProgressFile(error) => *error,
+            _ => TransferError::Lost { resume },
+        }
+    }
+}
+
+impl Source for FileImport {
+    type Content = Content;
+    const IS_ORDERED: bool = true;
+
+    async fn next_entry(&mut self) -> Result<Option<Entry<Content>>, Stop> {
+        if self.import.interrupt.asked() {
+            return Err(Stop::Interrupted);
+        }
+        let Some(entry) = whole_record::read(&mut self.reader, &self.import.prefix)? else { return Ok(None) };
+        let expires_at_ms = entry.content.head().expires_at_ms;
+        if expires_at_ms != 0 && expires_at_ms <= (self.import.clock)() {
+            self.expired.get_or_insert_with(|| (0, entry.key.clone())).0 += 1;
+        }
+        Ok(Some(entry))
+    }
+
+    fn acknowledge(&mut self, entries: u64, end: Mark) -> Result<(), Stop> {
+        self.acknowledged = end;
+        self.import.tally.observer.read(self.position.bytes());
+        self.import.tally.copied(entries);
+        if self.saved_at.elapsed() >= SAVE_INTERVAL {
+            self.save().map_err(|error| Stop::ProgressFile(Box::new(error)))?;
+        }
+        Ok(())
+    }
+}
+
+const fn resume_hint(has_progress_file: bool) -> &'static str {
+    if has_progress_file {
+        "run the same command with --resume to continue"
+    } else {
+        "import the remaining records again (--progress-file FILE makes such an import resumable)"
+    }
+}

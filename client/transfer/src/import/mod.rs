@@ -1,0 +1,17 @@
+//! Imports. Text files, RDB files and live servers are the three sources of one pipeline.
+
+mod file;
+mod live;
+mod pipeline;
+mod rdb;
+mod records;
+mod redis_keys;
+mod retry;
+mod store_sink;
+
+pub use file::{FileImport, Resumption};
+pub use live::{LiveImport, Server};
+pub use pipeline::{Import, RERUN};
+pub use rdb::{import_rdb, verify_rdb};
+pub use records::BatchSink;
+pub use store_sink::StoreSink;

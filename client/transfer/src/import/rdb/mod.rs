@@ -1,0 +1,170 @@
+//! An RDB file as a source. It yields stored keys for gRPC, so the cluster needs no Redis listener.
+
+mod libraries;
+
+use std::{
+    io::{BufReader, Read},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use thermocline_client::Client;
+use thermocline_proto::v1::{CollectionElement, TypedRecord, ValueType};
+use thermocline_structures::{
+    keys,
+    portable::Element,
+    rdb::{self, FileReader, Key, Record, Value},
+};
+
+use self::libraries::PendingLibraries;
+use super::{
+    pipeline::{Entry, Import, Source},
+    records::{Content, write_batch},
+    redis_keys::{checked_database, key_label, prefixed_name},
+    store_sink::StoreSink,
+};
+use crate::{
+    error::{Stop, TransferError},
+    input::{Input, SourcePosition},
+    parse::Mark,
+    spool::{Spool, value_type},
+};
+
+/// Reads the file up to its checksum, and writes nothing.
+pub fn verify_rdb(import: &Import, input: Input) -> Result<(), TransferError> {
+    let corrupt = |cause| TransferError::Corrupt { cause: Box::new(cause) };
+    let mut reader = Reader::open(import, input, 0).map_err(corrupt)?;
+    while reader.next(&mut |_, _| Ok(())).map_err(corrupt)?.is_some() {}
+    Ok(())
+}
+
+/// Writes the keys and function libraries of the file. An interruption is no error.
+pub async fn import_rdb(import: &Import, input: Input, client: Client) -> Result<(), TransferError> {
+    match Box::pin(copy(import, input, client)).await {
+        Err(Stop::Rdb { .. }) if import.interrupt.asked() => Ok(()),
+        copied => copied.map_err(|cause| import.incomplete(cause)),
+    }
+}
+
+async fn copy(import: &Import, input: Input, client: Client) -> Result<(), Stop> {
+    // Stopping at an unknown outcome would protect no key, because the next run writes all of them again.
+    let sink = Arc::new(StoreSink::new(client.clone(), import.patience, import.interrupt.clone()).sole_writer().bulk());
+    let now_ms = (import.clock)();
+    let (reader, libraries) = (Reader::open(import, input, now_ms)?, PendingLibraries::new(client, &import.tally));
+    let mut source = RdbSource { import, reader, sink: &sink, libraries, now_ms, expired: 0 };
+    import.copy(&mut source, Arc::clone(&sink)).await?;
+    source.libraries.store().await;
+    if source.expired > 0 {
+        import.tally.warn(&format!("keys that have expired, and were left out: {}", source.expired));
+    }
+    Ok(())
+}
+
+/// Reports its progress, ends at an interruption, and adds the offset to errors.
+struct Reader<'a> {
+    import: &'a Import,
+    file: FileReader<BufReader<Box<dyn Read>>>,
+    position: SourcePosition,
+}
+
+impl<'a> Reader<'a> {
+    fn open(import: &'a Import, Input { content, position, .. }: Input, now_ms: u64) -> Result<Self, Stop> {
+        let file = FileReader::new(BufReader::new(content.into_bytes()), now_ms);
+        Ok(Self { import, file: file.map_err(|source| Stop::Rdb { offset: 0, source })?, position })
+    }
+
+    fn next(&mut self, sink: rdb::Sink<'_>) -> Result<Option<Record>, Stop> {
+        if self.import.interrupt.asked() {
+            return Ok(None);
+        }
+        self.import.tally.observer.read(self.position.bytes());
+        self.file.next_record(sink).map_err(|source| Stop::Rdb { offset: self.file.offset(), source })
+    }
+}
+
+struct RdbSource<'a> {
+    import: &'a Import,
+    reader: Reader<'a>,
+    sink: &'a StoreSink,
+    libraries: PendingLibraries<'a>,
+    now_ms: u64,
+    expired: u64,
+}
+
+impl Source for RdbSource<'_> {
+    type Content = Content;
+
+    async fn next_entry(&mut self) -> Result<Option<Entry<Content>>, Stop> {
+        loop {
+            let mut elements = None;
+            match self.reader.next(&mut |_, element| Ok(spool(&mut elements, element)?))? {
+                Some(Record::Key(key)) => {
+                    let Some((name, content)) = self.convert(key, elements)? else { continue };
+                    self.write_name(name, content.head()).await?;
+                    return Ok(Some(content.into_entry()));
+                }
+                Some(Record::Library(source)) => self.libraries.push(source),
+                Some(Record::ModuleData(name)) => {
+                    self.import.tally.skip(format_args!("the global data of {name}"), "modules are not supported");
+                }
+                None => return Ok(None),
+            }
+        }
+    }
+
+    fn acknowledge(&mut self, entries: u64, _end: Mark) -> Result<(), Stop> {
+        self.import.tally.copied(entries);
+        Ok(())
+    }
+}
+
+impl RdbSource<'_> {
+    /// The key's name in the cluster and its record, unless it is left out.
+    fn convert(&mut self, key: Key, elements: Option<Spool>) -> Result<Option<(Bytes, Content)>, Stop> {
+        let (tally, label) = (&self.import.tally, || key_label(key.database, &key.name));
+        let place = checked_database(key.database).and_then(|database| {
+            let name = Bytes::from(prefixed_name(&self.import.prefix, &key.name)?);
+            Ok((keys::stored(database, &name), name))
+        });
+        let expires_at_ms = key.expires_at_ms.unwrap_or(0);
+        let record =
+            |key, of: ValueType| TypedRecord { key, r#type: of.into(), expires_at_ms, ..TypedRecord::default() };
+        match (place, key.value, elements) {
+            _ if key.expires_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.expired += 1,
+            (Err(reason), ..) => tally.skip(label(), reason),
+            (_, Value::Unsupported(reason), _) => tally.skip(label(), reason),
+            // All fields of a hash have expired.
+            (_, Value::Collection { .. }, None) => self.expired += 1,
+            (Ok((stored, name)), Value::String(value), _) => {
+                return Ok(Some((name, Content::Small(TypedRecord { value, ..record(stored, ValueType::String) }))));
+            }
+            (Ok((stored, name)), Value::Collection { of, field_ttls }, Some(elements)) => {
+                if field_ttls > 0 {
+                    tally.drop_field_ttls(&label(), field_ttls);
+                }
+                let spool = Box::new(elements.with_head(record(stored, value_type(of))));
+                let content =
+                    if spool.fits_one_request() { Content::Small(spool.into_record()?) } else { Content::Large(spool) };
+                return Ok(Some((name, content)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes the name of a hashed key first, so that no listing finds the key without it.
+    async fn write_name(&self, name: Bytes, of: &TypedRecord) -> Result<(), Stop> {
+        let Some(key) = keys::name_record(&of.key) else { return Ok(()) };
+        let (r#type, expires_at_ms) = (ValueType::String.into(), of.expires_at_ms);
+        let record = TypedRecord { key, value: name, r#type, expires_at_ms, ..TypedRecord::default() };
+        let written = Box::pin(write_batch(self.sink, vec![record])).await;
+        written.map_err(|error| Stop::Store { line: 0, source: Box::new(error) })
+    }
+}
+
+fn spool(elements: &mut Option<Spool>, Element { name, value, score }: Element) -> std::io::Result<()> {
+    let spool = match elements {
+        Some(spool) => spool,
+        None => elements.insert(Spool::new(TypedRecord::default())?),
+    };
+    spool.append(&[CollectionElement { name, value, score }])
+}

@@ -1,0 +1,193 @@
+//! A cluster as the target of an import.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange, Options};
+use thermocline_proto::v1::TypedRecord;
+use tokio::time::Instant;
+
+use super::{records::BatchSink, retry};
+use crate::{interrupt::Interrupt, spool::record_weight};
+
+/// Writes batches through a client, one part for each shard.
+#[derive(Debug, Clone)]
+pub struct StoreSink {
+    client: Client,
+    /// How long a batch is tried while nodes are unavailable.
+    patience: Duration,
+    /// Ends the tries.
+    interrupt: Interrupt,
+    /// See [`Self::sole_writer`].
+    resends_unknown: bool,
+    /// The bytes sent so far, if this is a [bulk load](Self::bulk).
+    bulk_bytes: Option<Arc<AtomicU64>>,
+}
+
+/// The changes of one batch are all plain or all typed.
+#[derive(Debug, Clone)]
+enum Change {
+    /// A key, and its value where it is put and not deleted.
+    Plain(Bytes, Option<Bytes>),
+    Typed(TypedRecord),
+}
+
+impl Change {
+    const fn key(&self) -> &Bytes {
+        match self {
+            Self::Plain(key, _) | Self::Typed(TypedRecord { key, .. }) => key,
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Plain(key, value) => (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64,
+            Self::Typed(record) => record_weight(record) as u64,
+        }
+    }
+}
+
+enum Attempt {
+    Done(u64),
+    /// What was certainly not done, and why not.
+    Refused(Vec<Change>, ClientError),
+}
+
+/// A smaller import stays in the fastest tier, and leaves no small files in the slowest.
+const BULK_AFTER_BYTES: u64 = 4 << 20;
+
+impl StoreSink {
+    /// Writes through `client`. Unless its timeout was changed, one call may take all of `patience`: a node whose fastest tier
+    /// is full holds a write until it has evicted, and a write that timed out meanwhile could not safely be sent again.
+    #[must_use]
+    pub fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
+        let is_default = client.timeout() == Options::default().timeout;
+        let client = if is_default { client.with_timeout(patience.max(client.timeout())) } else { client };
+        Self { client, patience, interrupt, resends_unknown: false, bulk_bytes: None }
+    }
+
+    /// For keys that no other client writes: a batch whose outcome is unknown is sent again too. That happens when a shard
+    /// splits while a node holds the batch back.
+    #[must_use]
+    pub fn sole_writer(self) -> Self {
+        Self { resends_unknown: true, ..self }
+    }
+
+    /// Lets the records after the first 4 MiB bypass the faster tiers.
+    #[must_use]
+    pub fn bulk(self) -> Self {
+        Self { bulk_bytes: Some(Arc::default()), ..self }
+    }
+
+    /// Deletes keys, as patiently as records are written.
+    ///
+    /// # Errors
+    /// The last failure, when patience ran out or a person interrupted; at once where it is not known whether a batch was done.
+    pub async fn delete(&self, keys: Vec<Bytes>) -> Result<(), ClientError> {
+        self.patiently(keys.into_iter().map(|key| Change::Plain(key, None)).collect()).await.map(drop)
+    }
+
+    /// Sends again what a node certainly did not do. What it may have done is not: another client may have written the key
+    /// since, and the second sending would undo that. Returns the result of the last [`send`](Self::send).
+    async fn patiently(&self, mut changes: Vec<Change>) -> Result<u64, ClientError> {
+        let give_up = Instant::now() + self.patience;
+        loop {
+            match self.once(changes).await? {
+                Attempt::Done(length) => return Ok(length),
+                Attempt::Refused(_, error) if self.interrupt.asked() => return Err(error),
+                Attempt::Refused(left, error) => {
+                    retry::pause(error, give_up).await?;
+                    changes = left;
+                }
+            }
+        }
+    }
+
+    /// Fails where it is not certain what was done, or trying again does not help.
+    async fn once(&self, changes: Vec<Change>) -> Result<Attempt, ClientError> {
+        let parts = match self.by_owner(&changes).await {
+            Ok(parts) => parts,
+            Err(error) if passes(&error) => return Ok(Attempt::Refused(changes, error)),
+            Err(error) => return Err(error),
+        };
+        // All are waited for: one that is dropped on the way may have been done.
+        let sent = join_all(parts.into_iter().map(async |part| (self.send(&part).await, part))).await;
+        let (mut left, mut passing, mut final_error, mut length) = (Vec::new(), None, None, 0);
+        for (outcome, part) in sent {
+            match outcome {
+                Ok(stored) => length = stored,
+                Err(error) if passes(&error) || (self.resends_unknown && error.kind() == ErrorKind::OutcomeUnknown) => {
+                    left.extend(part);
+                    passing = Some(error);
+                }
+                Err(error) => final_error = Some(error),
+            }
+        }
+        final_error
+            .map_or_else(|| Ok(passing.map_or(Attempt::Done(length), |error| Attempt::Refused(left, error))), Err)
+    }
+
+    /// Writes the changes of one shard. Returns the length of the last one's collection, or 0.
+    async fn send(&self, changes: &[Change]) -> Result<u64, ClientError> {
+        let (mut plain, mut typed) = (Batch::with_capacity(changes.len()), Vec::new());
+        for change in changes {
+            match change {
+                Change::Plain(key, Some(value)) => plain.push_put(key.clone(), value.clone()),
+                Change::Plain(key, None) => plain.push_delete(key.clone()),
+                Change::Typed(record) => typed.push(record.clone()),
+            }
+        }
+        let bytes: u64 = changes.iter().map(Change::bytes).sum();
+        let sent = self.bulk_bytes.as_ref().map_or(0, |sent| sent.fetch_add(bytes, Ordering::Relaxed));
+        let is_bulk = sent >= BULK_AFTER_BYTES;
+        if !typed.is_empty() {
+            Box::pin(self.client.import_records(&typed, is_bulk)).await
+        } else if is_bulk {
+            Box::pin(self.client.write_bulk(plain)).await.map(|_version| 0)
+        } else {
+            self.client.write(plain).await.map(|_version| 0)
+        }
+    }
+
+    /// The changes that may be one batch together: those of one shard.
+    async fn by_owner(&self, changes: &[Change]) -> Result<Vec<Vec<Change>>, ClientError> {
+        let mut parts: BTreeMap<Bytes, (KeyRange, Vec<Change>)> = BTreeMap::new();
+        for change in changes {
+            let key = change.key();
+            if let Some((_, (range, part))) = parts.range_mut(..=key.clone()).next_back()
+                && range.contains(key)
+            {
+                part.push(change.clone());
+                continue;
+            }
+            let range = self.client.owned_with(key).await?;
+            parts.entry(range.start().clone()).or_insert((range, Vec::new())).1.push(change.clone());
+        }
+        Ok(parts.into_values().map(|(_, part)| part).collect())
+    }
+}
+
+/// Whether nothing was done, and it may work the next time.
+fn passes(error: &ClientError) -> bool {
+    error.kind() == ErrorKind::Unavailable
+        // The ranges changed between grouping and sending: group again.
+        || matches!(error, ClientError::BatchSpansShards { .. })
+}
+
+impl BatchSink for StoreSink {
+    async fn write(&self, batch: Vec<(Bytes, Bytes)>) -> Result<(), ClientError> {
+        self.patiently(batch.into_iter().map(|(key, value)| Change::Plain(key, Some(value))).collect()).await.map(drop)
+    }
+
+    async fn write_typed(&self, batch: Vec<TypedRecord>) -> Result<u64, ClientError> {
+        self.patiently(batch.into_iter().map(Change::Typed).collect()).await
+    }
+}
