@@ -5,18 +5,18 @@
 
 mod addresses;
 mod advice;
-mod again;
 mod back_up;
 mod begin;
 mod cells;
+mod events;
 mod execute;
 mod layers;
 mod lost;
 mod lost_state;
-mod migrate;
 mod migrations;
 mod missed;
 mod publish;
+mod reports;
 mod secure;
 mod settings;
 mod triggers;
@@ -31,13 +31,11 @@ use thermocline_crds::{Kind, Object};
 use thermocline_proto::v1;
 use tokio::time::Instant;
 
+use self::migrations::{Driver, Inputs};
 use crate::backups::Backups;
-use crate::chain;
 use crate::desired::{self, Desired};
-use crate::event::Event;
 use crate::held_tiers::held_tiers;
 use crate::home::{Home, NodeRun, Observed, Presence};
-use crate::moves::Moves;
 use crate::read_window::ReadWindow;
 use crate::rebalance;
 use crate::reconcile::{self, Facts, Plan};
@@ -50,8 +48,6 @@ use crate::watch::Watches;
 
 /// Figures alone are written at most so often for each object.
 const FIGURES: Duration = Duration::from_secs(10);
-/// The same failure is told at most so often.
-const SAME_FAILURE: Duration = Duration::from_secs(30);
 
 /// What a round found.
 #[derive(Debug, Clone, Default)]
@@ -71,7 +67,6 @@ pub struct Controller<H> {
     watches: Watches,
     addresses: addresses::Addresses,
     advice: advice::Advice,
-    moves: Moves,
     memory: Memory,
     /// The memory as the home has it.
     remembered: Memory,
@@ -84,14 +79,15 @@ pub struct Controller<H> {
     seen: BTreeMap<String, Observed>,
     figures_written: BTreeMap<(Kind, String), Instant>,
     reads: ReadWindow,
-    failures: BTreeMap<String, (String, Instant)>,
+    events: events::Events<H>,
     /// Nodes that could not be started when it was last tried, and why.
     unstarted: BTreeMap<String, String>,
     /// Nodes with nothing on their disks any more that no other one can take the place of, and when that was first and last tried.
     lost: BTreeMap<String, (Instant, Instant)>,
     /// Nodes that are to be replaced and that a shard cannot do without, and since when, or since copies were missing last.
     waiting: BTreeMap<String, Instant>,
-    migrations: migrations::Migrations,
+    reports: reports::Reports,
+    migrations: Driver<H>,
     missed: missed::Missed,
     state_losses: BTreeMap<String, lost_state::StateLoss>,
     security: Security,
@@ -109,12 +105,13 @@ impl<H: Home> Controller<H> {
         let memory = home.memory().await?;
         let security = Security::new();
         Ok(Self {
+            events: events::Events::new(&home, clock),
+            migrations: Driver::new(&home, clock, &security.dialer, &memory),
             home,
             clock,
             watches: Watches::dialling_with(security.dialer.clone()),
             addresses: addresses::Addresses::default(),
             advice: advice::Advice::new(),
-            moves: Moves::taken_up(&memory.moves).dialling_with(security.dialer.clone()),
             remembered: memory.clone(),
             memory,
             published: Vec::new(),
@@ -123,11 +120,10 @@ impl<H: Home> Controller<H> {
             seen: BTreeMap::new(),
             figures_written: BTreeMap::new(),
             reads: ReadWindow::default(),
-            failures: BTreeMap::new(),
             unstarted: BTreeMap::new(),
             lost: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            migrations: migrations::Migrations::default(),
+            reports: reports::Reports::default(),
             missed: missed::Missed::default(),
             state_losses: BTreeMap::new(),
             layers: layers::Layers::dialling_with(security.layer_dialer()),
@@ -165,11 +161,11 @@ impl<H: Home> Controller<H> {
         let mut objects = self.home.list().await?;
         let observed = self.home.observe().await?;
         let statuses = self.watches.latest();
-        self.migrations.hear(self.watches.heard());
+        self.reports.hear(self.watches.heard());
         self.memory.begin_anew_for(&objects);
         self.memory.has_begun |= crate::begin::has_begun(&objects, &statuses);
         if act {
-            self.end_what_comes_again(&mut objects).await?;
+            self.migrations.end_what_comes_again(&mut objects, &self.memory).await?;
         }
         self.keep_ahead(&statuses, &objects);
         Box::pin(self.update_bundle(&objects, &observed, act)).await?;
@@ -180,7 +176,7 @@ impl<H: Home> Controller<H> {
         if act && !desired.paused {
             self.release_edges(&observed);
             let lost_after = rebalance::policy(&desired).triggers.node_lost_after;
-            let is_empty = |node: &str| self.migrations.is_empty(node, lost_after);
+            let is_empty = |node: &str| self.reports.is_empty(node, lost_after);
             desired.release(&mut self.memory.rosters, is_empty, |node| reconcile::serves(statuses.get(node)));
         }
         // A node that was struck off must not be back, nor one be made twice, whenever this ends.
@@ -204,7 +200,7 @@ impl<H: Home> Controller<H> {
             let told = told.and(Box::pin(self.deliver_bundle(&objects, &desired, &observed)).await);
             self.forget_gone(&desired, &observed, &mut objects).await?;
             for (node, reason) in &plan.held {
-                self.failed(Kind::StorageNode, node, "HeldBack", reason).await;
+                self.events.failed(Kind::StorageNode, node, "HeldBack", reason).await;
             }
             self.note_waiting(&desired, &observed, &plan).await;
             for action in &plan.actions {
@@ -217,12 +213,14 @@ impl<H: Home> Controller<H> {
                 return Ok(Round { wanted: desired.nodes.len(), ..Round::default() });
             }
             self.advise_filling_nodes(&objects, &desired, &statuses);
-            shard_moves = self.move_shards(&objects, &desired).await;
-            steps = self.migrate(&objects, &desired, &observed).await;
-            self.remember_ended(&objects, &steps, &shard_moves);
+            self.reports.hear(self.watches.heard());
+            let (watches, known) = (&self.watches, self.reports.known());
+            let inputs =
+                Inputs { objects: &objects, desired: &desired, seen: &self.seen, observed: &observed, watches };
+            (steps, shard_moves) = Box::pin(self.migrations.drive(inputs, known, &mut self.memory)).await;
             Box::pin(self.back_up(&objects)).await;
         }
-        self.memory.moves = self.moves.ids();
+        self.memory.moves = self.migrations.moves.ids();
         self.remember().await?;
         let (at_first, observed) = (observed, self.home.observe().await?);
         // The next round compares with this look, and would not see what ended before it.
@@ -234,7 +232,7 @@ impl<H: Home> Controller<H> {
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         let mut concerns = [self.home.concerns(), self.layer_concerns(&objects)].concat();
         concerns.extend(self.security.concerns());
-        concerns.extend_from_slice(self.migrations.health.concerns());
+        concerns.extend_from_slice(self.migrations.history.health.concerns());
         self.write_statuses(
             &objects,
             View {
@@ -277,7 +275,7 @@ impl<H: Home> Controller<H> {
                 self.waiting.insert(node.clone(), Instant::now());
             }
             if is_new {
-                self.note(Kind::StorageNode, node, "RestartWaits", &wait.to_string()).await;
+                self.events.note(Kind::StorageNode, node, "RestartWaits", &wait.to_string()).await;
             }
         }
     }
@@ -336,7 +334,7 @@ impl<H: Home> Controller<H> {
         }
         let why = format!("waiting for DNS caches to learn the address of {other}");
         if self.addresses.is_unreported(name) {
-            self.note(Kind::StorageNode, name, "RestartWaits", &why).await;
+            self.events.note(Kind::StorageNode, name, "RestartWaits", &why).await;
         }
         true
     }
@@ -373,7 +371,7 @@ impl<H: Home> Controller<H> {
                 && !ended.asked
             {
                 tracing::warn!(node = name, reason = ended.reason, "node exited unexpectedly; restarting it");
-                self.warn(Kind::StorageNode, name, "Ended", &ended.reason).await;
+                self.events.warn(Kind::StorageNode, name, "Ended", &ended.reason).await;
             }
         }
     }
@@ -382,7 +380,7 @@ impl<H: Home> Controller<H> {
         self.figures_written.retain(|_, at| at.elapsed() < FIGURES);
         let mut outcome = Ok(());
         let outage = self.outage(view.desired, view.statuses);
-        let mut told = status::told_with(objects, view, outage.as_deref(), self.migrations.health.reports());
+        let mut told = status::told_with(objects, view, outage.as_deref(), self.migrations.history.health.reports());
         if let Some(stored) = secure::cluster(objects) {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);
@@ -410,34 +408,6 @@ impl<H: Home> Controller<H> {
             }
         }
         outcome
-    }
-
-    async fn note(&self, kind: Kind, name: &str, reason: &str, message: &str) {
-        tracing::info!(%kind, name, reason, message);
-        self.keep(Event::normal((self.clock)(), kind, name, reason, message)).await;
-    }
-
-    async fn warn(&self, kind: Kind, name: &str, reason: &str, message: &str) {
-        self.keep(Event::warning((self.clock)(), kind, name, reason, message)).await;
-    }
-
-    /// An event that cannot be kept, such as on a full device, keeps nothing from being done.
-    async fn keep(&self, event: Event) {
-        if let Err(error) = self.home.event(event).await {
-            tracing::error!(error = %chain(&error), "cannot record an event");
-        }
-    }
-
-    /// A failure that comes again in every round is told once in a while.
-    async fn failed(&mut self, kind: Kind, name: &str, reason: &str, message: &str) {
-        let place = format!("{kind}/{name}/{reason}");
-        self.failures.retain(|_, (_, at)| at.elapsed() < SAME_FAILURE);
-        if self.failures.get(&place).is_some_and(|(told, _)| told == message) {
-            return;
-        }
-        self.failures.insert(place, (message.to_owned(), Instant::now()));
-        tracing::warn!(%kind, name, reason, message);
-        self.warn(kind, name, reason, message).await;
     }
 }
 

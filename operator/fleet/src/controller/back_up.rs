@@ -17,7 +17,7 @@ impl<H: Home> Controller<H> {
         if let Err(error) = self.backups.reconcile(&*self.home, cluster, nodes, &self.security.dialer, self.clock).await
         {
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
-            self.failed(Kind::StorageCluster, name, "CannotReconcileBackups", &chain(&error)).await;
+            self.events.failed(Kind::StorageCluster, name, "CannotReconcileBackups", &chain(&error)).await;
         }
     }
 }

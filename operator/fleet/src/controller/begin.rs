@@ -41,10 +41,11 @@ impl<H: Home> Controller<H> {
                 let id = cluster.metadata.uid.clone().unwrap_or_default();
                 match self.initialize(&node, id, awaits_restore(cluster)).await {
                     Ok(()) => {
-                        self.note(Kind::StorageCluster, &name, "Begun", &format!("bootstrapped the cluster on {node}"))
+                        self.events
+                            .note(Kind::StorageCluster, &name, "Begun", &format!("bootstrapped the cluster on {node}"))
                             .await
                     }
-                    Err(reason) => self.failed(Kind::StorageCluster, &name, "BeginRefused", &reason).await,
+                    Err(reason) => self.events.failed(Kind::StorageCluster, &name, "BeginRefused", &reason).await,
                 }
             }
         }

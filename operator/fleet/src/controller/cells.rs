@@ -79,7 +79,7 @@ impl<H: Home> Controller<H> {
             self.rebuild(&pool, objects, observed).await?;
         }
         for name in self.layers.cells.quarantined.difference(&reported) {
-            self.warn(Kind::StorageNode, name, "Quarantined", QUARANTINED).await;
+            self.events.warn(Kind::StorageNode, name, "Quarantined", QUARANTINED).await;
         }
         Ok(())
     }
@@ -115,12 +115,13 @@ impl<H: Home> Controller<H> {
         if cell.current() != Some(&wanted) {
             self.layers.cells.declared.insert(pool.to_owned(), wanted.epoch);
         } else if self.layers.cells.declared.remove(pool) == Some(wanted.epoch) {
-            self.note(Kind::StoragePool, pool, "EpochStarted", &format!("the cell entered epoch {}", wanted.epoch))
+            self.events
+                .note(Kind::StoragePool, pool, "EpochStarted", &format!("the cell entered epoch {}", wanted.epoch))
                 .await;
         }
         for validator in cell.validators.iter().filter(|validator| validator.lacks(&wanted)) {
             if let Err(reason) = self.set_membership(&validator.name, wanted.clone()).await {
-                self.failed(Kind::StorageNode, &validator.name, "MembershipRefused", &reason).await;
+                self.events.failed(Kind::StorageNode, &validator.name, "MembershipRefused", &reason).await;
             }
         }
     }
@@ -177,7 +178,7 @@ impl<H: Home> Controller<H> {
             Some(Presence::Stopping) => return Ok(()),
             Some(Presence::Absent { .. }) | None => {}
         }
-        self.warn(Kind::StoragePool, pool, "RebuildingValidator", &format!("{name}: {message}")).await;
+        self.events.warn(Kind::StoragePool, pool, "RebuildingValidator", &format!("{name}: {message}")).await;
         self.home.discard(&name).await?;
         self.home.forget_node(&name).await?;
         objects.retain(|object| (object.kind(), object.name()) != (Kind::StorageNode, name.as_str()));

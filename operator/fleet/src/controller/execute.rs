@@ -28,7 +28,7 @@ impl<H: Home> Controller<H> {
                 true => "stopping the node: it is drained",
                 false => "stopping the node: its pool was deleted; its data is kept",
             };
-            self.note(Kind::StorageNode, name, "Stopping", why).await;
+            self.events.note(Kind::StorageNode, name, "Stopping", why).await;
             return Ok(());
         }
         let Some(node) = desired.nodes.get(name) else {
@@ -37,7 +37,7 @@ impl<H: Home> Controller<H> {
         if let (Action::Run(_) | Action::Replace(_), Some(reason)) =
             (action, self.security.blocker().map(str::to_owned))
         {
-            self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
+            self.events.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
             self.unstarted.insert(name.clone(), reason);
             return Ok(());
         }
@@ -50,12 +50,13 @@ impl<H: Home> Controller<H> {
             Action::Run(_) => match self.run(node, plan.held.contains_key(name)).await {
                 Ok(run) => {
                     self.unstarted.remove(name);
-                    self.note(Kind::StorageNode, name, "Started", &format!("started the node at {}", run.reach().kv))
+                    self.events
+                        .note(Kind::StorageNode, name, "Started", &format!("started the node at {}", run.reach().kv))
                         .await;
                 }
                 Err(error) => {
                     let reason = chain(&error);
-                    self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
+                    self.events.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
                     self.unstarted.insert(name.clone(), reason);
                 }
             },
@@ -64,11 +65,11 @@ impl<H: Home> Controller<H> {
                 Ok(()) => {
                     self.unstarted.remove(name);
                     let why = "restarting the node to apply a configuration change";
-                    self.note(Kind::StorageNode, name, "Restarting", why).await;
+                    self.events.note(Kind::StorageNode, name, "Restarting", why).await;
                 }
                 Err(error) => {
                     let reason = format!("the node keeps running with its previous configuration: {}", chain(&error));
-                    self.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
+                    self.events.failed(Kind::StorageNode, name, "CannotStart", &reason).await;
                     self.unstarted.insert(name.clone(), reason);
                 }
             },
@@ -76,17 +77,17 @@ impl<H: Home> Controller<H> {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.policy_generation = generation);
                     let words = format!("the node applied generation {generation} of its policy");
-                    self.note(Kind::StorageNode, name, "PolicySet", &words).await;
+                    self.events.note(Kind::StorageNode, name, "PolicySet", &words).await;
                 }
-                Err(reason) => self.failed(Kind::StorageNode, name, "PolicyRefused", &reason).await,
+                Err(reason) => self.events.failed(Kind::StorageNode, name, "PolicyRefused", &reason).await,
             },
             Action::SetTiers(_) => match set_tiers(&self.security.dialer, &uri, &node.tiers).await {
                 Ok(generation) => {
                     self.watches.note(name, |status| status.tiers_generation = generation);
                     let words = format!("the node applied generation {generation} of its tier settings");
-                    self.note(Kind::StorageNode, name, "TiersSet", &words).await;
+                    self.events.note(Kind::StorageNode, name, "TiersSet", &words).await;
                 }
-                Err(reason) => self.failed(Kind::StorageNode, name, "TiersRefused", &reason).await,
+                Err(reason) => self.events.failed(Kind::StorageNode, name, "TiersRefused", &reason).await,
             },
             Action::Stop(_) => {}
         }

@@ -72,7 +72,7 @@ impl<H: Home> Controller<H> {
             let Some(Hindrance { reason, machine_is_away: true }) = hindrance else { continue };
             // What the home says only adds evidence.
             let lost_after = rebalance::policy(desired).triggers.node_lost_after;
-            let is_lost = !statuses.contains_key(name) && self.migrations.are_the_silent_lost(lost_after);
+            let is_lost = !statuses.contains_key(name) && self.reports.are_the_silent_lost(lost_after);
             if is_lost && !self.missed.may_come_back(name) {
                 self.give_up(name, desired, reason).await;
             }
@@ -94,7 +94,7 @@ impl<H: Home> Controller<H> {
             self.lost.remove(name);
             let why = format!("{what}; a new node replaces this one");
             tracing::warn!(node = name, why);
-            self.warn(Kind::StorageNode, name, "DisksGone", &why).await;
+            self.events.warn(Kind::StorageNode, name, "DisksGone", &why).await;
             return;
         };
         // After a start nobody leads for a moment.
@@ -105,7 +105,7 @@ impl<H: Home> Controller<H> {
             let why = format!(
                 "{what}; the node cannot be replaced because {obstacle}: restore its disks, or see `thermoctl recover`"
             );
-            self.failed(Kind::StorageNode, name, "CannotStart", &why).await;
+            self.events.failed(Kind::StorageNode, name, "CannotStart", &why).await;
             self.unstarted.insert(name.to_owned(), why);
         }
     }
@@ -116,7 +116,7 @@ impl<H: Home> Controller<H> {
         let statuses = self.watches.latest();
         let matters = |other: &&str| {
             let is_lost = self.lost.contains_key(*other) || roster::is_struck_off(&self.memory.rosters, other);
-            !is_lost && (reconcile::serves(statuses.get(*other)) || self.migrations.is_counted_on(other))
+            !is_lost && (reconcile::serves(statuses.get(*other)) || self.reports.is_counted_on(other))
         };
         desired.nodes.keys().map(String::as_str).filter(|other| *other != name).filter(matters).collect()
     }
@@ -124,7 +124,7 @@ impl<H: Home> Controller<H> {
     /// Deletes the volumes of a node that was struck off, unless a shard may need them. Returns whether the node can be forgotten.
     pub(super) async fn discard_volumes(&mut self, name: &str, desired: &Desired) -> Result<bool, H::Error> {
         // Disks that are only away are the second copy until there is another one.
-        let why = if self.migrations.is_counted_on(name) && !matches!(self.home.kept(name).await, Ok(None)) {
+        let why = if self.reports.is_counted_on(name) && !matches!(self.home.kept(name).await, Ok(None)) {
             KEPT.to_owned()
         } else if roster::is_active(&self.memory.rosters, name)
             && let Err(obstacle) = self.check_removal(name, &[]).await
@@ -132,7 +132,7 @@ impl<H: Home> Controller<H> {
             format!("the node's volumes are kept because {obstacle}")
         } else if may_hold_last_copy(name, &self.watches.latest()) {
             let why = "the node's volumes may hold the only copy of a range that a recovery recreated; they stay until you delete them";
-            self.failed(Kind::StorageNode, name, "DisksKept", why).await;
+            self.events.failed(Kind::StorageNode, name, "DisksKept", why).await;
             return Ok(true);
         } else if awaits_copies(name, desired, &self.watches.latest()) {
             KEPT.to_owned()
@@ -140,7 +140,7 @@ impl<H: Home> Controller<H> {
             self.home.discard(name).await?;
             return Ok(true);
         };
-        self.failed(Kind::StorageNode, name, "DisksKept", &why).await;
+        self.events.failed(Kind::StorageNode, name, "DisksKept", &why).await;
         Ok(false)
     }
 
@@ -165,7 +165,7 @@ impl<H: Home> Controller<H> {
         let active = desired.nodes.iter().filter(|(_, node)| node.run.layer().is_active());
         let names = active.map(|(name, _)| name.as_str());
         let down: Vec<&str> = names.filter(|name| !reconcile::serves(statuses.get(*name))).collect();
-        let last: Vec<_> = self.migrations.last_statuses().collect();
+        let last: Vec<_> = self.reports.last_statuses().collect();
         let without_isolated = || {
             let mut connected = statuses.values().any(|status| status.isolated).then(|| statuses.clone())?;
             connected.retain(|_, status| !status.isolated);

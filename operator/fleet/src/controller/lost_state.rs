@@ -81,7 +81,7 @@ impl<H: Home> Controller<H> {
         for (name, loss, exit, was_known) in reports {
             if !was_known {
                 tracing::warn!(node = name, reason = loss.description(), "a node has lost its state");
-                self.warn(Kind::StorageNode, name, "StateLost", loss.description()).await;
+                self.events.warn(Kind::StorageNode, name, "StateLost", loss.description()).await;
             }
             let lost_after = rebalance::policy(desired).triggers.node_lost_after;
             if loss.is_final(exit, lost_after, Instant::now()) && !may_back_up_another(name, statuses) {

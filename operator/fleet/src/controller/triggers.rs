@@ -63,14 +63,14 @@ impl<H: Home> Controller<H> {
         let was_recalled = std::mem::replace(&mut self.triggers.is_recalled, is_recalled);
         let pool = desired.first_pool();
         if let Some(error) = shipping_error(&reports) {
-            self.failed(Kind::StoragePool, pool, "ArchiveFailing", error).await;
+            self.events.failed(Kind::StoragePool, pool, "ArchiveFailing", error).await;
         }
         if is_recalled && !was_recalled {
             let message = format!("all archived values were copied back from {}", linked.pool);
-            self.note(Kind::StoragePool, pool, "ArchiveRecalled", &message).await;
+            self.events.note(Kind::StoragePool, pool, "ArchiveRecalled", &message).await;
         } else if is_recalled && linked.is_ending() {
             let message = format!("{} is no longer the archive", linked.pool);
-            self.note(Kind::StoragePool, pool, "ArchiveUnlinked", &message).await;
+            self.events.note(Kind::StoragePool, pool, "ArchiveUnlinked", &message).await;
             self.memory.rosters.entry(linked.pool).or_default().link = None;
             self.triggers = Triggers::default();
         }

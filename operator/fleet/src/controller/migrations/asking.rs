@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::{Controller, Scene};
+use super::{Driver, Scene};
 use crate::home::Home;
 use crate::migrations::AskState;
 use crate::rebalance;
@@ -115,11 +115,11 @@ async fn ask(dialer: &Dialer, uri: &str, request: v1::ChangeShardRequest) -> Res
     }
 }
 
-impl<H: Home> Controller<H> {
+impl<H: Home> Driver<H> {
     pub(super) async fn take_answers(&mut self, scene: &Scene<'_>) {
-        for (uid, why) in self.migrations.asking.take() {
+        for (uid, why) in self.asking.take() {
             let Some(item) = scene.items.iter().find(|item| item.uid == uid) else { continue };
-            self.failed(Kind::Migration, &item.name, "Refused", &scene.in_words(&why)).await;
+            self.events.failed(Kind::Migration, &item.name, "Refused", &scene.in_words(&why)).await;
         }
     }
 
@@ -131,8 +131,8 @@ impl<H: Home> Controller<H> {
             heard.is_fresh() && shards.iter().any(|of| of.replica == told.replica && of.shard == told.shard)
         };
         let leader = scene.known.values().find(is_leader).map(|heard| heard.name.clone());
-        if let Some(uri) = leader.and_then(|name| self.watches.heard_at(&name)) {
-            self.migrations.asking.ask(uid, self.security.dialer.clone(), uri, request);
+        if let Some(uri) = leader.and_then(|name| scene.watches.heard_at(&name)) {
+            self.asking.ask(uid, self.dialer.clone(), uri, request);
         }
     }
 }

@@ -9,7 +9,7 @@ use thermocline_crds::v1alpha1::{MigrationPhase, MigrationStatus, Move, Planned}
 use thermocline_planner::fleet::OpenPhase;
 use thermocline_planner::{Change, Forecast, Priority, RefusalKind, forecast_again};
 
-use super::{Controller, Scene};
+use super::{Driver, Scene};
 use crate::chain;
 use crate::home::Home;
 use crate::migrations::{self, Held, Item, Verdict, Waiting};
@@ -18,8 +18,8 @@ use crate::rebalance;
 /// Moves that begin in a round: the fleet is judged anew after each of them.
 const AT_ONCE: usize = 8;
 
-impl<H: Home> Controller<H> {
-    pub(super) async fn begin_moves(&mut self, scene: &mut Scene<'_>, told: &mut BTreeMap<String, MigrationStatus>) {
+impl<H: Home> Driver<H> {
+    pub(super) async fn begin_moves(&mut self, scene: &mut Scene<'_>, jobs: &mut BTreeMap<String, u64>) {
         let mut waiting: Vec<usize> = (0..scene.items.len()).collect();
         waiting.retain(|place| !scene.items[*place].has_begun() && !scene.items[*place].is_over());
         waiting.sort_by_key(|place| {
@@ -47,22 +47,17 @@ impl<H: Home> Controller<H> {
             let status = scene.told_of_waiting(&item, &verdict, forecast);
             if verdict == Verdict::Begin {
                 begun += 1;
-                self.remember_begun(&item);
+                match item.valid.what {
+                    Move::TransferLeader { .. } | Move::SplitShard { .. } | Move::ChangeTier { .. } => {}
+                    _ => drop(jobs.insert(item.uid.clone(), item.shard.0)),
+                }
                 let words = scene.in_words(&migrations::change(&item, &scene.known));
                 let pool = scene.desired.first_pool();
-                self.note(Kind::StoragePool, pool, "Moving", &format!("{words} ({})", item.name)).await;
+                self.events.note(Kind::StoragePool, pool, "Moving", &format!("{words} ({})", item.name)).await;
                 // Those that are judged after it see that it runs.
                 scene.items[place].status = status.clone();
             }
-            self.keep_told(&item, status, told).await;
-        }
-    }
-
-    fn remember_begun(&mut self, item: &Item) {
-        let is_job =
-            !matches!(item.valid.what, Move::TransferLeader { .. } | Move::SplitShard { .. } | Move::ChangeTier { .. });
-        if is_job {
-            self.memory.shard_jobs.insert(item.uid.clone(), item.shard.0);
+            self.keep_told(&item, status).await;
         }
     }
 }

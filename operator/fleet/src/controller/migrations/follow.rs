@@ -9,28 +9,27 @@ use thermocline_planner::{Epoch, Forecast, LogId, PoolName, Precondition, Propos
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change as Ask;
 
-use super::{Controller, Scene};
+use super::{Driver, Scene};
 use crate::home::Home;
 use crate::migrations::{self, AskState, Following, Item, Step};
 use crate::rebalance;
 
-impl<H: Home> Controller<H> {
-    pub(super) async fn follow(&mut self, scene: &Scene<'_>, told: &mut BTreeMap<String, MigrationStatus>) {
+impl<H: Home> Driver<H> {
+    pub(super) async fn follow(&mut self, scene: &Scene<'_>, jobs: &BTreeMap<String, u64>) {
         let live = |uid: &str| scene.items.iter().any(|item| item.uid == uid && !item.is_over());
-        let jobs = &self.memory.shard_jobs;
-        self.migrations.asking.retain(|uid| live(uid) || jobs.contains_key(uid));
+        self.asking.retain(|uid| live(uid) || jobs.contains_key(uid));
         for item in scene.items.iter().filter(|item| item.has_begun() && !item.is_over() && !item.changes_tier()) {
             let step = self.step_of_shard(item, scene);
             if let Some(refused) = &step.refused {
-                self.failed(Kind::Migration, &item.name, "TooLate", refused).await;
+                self.events.failed(Kind::Migration, &item.name, "TooLate", refused).await;
             }
             let status = scene.told(item, &step);
-            self.keep_told(item, status, told).await;
+            self.keep_told(item, status).await;
             if let Some(request) = step.ask {
                 self.ask_leader(scene, &item.uid, request);
             }
         }
-        told.extend(scene.items.iter().filter_map(|item| Some((item.name.clone(), scene.settled(item)?))));
+        self.told.extend(scene.items.iter().filter_map(|item| Some((item.name.clone(), scene.settled(item)?))));
     }
 
     fn step_of_shard(&self, item: &Item, scene: &Scene<'_>) -> Step {
@@ -47,7 +46,7 @@ impl<H: Home> Controller<H> {
             epoch: planned.map_or(0, |planned| planned.epoch.unsigned_abs()),
             // Before its leader knows of it nothing is done.
             seen: item.status.progress > Some(0),
-            asking: self.migrations.asking.state(&item.uid),
+            asking: self.asking.state(&item.uid),
             undone_for: item.status.outcome.as_deref(),
             lost_after: policy.triggers.node_lost_after,
         };
@@ -57,26 +56,25 @@ impl<H: Home> Controller<H> {
     }
 
     /// Ends the jobs whose Migration was deleted, and forgets those that have ended.
-    pub(super) fn end_left_jobs(&mut self, scene: &Scene<'_>) {
+    pub(super) fn end_left_jobs(&mut self, scene: &Scene<'_>, jobs: &mut BTreeMap<String, u64>) {
         let open = |uid: &str| scene.items.iter().any(|item| item.uid == uid && !item.is_over());
-        let left: Vec<(String, u64)> =
-            self.memory.shard_jobs.clone().into_iter().filter(|(uid, _)| !open(uid)).collect();
+        let left: Vec<(String, u64)> = jobs.clone().into_iter().filter(|(uid, _)| !open(uid)).collect();
         for (uid, shard) in left {
             let Some(told) = rebalance::led(&scene.known, shard) else {
                 if rebalance::is_absorbed(&scene.known, shard) {
-                    self.memory.shard_jobs.remove(&uid);
+                    jobs.remove(&uid);
                 }
                 continue;
             };
             let id = migrations::job_of(&uid);
-            let is_free = self.migrations.asking.state(&uid) == AskState::Free;
+            let is_free = self.asking.state(&uid) == AskState::Free;
             match told.job.as_ref().filter(|job| job.job == id) {
                 Some(job) if !job.cancelled && !job.cut_over && is_free => {
                     let control = v1::ControlJob { job: id, paused: None, bytes_per_second: None, cancel: true };
                     let change = Some(Ask::ControlJob(control));
                     self.ask_leader(scene, &uid, v1::ChangeShardRequest { shard, epoch: 0, change });
                 }
-                None if is_free => drop(self.memory.shard_jobs.remove(&uid)),
+                None if is_free => drop(jobs.remove(&uid)),
                 _ => {}
             }
         }

@@ -1,14 +1,13 @@
 //! How balanced the fleet is, and what the planner proposes, which becomes objects.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use thermocline_crds::v1alpha1::{Migration, MigrationStatus};
+use thermocline_crds::v1alpha1::Migration;
 use thermocline_crds::{Kind, Object};
 use thermocline_planner::{Plan, RefusalKind};
 use tokio::time::Instant;
 
-use super::{Controller, Scene};
+use super::{Driver, Scene};
 use crate::chain;
 use crate::home::Home;
 use crate::migrations;
@@ -27,31 +26,28 @@ const LASTING: [RefusalKind; 7] = [
     RefusalKind::MovesPerShard,
 ];
 
-impl<H: Home> Controller<H> {
-    pub(super) async fn plan(
-        &mut self,
-        scene: &Scene<'_>,
-        objects: &[Object],
-        told: &mut BTreeMap<String, MigrationStatus>,
-    ) {
-        let rests = self.migrations.planned.is_some_and(|at| at.elapsed() < EVERY);
+impl<H: Home> Driver<H> {
+    pub(super) async fn plan(&mut self, scene: &Scene<'_>, objects: &[Object]) {
+        let rests = self.planned.is_some_and(|at| at.elapsed() < EVERY);
         if rests || scene.known.is_empty() {
             return;
         }
-        self.migrations.planned = Some(Instant::now());
+        self.planned = Some(Instant::now());
         let cluster = objects.iter().find(|object| object.kind() == Kind::StorageCluster).map(Object::name);
         let fleet = match scene.fleet() {
             Ok(fleet) => fleet,
             Err(error) => {
                 // Nodes speak at different moments: what contradicts itself now agrees a moment later.
                 let words = format!("the planner waits because the nodes' reports are inconsistent: {}", chain(&error));
-                self.failed(Kind::StorageCluster, cluster.unwrap_or_default(), "FleetContradictsItself", &words).await;
+                self.events
+                    .failed(Kind::StorageCluster, cluster.unwrap_or_default(), "FleetContradictsItself", &words)
+                    .await;
                 return;
             }
         };
         let policies = rebalance::policies(scene.desired);
-        let wavering = self.migrations.level.wavering(&fleet, &policies, scene.moment());
-        self.migrations.balance = Some(Balance::settled(&fleet, &self.migrations.level, scene.moment()));
+        let wavering = self.level.wavering(&fleet, &policies, scene.moment());
+        self.balance = Some(Balance::settled(&fleet, &self.level, scene.moment()));
         if scene.desired.paused {
             return;
         }
@@ -62,7 +58,7 @@ impl<H: Home> Controller<H> {
         for (name, by) in &proposed.overtaken {
             if let Some(item) = scene.items.iter().find(|item| item.name == *name) {
                 let status = migrations::overtaken(item, by, scene.now);
-                self.keep_told(item, status, told).await;
+                self.keep_told(item, status).await;
             }
         }
         for migration in proposed.new {
@@ -80,26 +76,26 @@ impl<H: Home> Controller<H> {
             Err(error) => Err(error),
         };
         if let Err(error) = made {
-            self.failed(Kind::Migration, &name, "CannotMake", &chain(&error)).await;
+            self.events.failed(Kind::Migration, &name, "CannotMake", &chain(&error)).await;
             return;
         }
-        self.note(Kind::Migration, &name, "Planned", &why).await;
+        self.events.note(Kind::Migration, &name, "Planned", &why).await;
     }
 
     /// Tells what the planner would do and must not, where that is news, and keeps what lasts for the status.
     async fn tell_refusals(&mut self, plan: &Plan, scene: &Scene<'_>) {
         let pool = scene.desired.first_pool();
-        self.migrations.refusals.retain(|kind, _| plan.refusals.iter().any(|(refused, ..)| refused == *kind));
-        let news = self.migrations.news.of(&plan.refusals, scene.moment());
+        self.refusals.retain(|kind, _| plan.refusals.iter().any(|(refused, ..)| refused == *kind));
+        let news = self.news.of(&plan.refusals, scene.moment());
         for (kind, count, examples) in plan.refusals.iter() {
             let Some(example) = examples.first() else { continue };
             let words = scene.in_words(example);
-            if LASTING.contains(&kind) || self.migrations.news.lasts(kind, scene.moment()) {
-                self.migrations.refusals.entry(kind).or_insert_with(|| words.clone());
+            if LASTING.contains(&kind) || self.news.lasts(kind, scene.moment()) {
+                self.refusals.entry(kind).or_insert_with(|| words.clone());
             }
             if news.contains(&kind) {
                 let more = if count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
-                self.warn(Kind::StoragePool, pool, &format!("{kind:?}"), &format!("{words}{more}")).await;
+                self.events.warn(Kind::StoragePool, pool, &format!("{kind:?}"), &format!("{words}{more}")).await;
             }
         }
     }

@@ -9,7 +9,7 @@ use thermocline_crds::{Kind, Object};
 use thermocline_planner::ShardId;
 use thermocline_proto::v1;
 
-use super::Controller;
+use super::{Driver, Inputs, Scene};
 use crate::desired::{Desired, DesiredNode};
 use crate::home::{Home, Observed, Presence};
 use crate::migration::{self, Step};
@@ -25,20 +25,14 @@ struct Scope {
     give_up: Option<String>,
 }
 
-impl<H: Home> Controller<H> {
-    pub(super) async fn migrate(
-        &mut self,
-        objects: &[Object],
-        desired: &Desired,
-        observed: &BTreeMap<String, Observed>,
-    ) -> BTreeMap<String, Step> {
-        self.end_left_moves(observed).await;
+impl<H: Home> Driver<H> {
+    pub(super) async fn move_tiers(&mut self, scene: &Scene<'_>, inputs: Inputs<'_>) -> BTreeMap<String, Step> {
+        let Inputs { objects, desired, observed, .. } = inputs;
+        self.end_left_moves(scene, observed).await;
         let mut steps = BTreeMap::new();
         let mut live = Vec::new();
         for object in objects {
-            let Object::Migration(raw) = object else {
-                continue;
-            };
+            let Object::Migration(raw) = object else { continue };
             // Those between nodes are followed elsewhere; one that cannot be parsed may be of either kind, and stays what it is.
             let parsed = ValidatedMigration::try_from(&raw.spec);
             let phase = raw.status.as_ref().map(|status| status.phase).unwrap_or_default();
@@ -48,12 +42,8 @@ impl<H: Home> Controller<H> {
             let uid = raw.metadata.uid.clone().unwrap_or_else(|| object.name().to_owned());
             live.push(uid.clone());
             // While the cluster is paused nothing new is begun; what runs goes on.
-            let Ok(valid) = parsed else {
-                continue;
-            };
-            let Move::ChangeTier { range, to_tier } = &valid.what else {
-                continue;
-            };
+            let Ok(valid) = parsed else { continue };
+            let Move::ChangeTier { range, to_tier } = &valid.what else { continue };
             // Objects come in any order: it waits for its tier and for a pool, and is not done because no node has anything to do.
             let lacks_others =
                 desired.nodes.is_empty() || desired.why_invalid(Kind::Migration, object.name()).is_some();
@@ -63,45 +53,51 @@ impl<H: Home> Controller<H> {
             let mut scope = Scope { nodes: nodes_with(to_tier.as_str(), desired), give_up: None };
             if let Some(shard) = migrations::planned_shard(raw) {
                 // Until it has begun, it waits at the gates of shard moves.
-                let Some(started) = raw.status.as_ref().and_then(|status| status.started_at.as_ref()) else {
-                    continue;
-                };
-                scope = self.scope_of_planned(&uid, shard, started.0, scope.nodes);
+                let Some(started) = raw.status.as_ref().and_then(|status| status.started_at.as_ref()) else { continue };
+                scope = self.scope_of_planned(scene, &uid, shard, started.0, scope.nodes);
             }
-            let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), scope, desired).await;
+            let step = self.step(&uid, object.name(), &valid, (range, to_tier.as_str()), scope, scene).await;
             if step.phase != phase {
                 let message = step.outcome.clone().unwrap_or_else(|| format!("tier move to {to_tier}"));
-                self.note(Kind::Migration, object.name(), &format!("{:?}", step.phase), &message).await;
+                self.events.note(Kind::Migration, object.name(), &format!("{:?}", step.phase), &message).await;
             }
             if step.phase.is_final() {
                 self.moves.forget(&uid);
             }
             steps.insert(object.name().to_owned(), step);
         }
-        self.end_gone(&live).await;
+        self.end_gone(scene, &live).await;
         steps
     }
 
     /// The planner's tier change runs on the nodes of its shard. It holds that shard, so it gives up rather than delay a repair.
-    fn scope_of_planned(&self, uid: &str, shard: ShardId, started: Timestamp, mut nodes: Vec<String>) -> Scope {
-        let members = self.migrations.data_nodes(shard).unwrap_or_default();
+    fn scope_of_planned(
+        &self,
+        scene: &Scene<'_>,
+        uid: &str,
+        shard: ShardId,
+        started: Timestamp,
+        mut nodes: Vec<String>,
+    ) -> Scope {
+        let members = migrations::data_nodes(&scene.known, shard).unwrap_or_default();
+        let members: BTreeMap<_, _> = members.into_iter().map(|heard| (heard.name.clone(), heard.is_fresh())).collect();
         // A controller that has just started does not know all nodes by name yet.
         if !members.is_empty() && members.keys().all(|name| nodes.contains(name)) {
             nodes.retain(|name| members.contains_key(name));
         }
         let unreachable = members.iter().find(|(_, is_reachable)| !**is_reachable);
         let unreachable = unreachable.map(|(name, _)| format!("{name} is unreachable"));
-        let is_overdue = (self.clock)().duration_since(started) > BLOCKED_AT_MOST;
+        let is_overdue = scene.now.duration_since(started) > BLOCKED_AT_MOST;
         let blocked = migration::step(v1alpha1::Desired::Run, &self.moves.parts(uid, &nodes)).held;
         Scope { nodes, give_up: unreachable.or_else(|| blocked.filter(|_| is_overdue)) }
     }
 
     /// Deleting a migration that runs cancels it.
-    async fn end_gone(&self, live: &[String]) {
+    async fn end_gone(&self, scene: &Scene<'_>, live: &[String]) {
         let gone: Vec<String> = self.moves.known().into_iter().filter(|uid| !live.contains(uid)).collect();
         let running = gone.iter().flat_map(|uid| self.moves.running(uid).into_iter().map(move |node| (uid, node)));
         join_all(running.map(async |(uid, node)| {
-            if let Some(uri) = self.watches.heard_at(&node)
+            if let Some(uri) = scene.watches.heard_at(&node)
                 && let Err(status) = self.moves.cancel(uid, &node, &uri).await
             {
                 tracing::warn!(node, reason = status.message(), "cannot cancel an orphaned tier move yet");
@@ -114,14 +110,14 @@ impl<H: Home> Controller<H> {
     }
 
     /// Ends the moves that nobody follows: nothing asks for them any more, or they are begun anew.
-    async fn end_left_moves(&self, observed: &BTreeMap<String, Observed>) {
+    async fn end_left_moves(&self, scene: &Scene<'_>, observed: &BTreeMap<String, Observed>) {
         join_all(self.moves.left().into_iter().map(async |(place, id)| {
             let node = &place.1;
             let runs = observed.get(node).is_some_and(|seen| !matches!(seen.presence, Presence::Absent { .. }));
             // One that does not run has ended its moves with itself, one that is silent is asked when it is heard.
-            let ended = match self.watches.heard_at(node) {
+            let ended = match scene.watches.heard_at(node) {
                 _ if !runs => true,
-                Some(uri) => moves::cancel_with(&self.security.dialer, &uri, id).await.is_ok(),
+                Some(uri) => moves::cancel_with(&self.dialer, &uri, id).await.is_ok(),
                 None => false,
             };
             if ended {
@@ -138,9 +134,9 @@ impl<H: Home> Controller<H> {
         valid: &ValidatedMigration,
         (range, to_tier): (&ValidatedKeyRange, &str),
         Scope { nodes, give_up }: Scope,
-        desired: &Desired,
+        scene: &Scene<'_>,
     ) -> Step {
-        if desired.nodes.is_empty() {
+        if scene.desired.nodes.is_empty() {
             return Step {
                 begin: Vec::new(),
                 cancel: Vec::new(),
@@ -158,9 +154,9 @@ impl<H: Home> Controller<H> {
             step.phase = MigrationPhase::Failed;
             step.outcome = Some(format!("{why}; the {} bytes already moved are not moved back", step.bytes));
         }
-        let statuses = self.watches.latest();
-        for node in step.begin.iter().filter(|_| !desired.paused) {
-            let Some(uri) = self.watches.heard_at(node).filter(|_| reconcile::serves(statuses.get(node))) else {
+        let statuses = scene.watches.latest();
+        for node in step.begin.iter().filter(|_| !scene.desired.paused) {
+            let Some(uri) = scene.watches.heard_at(node).filter(|_| reconcile::serves(statuses.get(node))) else {
                 continue;
             };
             let request = v1::MoveRangeRequest {
@@ -171,13 +167,13 @@ impl<H: Home> Controller<H> {
             };
             self.moves.begin(uid, node, uri, request);
         }
-        let cancelled = join_all(step.cancel.iter().map(async |node| match self.watches.heard_at(node) {
+        let cancelled = join_all(step.cancel.iter().map(async |node| match scene.watches.heard_at(node) {
             Some(uri) => self.moves.cancel(uid, node, &uri).await,
             None => Ok(()),
         }))
         .await;
         for status in cancelled.into_iter().filter_map(Result::err) {
-            self.failed(Kind::Migration, name, "CancelRefused", status.message()).await;
+            self.events.failed(Kind::Migration, name, "CancelRefused", status.message()).await;
         }
         step
     }
