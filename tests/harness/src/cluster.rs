@@ -235,7 +235,8 @@ impl Cluster {
         stdout_of(self.thermoctl(&["apply", "-f"]).arg(file.path())).map(drop)
     }
 
-    fn local_up(&self, manifests: &Path) -> Command {
+    /// `thermoctl local up` with these manifests.
+    pub fn local_up(&self, manifests: &Path) -> Command {
         let mut command = self.thermoctl(&["local", "up", "--address", &self.site.address.to_string(), "-f"]);
         command.arg(manifests);
         command

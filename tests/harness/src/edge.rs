@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::json;
 
-use crate::{CLUSTER, Cluster, Process, READY_FILE, Ready, metric, until};
+use crate::{CLUSTER, Cluster, Node, metric, until};
 
 /// A running edge. Dropping it kills the process.
 #[derive(Debug)]
@@ -14,8 +14,7 @@ pub struct Edge {
     pub kv: SocketAddr,
     /// Its admin port.
     pub admin: SocketAddr,
-    http: SocketAddr,
-    process: Process,
+    node: Node,
 }
 
 impl Edge {
@@ -31,26 +30,20 @@ impl Edge {
             "securityDirectory": cluster.is_secured.then(|| cluster.security_directory()),
             "edge": {"region": "test", "upstream": upstream, "cacheSize": cache_size},
         });
-        std::fs::write(directory.join("edge.yaml"), configuration.to_string())?;
-        let mut command = cluster.programs.command("thermocline-node");
-        command.current_dir(&directory).args(["--config", "edge.yaml", "--ready-file", READY_FILE, "--log", "warn"]);
-        let process = Process::spawn(&mut command)?;
-        let Ready { kv, admin, http, .. } = until("the edge serves", || {
-            let ready = Ready::read(&directory)?;
-            ensure!(metric(ready.http, r#"thermocline_health{state="serving"}"#)? > 0.0, "its feed has not started");
-            Ok(ready)
-        })?;
-        Ok(Self { kv, admin, http, process })
+        std::fs::write(directory.join("node.yaml"), configuration.to_string())?;
+        let node = Node::spawn(&mut cluster.programs.command("thermocline-node"), &directory)?;
+        until("the edge serves", || node.metric(r#"thermocline_health{state="serving"}"#) > Some(0.0));
+        Ok(Self { kv: node.ready.kv, admin: node.ready.admin, node })
     }
 
     /// The value of one series.
     pub fn metric(&self, series: &str) -> Result<f64> {
-        metric(self.http, series)
+        metric(self.node.ready.http, series)
     }
 
     /// Its process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.process.id()
+        self.node.process.id()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -12,12 +13,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use thermocline_security::authority::Authority;
 
 use crate::programs::installed_by;
 use crate::{Process, Site, Spec, http_get, secret, until};
-
-const KEY_ID: &str = "test-access-key";
-const SECRET_KEY: &str = "test-secret-key";
 
 /// A running server. It can outlive a cluster, and dropping it stops it.
 #[derive(Debug)]
@@ -25,37 +24,62 @@ pub struct S3 {
     _server: Process,
     address: SocketAddr,
     proxy: Arc<Proxy>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl S3 {
     /// A repository. Any other path in the bucket `backups` works too.
     pub const URL: &'static str = "s3://backups/test";
+    /// The access key id.
+    pub const KEY_ID: &'static str = "test-access-key";
+    /// The secret access key.
+    pub const SECRET_KEY: &'static str = "test-secret-key";
 
     /// Starts a server, and waits until it serves.
     pub fn start() -> Result<Self> {
+        Self::launch(false)
+    }
+
+    /// Starts an HTTPS server with a CA of its own, and waits until it listens.
+    pub fn start_https() -> Result<Self> {
+        Self::launch(true)
+    }
+
+    fn launch(https: bool) -> Result<Self> {
         let mut command = Command::new(installed_by("s3-server")?);
         let directory = tempfile::Builder::new().prefix("thermocline-s3-").tempdir()?;
         std::fs::create_dir_all(directory.path().join("data/backups"))?;
         let site = Site::free(directory.path())?;
         let target = SocketAddr::from((site.address, site.ports[0]));
         let listener = TcpListener::bind((site.address, site.ports[1]))?;
+        if https {
+            let (now, names) = (std::time::UNIX_EPOCH.elapsed()?, [site.address.to_string()]);
+            let issued = Authority::generate(now)?.issue(&names, now, Duration::from_hours(24))?;
+            for (file, content) in [("public.crt", issued.chain), ("private.key", issued.key), ("ca.crt", issued.ca)] {
+                std::fs::write(directory.path().join(file), content)?;
+            }
+        }
         command.args(["server", "--quiet", "--certs-dir", ".", "--address", &target.to_string(), "data"]);
         command.env_clear().env("HOME", directory.path()).current_dir(&directory).stdout(Stdio::null());
-        command.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
+        command.envs([("MINIO_ROOT_USER", Self::KEY_ID), ("MINIO_ROOT_PASSWORD", Self::SECRET_KEY)]);
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
         let (address, proxy) = (listener.local_addr()?, Arc::<Proxy>::default());
-        let s3 =
-            Self { _server: Process::spawn(&mut command)?, address, proxy: Arc::clone(&proxy), _directory: directory };
+        let s3 = Self { _server: Process::spawn(&mut command)?, address, proxy: Arc::clone(&proxy), directory };
         thread::spawn(move || proxy.serve(&listener, target));
-        until("MinIO serves", || check_health(target))?;
+        until("MinIO serves", || if https { Ok(TcpStream::connect(target).map(drop)?) } else { check_health(target) })?;
         Ok(s3)
     }
 
     /// The proxy's URL.
     #[must_use]
     pub fn endpoint(&self) -> String {
-        format!("http://{}", self.address)
+        format!("{}://{}", if self.ca_file().is_some() { "https" } else { "http" }, self.address)
+    }
+
+    /// The CA certificate of an HTTPS server.
+    #[must_use]
+    pub fn ca_file(&self) -> Option<PathBuf> {
+        Some(self.directory.path().join("ca.crt")).filter(|file| file.exists())
     }
 
     /// The variables that point `thermoctl` at this server.
@@ -63,8 +87,8 @@ impl S3 {
     pub fn environment(&self) -> [(&'static str, String); 3] {
         [
             ("AWS_ENDPOINT_URL", self.endpoint()),
-            ("AWS_ACCESS_KEY_ID", KEY_ID.to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
+            ("AWS_ACCESS_KEY_ID", Self::KEY_ID.to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", Self::SECRET_KEY.to_owned()),
         ]
     }
 
@@ -82,7 +106,11 @@ impl S3 {
     /// The manifest of the Secret `s3`.
     #[must_use]
     pub fn secret(&self) -> String {
-        secret("s3", &json!({"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}))
+        let mut data = json!({"AWS_ACCESS_KEY_ID": Self::KEY_ID, "AWS_SECRET_ACCESS_KEY": Self::SECRET_KEY});
+        if let Some(Ok(ca)) = self.ca_file().map(std::fs::read_to_string) {
+            data["ca.crt"] = ca.into();
+        }
+        secret("s3", &data)
     }
 
     /// Delays each request once, whatever its size.

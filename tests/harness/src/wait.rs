@@ -61,23 +61,32 @@ pub fn until<A: Attempt>(goal: &str, mut attempt: impl FnMut() -> A) -> A::Outpu
     let start = Instant::now();
     loop {
         let outcome = attempt();
-        let Some(pause) = next_pause(start, &outcome) else { return outcome.conclude(goal) };
+        let Some(pause) = next_pause(start, TIMEOUT, &outcome) else { return outcome.conclude(goal) };
         std::thread::sleep(pause);
     }
 }
 
 /// As [`until`], for an asynchronous attempt.
-pub async fn eventually<A: Attempt>(goal: &str, mut attempt: impl AsyncFnMut() -> A) -> A::Output {
+pub async fn eventually<A: Attempt>(goal: &str, attempt: impl AsyncFnMut() -> A) -> A::Output {
+    eventually_within(TIMEOUT, goal, attempt).await
+}
+
+/// As [`eventually`], with another timeout.
+pub async fn eventually_within<A: Attempt>(
+    timeout: Duration,
+    goal: &str,
+    mut attempt: impl AsyncFnMut() -> A,
+) -> A::Output {
     let start = Instant::now();
     loop {
         let outcome = attempt().await;
-        let Some(pause) = next_pause(start, &outcome) else { return outcome.conclude(goal) };
+        let Some(pause) = next_pause(start, timeout, &outcome) else { return outcome.conclude(goal) };
         tokio::time::sleep(pause).await;
     }
 }
 
 /// Many attempts spawn `thermoctl`, so a long wait slows down.
-fn next_pause(start: Instant, outcome: &impl Attempt) -> Option<Duration> {
+fn next_pause(start: Instant, timeout: Duration, outcome: &impl Attempt) -> Option<Duration> {
     let pause = (start.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_millis(200));
-    (!outcome.has_succeeded() && start.elapsed() < TIMEOUT).then_some(pause)
+    (!outcome.has_succeeded() && start.elapsed() < timeout).then_some(pause)
 }

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 mod command_line;
-mod local_fleet;
 mod partly_done;
 #[path = "../../../tests/client/shards/scripted.rs"]
 #[allow(dead_code)] // Shared with the client's tests.

@@ -5,12 +5,12 @@ use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::Value;
-use thermocline_harness::{Process, Signal, until};
+use thermocline_harness::{Node, Process, READY_FILE, Signal, until};
 
 use super::{
     files::{find, read},
@@ -40,13 +40,15 @@ pub fn process(build: &Build) -> Result<Outline> {
     fs::copy(input("node/minimal.yaml"), directory.join("node.yaml"))?;
     let mut outline = Outline::default();
     let refused = |case: &str, flags: &[&str]| -> Result<Outline> {
-        Ok(exit(case, Process::spawn(command(build, directory)?.args(flags))?.exit_status()?))
+        let mut command = build.command(PROGRAM)?;
+        command.current_dir(directory).stdout(Stdio::null()).args(["--config", "node.yaml", "--log", "error"]);
+        Ok(exit(case, Process::spawn(command.args(flags))?.exit_status()?))
     };
 
     let (mut node, ready) = start(build, directory)?;
     outline.merge(extract::json::outline("ready file", &ready));
     outline.merge(refused("data directory in use", &[])?);
-    outline.merge(exit("SIGTERM", node.stop(Signal::TERM)?));
+    outline.merge(exit("SIGTERM", node.process.stop(Signal::TERM)?));
 
     outline.merge(refused("unknown flag", &["--no-such-flag"])?);
     outline.merge(refused("invalid configuration", &["--set", "tiers[0].size=none"])?);
@@ -59,31 +61,18 @@ pub fn process(build: &Build) -> Result<Outline> {
         let _delays_the_shutdown = silent_client(&ready)?;
         // Two signals in quick succession can arrive as one.
         let status = until("the node exits", || {
-            node.signal(signal)?;
-            node.try_wait()?.context("it still runs")
+            node.process.signal(signal)?;
+            node.process.try_wait()?.context("it still runs")
         })?;
         outline.merge(exit(case, status));
     }
     Ok(outline)
 }
 
-fn command(build: &Build, directory: &Path) -> Result<Command> {
-    let mut command = build.command(PROGRAM)?;
-    command.current_dir(directory).stdout(Stdio::null());
-    command.args(["--config", "node.yaml", "--log", "error", "--grace-period", "10m"]);
-    Ok(command)
-}
-
 /// Starts a node and returns it with its ready file.
-fn start(build: &Build, directory: &Path) -> Result<(Process, Value)> {
-    let own = tempfile::tempdir_in(directory)?;
-    let file = own.path().join("ready.json");
-    let mut node = Process::spawn(command(build, directory)?.arg("--ready-file").arg(&file))?;
-    let ready = until("the node is ready", || {
-        ensure!(node.try_wait()?.is_none(), "the node exited before it was ready");
-        read(&file)
-    })?;
-    Ok((node, serde_json::from_str(&ready)?))
+fn start(build: &Build, directory: &Path) -> Result<(Node, Value)> {
+    let node = Node::spawn(build.command(PROGRAM)?.current_dir(directory).args(["--grace-period", "10m"]), directory)?;
+    Ok((node, serde_json::from_str(&read(&directory.join(READY_FILE))?)?))
 }
 
 /// A gRPC connection that never acknowledges the node's GOAWAY, so that a graceful shutdown waits for it.

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use thermocline_client::{Batch, Client};
+use thermocline_harness::FIRST;
 use thermocline_histories::Counts;
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
 use tokio::task::JoinHandle;
 
-use crate::hand::{FIRST, Hand};
+use crate::hand::Hand;
 use crate::support::run::milliseconds;
 
 /// Each sorts just after one prefix of the histories, so splits separate them and no scan sees them.

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 
+use thermocline_harness::{META, eventually};
 use thermocline_proto::v1;
 use thermocline_proto::v1::kv_client::KvClient;
-use tokio::time::{Instant, sleep};
 
-use crate::hand::{Hand, LOOK, META, PATIENCE, Rest};
+use crate::hand::{Hand, Rest};
 
 /// Key, version and value of each record.
 type Held = BTreeSet<(String, u64, String)>;
@@ -32,14 +32,8 @@ pub async fn must_be_equal(hand: &Hand, rest: &Rest) {
 }
 
 async fn held(kv: &str, shard: &v1::ShardStatus) -> Held {
-    let begun = Instant::now();
-    loop {
-        match scanned(kv, shard).await {
-            Ok(held) => return held,
-            Err(error) => assert!(begun.elapsed() < PATIENCE, "{kv} is not read: {error}"),
-        }
-        sleep(LOOK).await;
-    }
+    let scan = async || scanned(kv, shard).await.map_err(|error| anyhow::anyhow!("{kv}: {error}"));
+    eventually("the replica is read", scan).await.unwrap()
 }
 
 /// A scan that names its shard is not forwarded: the replica there answers, with everything that was acknowledged.

@@ -2,7 +2,7 @@
 //! full, and while its shards split, move, change tiers and are led by others, and nodes are emptied: what clients saw is
 //! linearizable, what was begun ends, and everything comes back.
 //!
-//! `HISTORY_SEED` repeats a schedule of faults, the calls and what is asked of shards; `HISTORY_SECONDS` lengthens each run.
+//! `THERMOCLINE_SEED` repeats a schedule of faults, the calls and what is asked of shards; `HISTORY_SECONDS` lengthens each run.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bank;
@@ -23,9 +23,10 @@ use std::time::Duration;
 use hand::PATIENCE;
 use members::{Members, NODES};
 use stale::FromMemory;
+use support::DEVICES;
 use support::run::{Run, milliseconds, palette, seed};
-use support::{DEVICES, setting};
 use thermocline_faults::Palette;
+use thermocline_harness::{FIRST, setting};
 use thermocline_histories::{Counts, Minimums, Verdict};
 use thermocline_proto::v1;
 use thermocline_proto::v1::change_shard_request::Change;
@@ -75,7 +76,6 @@ async fn must_hold(number: u8, run: Run) {
     let (name, seconds) = (run.name, setting("HISTORY_SECONDS", run.seconds));
     let (members, hosts) = Members::start(number).await;
     let hand = members.hand.clone();
-    hand.begin(&hosts).await;
     let clients = hand::clients(&hosts, CLIENTS).await;
     let stop = Arc::new(AtomicBool::new(false));
     let stirring = tokio::spawn(stirring::stir(hand.clone(), seed(), name, Arc::clone(&stop)));
@@ -117,7 +117,6 @@ async fn transfers_across_shards_keep_the_total_under_kills_partitions_splits_an
     let _alone = ALONE.lock().await;
     let (members, hosts) = Members::start(5).await;
     let (hand, stop) = (members.hand.clone(), Arc::new(AtomicBool::new(false)));
-    hand.begin(&hosts).await;
     let bank = bank::Bank::open(&hand, hand::clients(&hosts, 3).await, &stop).await;
     let stirring = tokio::spawn(stirring::stir(hand.clone(), seed(), "bank", Arc::clone(&stop)));
     // Plain writes take another path in a shard that has seen a transaction, so their history is checked here too.
@@ -138,8 +137,7 @@ async fn the_redis_port_stays_linearizable_under_kills_partitions_and_shard_chan
     let _alone = ALONE.lock().await;
     let (members, hosts) = Members::start(4).await;
     let (hand, stop) = (members.hand.clone(), Arc::new(AtomicBool::new(false)));
-    hand.begin(&hosts).await;
-    assert!(hand.change(hand::FIRST, Change::Split(v1::SplitShard { at: PREFIXES[3].into() })).await);
+    assert!(hand.change(FIRST, Change::Split(v1::SplitShard { at: PREFIXES[3].into() })).await);
     let stirring = tokio::spawn(stirring::stir(hand.clone(), seed(), "redis", Arc::clone(&stop)));
     let run = run("redis", SHORT_SECONDS, Palette { kills: 2, pauses: 1, pairs: 1, islands: 2, clocks: 1, ..faults() });
     let (_, _, members) = run.must_be_linearizable(resp::clients(&hosts, 2 * CLIENTS), members).await;
@@ -154,20 +152,19 @@ async fn a_replica_that_comes_to_a_full_node_is_there_when_the_node_has_space() 
     let _alone = ALONE.lock().await;
     let (members, hosts) = Members::start(3).await;
     let hand = members.hand.clone();
-    hand.begin(&hosts).await;
     let client = hand::clients(&hosts, 1).await.remove(0);
     for number in 0..100 {
         client.put(format!("history/a/{number}"), "1").await.unwrap();
     }
-    let (full, node) = (3, hand.statuses().await[3].1.node_id);
-    members.fill_up(full, 1, true);
+    let (full, node) = (3, hand.nodes.statuses().await[3].1.node_id);
+    members.nodes[full].fill_up(1, true);
     let mover = hand.clone();
     let moving = tokio::spawn(async move {
         let add = |job| Change::AddReplica(v1::AddReplica { job, node, witness: false, bytes_per_second: 0 });
-        mover.job(hand::FIRST, add).await
+        mover.job(FIRST, add).await
     });
     tokio::time::sleep(milliseconds(8000)).await;
-    members.fill_up(full, 1, false);
+    members.nodes[full].fill_up(1, false);
     assert_eq!(moving.await.unwrap().as_deref(), Some("Done"));
 }
 
@@ -175,8 +172,6 @@ async fn a_replica_that_comes_to_a_full_node_is_there_when_the_node_has_space() 
 async fn a_client_of_a_cluster_that_reads_what_it_remembers_is_a_violation() {
     let _alone = ALONE.lock().await;
     let (members, hosts) = Members::start(2).await;
-    let hand = members.hand.clone();
-    hand.begin(&hosts).await;
     let clients = hand::clients(&hosts, CLIENTS).await.into_iter().map(FromMemory::new).collect();
     let run = run("cluster-stale", 10, Palette::default());
     let verdict = tokio::time::timeout(Duration::from_secs(600), run.judged(clients, members)).await.unwrap().verdict;

@@ -3,18 +3,19 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use thermocline_faults::{Crossing, Fault, Rule, Signal, Surroundings, signal};
+use thermocline_faults::{ClockError, Crossing, Fault, Rule, Surroundings};
+use thermocline_harness::until;
 use tokio::runtime::Handle;
 
 use crate::hand::{Hand, Hosts, Lead};
-use crate::support::{AroundError, Node, Place, host, http_get};
+use crate::support::{FaultyNode, host};
 
 pub const NODES: usize = 4;
 /// What of a node others connect to: its data plane, its replicas.
 const CROSSED: [u16; 2] = [7400, 7403];
 
 pub struct Members {
-    nodes: Vec<Node>,
+    pub nodes: Vec<FaultyNode>,
     hosts: Vec<IpAddr>,
     /// Before each node.
     crossings: Vec<Vec<Crossing>>,
@@ -30,23 +31,16 @@ pub struct Members {
     past_lease_reads: u64,
 }
 
-fn address(host: IpAddr, port: u16) -> SocketAddr {
-    SocketAddr::new(host, port)
-}
-
 fn numbered(first: usize) -> Vec<String> {
     (first..first + NODES).map(|number| host(u8::try_from(number).unwrap())).collect()
 }
 
-fn lease_reads(host: IpAddr) -> Option<u64> {
-    let metrics = http_get(&host.to_string(), "/metrics")?;
-    metrics
-        .lines()
-        .find_map(|line| line.strip_prefix(r#"thermocline_read_confirmations_total{by="lease"} "#)?.parse().ok())
+fn lease_reads(faulty: &FaultyNode) -> u64 {
+    faulty.node.metric(r#"thermocline_read_confirmations_total{by="lease"}"#).unwrap_or(0.0) as u64
 }
 
 impl Members {
-    /// Starts the nodes on addresses that no other number has.
+    /// Starts and initializes a cluster on addresses that no other number has.
     pub async fn start(number: u8) -> (Self, Hosts) {
         let first = 10 + 40 * usize::from(number);
         let (own, advertised) = (numbered(first), numbered(first + 20));
@@ -56,19 +50,18 @@ impl Members {
         for (host, before) in hosts.iter().zip(before) {
             let mut ways = Vec::new();
             for port in CROSSED {
-                let open = Crossing::open(address(before, port), address(*host, port), hosts.iter().copied());
+                let open =
+                    Crossing::open(SocketAddr::new(before, port), SocketAddr::new(*host, port), hosts.iter().copied());
                 ways.push(open.await.unwrap());
             }
             crossings.push(ways);
         }
         let seeds: Vec<String> = advertised.iter().map(|host| format!("{host}:7403")).collect();
-        let starts = own.iter().zip(&advertised).enumerate().map(|(number, (host, advertise))| {
-            let place = Place { name: format!("node-{number}"), host, advertise, seeds: &seeds };
-            Node::start_one_of(&place)
-        });
+        let starts = (0..NODES).map(|node| FaultyNode::start_member(node, &own[node], &advertised[node], &seeds));
         let nodes = tokio::task::block_in_place(|| starts.collect());
         let told = Hosts { own, advertised };
         let (hand, excused) = (Hand::of(&told).await, vec![false; NODES]);
+        hand.begin().await;
         (Self { nodes, hosts, crossings, excused, hand, killed: Vec::new(), down: 0, past_lease_reads: 0 }, told)
     }
 
@@ -94,28 +87,23 @@ impl Members {
         println!("node {node} is killed, which leads shard {shard} in term {term}");
         self.killed.push((shard, term));
         self.down = node;
-        self.past_lease_reads += lease_reads(self.hosts[node]).unwrap_or(0);
+        self.past_lease_reads += lease_reads(&self.nodes[node]);
         self.nodes[node].kill();
     }
 
     /// The reads that all nodes have served under a lease.
     pub fn lease_reads(&self) -> u64 {
-        self.past_lease_reads + self.hosts.iter().copied().filter_map(lease_reads).sum::<u64>()
-    }
-
-    /// Lets a device of a node have no space, or have it again.
-    pub fn fill_up(&self, node: usize, device: usize, full: bool) {
-        self.nodes[node].fill_up(device, full).unwrap();
+        self.past_lease_reads + self.nodes.iter().map(lease_reads).sum::<u64>()
     }
 
     /// Starts nodes again that a full device has ended, as whoever watches over them would. Nothing else may end one.
     fn watch_over(&mut self) {
         for (number, node) in self.nodes.iter_mut().enumerate() {
-            node.wait_for_quorum();
+            // A node is unready after a long partition, and must become ready by itself once that has ended.
+            until("it has a quorum", || !node.readiness().is_some_and(|reason| reason.contains("has no quorum")));
             let Some(reason) = node.is_out() else { continue };
-            assert!(self.excused[number], "node {number}: {reason}\n{}", node.log());
+            assert!(self.excused[number], "node {number}: {reason}");
             println!("node {number} is started again: {reason}");
-            node.kill();
             node.restart();
         }
     }
@@ -128,40 +116,35 @@ impl Members {
         });
         watched.await.unwrap()
     }
-}
 
-impl Surroundings for Members {
-    type Error = AroundError;
-
-    fn begin(&mut self, fault: &Fault) -> Result<(), AroundError> {
-        match fault {
-            Fault::Kill { process } => self.kill(*process),
-            Fault::Pause { process } => signal(self.nodes[*process].child.id(), Signal::STOP)?,
-            Fault::Clock { process, seconds } => self.nodes[*process].clock().jump(*seconds)?,
-            Fault::Between { one, other, rule } => self.between(*one, *other, *rule),
-            Fault::Around { process, rule } => self.around(*process, *rule),
-            Fault::Full { process, device } => {
-                self.excused[*process] = true;
-                self.nodes[*process].fill_up(*device, true)?;
+    /// Begins or ends a fault.
+    fn set(&mut self, fault: &Fault, active: bool) -> Result<(), ClockError> {
+        match *fault {
+            Fault::Kill { process } if active => self.kill(process),
+            Fault::Kill { .. } => self.nodes[self.down].restart(),
+            Fault::Between { one, other, rule } => self.between(one, other, if active { rule } else { Rule::PASS }),
+            Fault::Around { process, rule } => self.around(process, if active { rule } else { Rule::PASS }),
+            Fault::Pause { process } | Fault::Clock { process, .. } | Fault::Slow { process, .. } => {
+                self.nodes[process].set(fault, active)?;
             }
-            Fault::Slow { process, device, bytes } => self.nodes[*process].slow_down(*device, Some(*bytes))?,
+            Fault::Full { process, device } => {
+                self.excused[process] = true;
+                self.nodes[process].fill_up(device, active);
+            }
             Fault::Link { .. } => panic!("there are no links"),
         }
         Ok(())
     }
+}
 
-    fn end(&mut self, fault: &Fault) -> Result<(), AroundError> {
-        match fault {
-            Fault::Kill { .. } => self.nodes[self.down].restart(),
-            Fault::Pause { process } => signal(self.nodes[*process].child.id(), Signal::CONT)?,
-            Fault::Clock { process, .. } => self.nodes[*process].clock().jump(0)?,
-            Fault::Between { one, other, .. } => self.between(*one, *other, Rule::PASS),
-            Fault::Around { process, .. } => self.around(*process, Rule::PASS),
-            Fault::Full { process, device } => self.nodes[*process].fill_up(*device, false)?,
-            Fault::Slow { process, device, .. } => self.nodes[*process].slow_down(*device, None)?,
-            Fault::Link { .. } => panic!("there are no links"),
-        }
-        self.watch_over();
-        Ok(())
+impl Surroundings for Members {
+    type Error = ClockError;
+
+    fn begin(&mut self, fault: &Fault) -> Result<(), ClockError> {
+        self.set(fault, true)
+    }
+
+    fn end(&mut self, fault: &Fault) -> Result<(), ClockError> {
+        self.set(fault, false).map(|()| self.watch_over())
     }
 }

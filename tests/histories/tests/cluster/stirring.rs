@@ -142,7 +142,7 @@ impl Stirring {
 
     /// A node that has no replica of the shard.
     async fn free(&mut self, shard: &v1::ShardStatus) -> Option<u64> {
-        let nodes: Vec<u64> = self.hand.statuses().await.iter().map(|(_, status)| status.node_id).collect();
+        let nodes: Vec<u64> = self.hand.nodes.statuses().await.iter().map(|(_, status)| status.node_id).collect();
         let free = nodes.iter().filter(|node| shard.members.iter().all(|member| member.node != **node));
         free.collect::<Vec<_>>().choose(&mut self.random).map(|node| **node)
     }
@@ -193,7 +193,7 @@ impl Stirring {
 
     /// All replicas of a node go elsewhere. With the next one that is emptied some come back.
     async fn drain(&mut self, stop: &AtomicBool) -> bool {
-        let told = self.hand.statuses().await;
+        let told = self.hand.nodes.statuses().await;
         let loaded: Vec<u64> =
             told.iter().filter(|(_, status)| !status.shards.is_empty()).map(|(_, status)| status.node_id).collect();
         let Some(&node) = loaded.choose(&mut self.random) else { return false };
@@ -208,7 +208,7 @@ impl Stirring {
                     self.counts.note("moves");
                 }
             }
-            let told = self.hand.statuses().await;
+            let told = self.hand.nodes.statuses().await;
             if told.iter().any(|(_, status)| status.node_id == node && status.shards.is_empty()) {
                 return true;
             }

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thermocline_faults::{Palette, Surroundings, play, schedule};
+use thermocline_harness::setting;
 use thermocline_histories::{Checker, Counts, Keys, Minimums, Plan, Store, Verdict, record};
-
-use super::setting;
 
 pub const CLIENTS: usize = 8;
 /// Without a fault before the first and after the last.
@@ -24,7 +23,7 @@ pub const fn milliseconds(count: u64) -> Duration {
 
 /// The seed of everything that is drawn.
 pub fn seed() -> u64 {
-    setting("HISTORY_SEED", 20_260_101)
+    thermocline_harness::seed(20_260_101)
 }
 
 /// Clients, and the faults around their nodes.
@@ -66,7 +65,7 @@ impl Run {
     {
         let Self { name, seconds, palette, prefixes } = self;
         let seed = seed();
-        println!("{name}: HISTORY_SEED={seed} HISTORY_SECONDS={seconds}");
+        println!("{name}: HISTORY_SECONDS={seconds}");
         let length = Duration::from_secs(seconds);
         let steps = schedule(seed, length.saturating_sub(CALM), &palette);
         let mut least =
