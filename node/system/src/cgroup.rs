@@ -4,6 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
+use super::process::read;
+
 /// Version 1 writes "no limit" as the largest multiple of a page that fits 63 bits.
 const NO_LIMIT_V1: u64 = 1 << 62;
 
@@ -88,10 +90,6 @@ impl ControlGroup {
         }
         folders.into_iter()
     }
-}
-
-fn read(path: &Path) -> Option<String> {
-    std::fs::read_to_string(path).ok()
 }
 
 fn parse_memory_max(text: &str) -> Option<u64> {

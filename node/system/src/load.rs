@@ -8,7 +8,7 @@ use super::cgroup::ControlGroup;
 use super::device::{DeviceNumber, device_of};
 use super::disk_statistics::busy_milliseconds;
 use super::pressure::io_stalled_microseconds;
-use super::process::{CPU_TICKS_PER_SECOND, machine_memory_bytes, resident_bytes, used_cpu_ticks};
+use super::process::{CPU_TICKS_PER_SECOND, machine_memory_bytes, read, resident_bytes, used_cpu_ticks};
 
 /// Where the kernel's files are; tests give folders of their own.
 #[derive(Debug, Clone)]
@@ -110,10 +110,6 @@ impl LoadSampler {
                 .and_then(|text| io_stalled_microseconds(&text)),
         }
     }
-}
-
-fn read(path: &Path) -> Option<String> {
-    std::fs::read_to_string(path).ok()
 }
 
 fn machine_processors() -> f64 {

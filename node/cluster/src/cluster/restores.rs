@@ -5,19 +5,18 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{join_all, try_join3};
 use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
+use thermocline_proto::v1;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{RestoreState, UnfinishedRestores};
-use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
 use thermocline_shard::raft::GroupView;
 
 use super::Cluster;
 use crate::membership::Feature;
-use crate::meta::DirectoryError;
+use crate::meta::{DirectoryError, own_key};
 
 const WHOLE: &[u8] = b"restore";
 const PARTIAL: &[u8] = b"restore-prefix";
@@ -53,7 +52,7 @@ impl RestoreRecords {
 
     fn unchanged(&self) -> Vec<v1::Condition> {
         let condition = |(name, version)| v1::Condition {
-            key: key(name),
+            key: own_key(name),
             expected: Some(if version == 0 { Expected::Absent(true) } else { Expected::VersionEquals(version) }),
         };
         [WHOLE, PARTIAL, UNFINISHED].into_iter().zip(self.versions).map(condition).collect()
@@ -64,7 +63,7 @@ impl RestoreRecords {
 impl Cluster {
     /// Also brings this node's fence up to date.
     pub async fn restore_records(&self) -> Result<RestoreRecords, DirectoryError> {
-        let get = |name| Box::pin(self.directory.get(key(name)));
+        let get = |name| Box::pin(self.directory.get(own_key(name)));
         let (whole, partial, unfinished) = try_join3(get(WHOLE), get(PARTIAL), get(UNFINISHED)).await?;
         let versions = [&whole, &partial, &unfinished].map(|record| record.as_ref().map_or(0, |record| record.version));
         self.book.learn_restores(decode(unfinished)?.as_ref());
@@ -148,12 +147,8 @@ impl Cluster {
     }
 }
 
-fn key(name: &[u8]) -> Bytes {
-    [FIRST_OWN_KEY, name].concat().into()
-}
-
 fn put(name: &[u8], message: &impl Message) -> v1::Mutation {
-    let put = v1::mutation::Put { key: key(name), value: message.encode_to_vec().into() };
+    let put = v1::mutation::Put { key: own_key(name), value: message.encode_to_vec().into() };
     v1::Mutation { kind: Some(v1::mutation::Kind::Put(put)) }
 }
 

@@ -16,10 +16,10 @@ use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{FIRST_OWN_KEY, v1::condition::Expected};
 use thermocline_shard::NodeId;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use crate::membership::{Book, FeatureNames};
-use crate::transport::Lines;
+use crate::transport::{Lines, within};
 
 /// How long one call may take, and how often it is made.
 const CALL: Duration = Duration::from_secs(2);
@@ -52,19 +52,19 @@ pub enum DirectoryError {
     Raced,
 }
 
-/// Where the next number is.
-fn counter() -> Bytes {
-    [FIRST_OWN_KEY, b"next"].concat().into()
-}
-
-/// The key of the enabled features.
-fn features_key() -> Bytes {
-    [FIRST_OWN_KEY, b"features"].concat().into()
-}
-
+const INVALID_ENTRY: DirectoryError = DirectoryError::Damaged("invalid shard index entry");
+/// The record of the next free id.
+const COUNTER: &[u8] = b"next";
+const FEATURES: &[u8] = b"features";
 /// Exists if the build that bootstrapped the cluster had leader leases.
-fn leases_key() -> Bytes {
-    [FIRST_OWN_KEY, b"leases"].concat().into()
+const LEASES: &[u8] = b"leases";
+
+pub(crate) fn own_key(name: &[u8]) -> Bytes {
+    [FIRST_OWN_KEY, name].concat().into()
+}
+
+fn decode_entry(value: Bytes) -> Result<wire::IndexedShard, DirectoryError> {
+    wire::IndexedShard::decode(value).map_err(|_| INVALID_ENTRY)
 }
 
 /// Where the shard is that begins at a key.
@@ -95,16 +95,16 @@ impl Directory {
         for _ in 0..RACES {
             // After a recovery, the counter may be behind or gone.
             let floor = self.book.fence().map(|fence| fence.reserved_ids().end);
-            let Some(found) = self.get(counter()).await? else {
+            let Some(found) = self.get(own_key(COUNTER)).await? else {
                 let first = floor.ok_or(DirectoryError::Damaged("the id counter is missing"))?;
-                self.put_if(counter(), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await?;
+                self.put_if(own_key(COUNTER), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await?;
                 continue;
             };
             let next = found.value.as_ref().try_into().map(u64::from_be_bytes);
             let next = next.map_err(|_| DirectoryError::Damaged("the id counter is not 8 bytes long"))?;
             let next = next.max(floor.unwrap_or_default());
             let after = (next + count).to_be_bytes().to_vec().into();
-            if self.put_if(counter(), after, Expected::VersionEquals(found.version)).await? {
+            if self.put_if(own_key(COUNTER), after, Expected::VersionEquals(found.version)).await? {
                 return Ok(next);
             }
         }
@@ -116,15 +116,15 @@ impl Directory {
     /// # Errors
     /// When the meta group does not answer.
     pub async fn begin(&self, first: u64) -> Result<(), DirectoryError> {
-        if self.get(counter()).await?.is_none() {
-            self.put_if(leases_key(), Bytes::new(), Expected::Absent(true)).await?;
+        if self.get(own_key(COUNTER)).await?.is_none() {
+            self.put_if(own_key(LEASES), Bytes::new(), Expected::Absent(true)).await?;
         }
-        self.put_if(counter(), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await.map(drop)
+        self.put_if(own_key(COUNTER), first.to_be_bytes().to_vec().into(), Expected::Absent(true)).await.map(drop)
     }
 
     /// Whether a node without `readConfirmation` uses leases.
     pub(crate) async fn defaults_to_leases(&self) -> Result<bool, DirectoryError> {
-        Ok(self.get(leases_key()).await?.is_some())
+        Ok(self.get(own_key(LEASES)).await?.is_some())
     }
 
     /// The features that the cluster has enabled.
@@ -135,7 +135,7 @@ impl Directory {
     /// Adds to the enabled features, and returns all of them.
     pub(crate) async fn enable_features(&self, agreed: &FeatureNames) -> Result<FeatureNames, DirectoryError> {
         for _ in 0..RACES {
-            let found = self.get(features_key()).await?;
+            let found = self.get(own_key(FEATURES)).await?;
             let expected =
                 found.as_ref().map_or(Expected::Absent(true), |found| Expected::VersionEquals(found.version));
             let list = wire::FeatureList::decode(found.map(|found| found.value).unwrap_or_default());
@@ -146,7 +146,7 @@ impl Directory {
             }
             let enabled = &enabled | agreed;
             let list = wire::FeatureList { names: enabled.iter().cloned().collect() };
-            if self.put_if(features_key(), list.encode_to_vec().into(), expected).await? {
+            if self.put_if(own_key(FEATURES), list.encode_to_vec().into(), expected).await? {
                 return Ok(enabled);
             }
         }
@@ -164,8 +164,7 @@ impl Directory {
             let expected = match &found {
                 None => Expected::Absent(true),
                 Some(found) => {
-                    let known = wire::IndexedShard::decode(found.value.clone());
-                    let known = known.map_err(|_| DirectoryError::Damaged("invalid shard index entry"))?;
+                    let known = decode_entry(found.value.clone())?;
                     if !is_newer(route, &known) {
                         return Ok(());
                     }
@@ -189,8 +188,7 @@ impl Directory {
         // A recovered shard can replace any number of others.
         let limit = if self.book.fence().is_some() { 0 } else { ABSORBED_AT_ONCE };
         for record in self.scan(behind.into(), end, false, limit).await? {
-            let known = wire::IndexedShard::decode(record.value);
-            let known = known.map_err(|_| DirectoryError::Damaged("invalid shard index entry"))?;
+            let known = decode_entry(record.value)?;
             // A newer one has split off since.
             if known.route.is_some_and(|known| known.epoch < by.epoch) {
                 let mutation = v1::mutation::Kind::Delete(v1::mutation::Delete { key: record.key.clone() });
@@ -210,11 +208,7 @@ impl Directory {
         let from = first.first().map_or_else(|| index_key(key), |record| record.key.clone());
         let end = [FIRST_OWN_KEY, b"range0"].concat();
         let found = self.scan(from, end.into(), false, limit).await?;
-        let routes = found.into_iter().map(|record| {
-            let indexed = wire::IndexedShard::decode(record.value);
-            indexed.ok().and_then(|indexed| indexed.route).ok_or(DirectoryError::Damaged("invalid shard index entry"))
-        });
-        routes.collect()
+        found.into_iter().map(|record| decode_entry(record.value)?.route.ok_or(INVALID_ENTRY)).collect()
     }
 
     /// As [`shards_from`](Self::shards_from), from any data replica of the meta shard. It needs no quorum, and may be outdated.
@@ -230,16 +224,13 @@ impl Directory {
     pub async fn shard_at(&self, key: &[u8]) -> Result<Option<wire::IndexedShard>, DirectoryError> {
         let behind = [index_key(key).as_ref(), &[0]].concat();
         let found = self.scan(index_key(&[]), behind.into(), true, 1).await?;
-        let Some(record) = found.into_iter().next() else { return Ok(None) };
-        wire::IndexedShard::decode(record.value)
-            .map(Some)
-            .map_err(|_| DirectoryError::Damaged("invalid shard index entry"))
+        found.into_iter().next().map(|record| decode_entry(record.value)).transpose()
     }
 
     pub(crate) async fn get(&self, key: Bytes) -> Result<Option<v1::Record>, DirectoryError> {
         let ask = |mut kv: KvClient<Channel>| {
             let request = v1::GetRequest { header: Some(header()), key: key.clone(), read: None };
-            async move { Ok(kv.get(within(request)).await?.into_inner().record) }
+            async move { Ok(kv.get(within(request, CALL)).await?.into_inner().record) }
         };
         self.call(ask).await
     }
@@ -270,7 +261,7 @@ impl Directory {
             let (conditions, mutations) = (conditions.to_vec(), mutations.to_vec());
             // Without a number: sent twice, the second one finds its condition not to hold, which is looked at again.
             let request = v1::WriteRequest { header: Some(header()), conditions, mutations, durability: 0 };
-            async move { Ok(kv.write(within(request)).await?.into_inner().condition_failed.is_none()) }
+            async move { Ok(kv.write(within(request, CALL)).await?.into_inner().condition_failed.is_none()) }
         };
         self.call(ask).await
     }
@@ -289,7 +280,7 @@ impl Directory {
             let request =
                 v1::ScanRequest { header: Some(header()), start, end, reverse, limit, keys_only: false, read };
             async move {
-                let mut stream = kv.scan(within(request)).await?.into_inner();
+                let mut stream = kv.scan(within(request, CALL)).await?.into_inner();
                 let mut records = Vec::new();
                 while let Some(chunk) = stream.message().await? {
                     records.extend(chunk.records);
@@ -358,12 +349,6 @@ fn is_newer(said: &wire::IndexedShard, known: &wire::IndexedShard) -> bool {
 
 fn header() -> v1::RequestHeader {
     v1::RequestHeader { own_keys: true, ..v1::RequestHeader::default() }
-}
-
-fn within<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(CALL);
-    request
 }
 
 #[cfg(test)]

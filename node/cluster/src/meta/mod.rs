@@ -5,5 +5,6 @@ pub(crate) mod publishing;
 mod routing;
 pub(crate) mod sweeping;
 
+pub(crate) use directory::own_key;
 pub use directory::{Directory, DirectoryError};
 pub use routing::Router;

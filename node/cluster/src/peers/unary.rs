@@ -9,10 +9,10 @@ use thermocline_proto::v1::mutation;
 use thermocline_proto::{MAX_RESPONSE_METADATA, v1};
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::{Change, Kind, Operation, Outcome};
+use tonic::Code;
 use tonic::transport::Channel;
-use tonic::{Code, Request};
 
-use crate::transport::Lines;
+use crate::transport::{Lines, within};
 
 /// The size of a response with more than one record.
 const PAGE_BYTES: usize = 4 << 20;
@@ -88,10 +88,4 @@ fn mutation(Change { key, value, .. }: Change) -> v1::Mutation {
         None => mutation::Kind::Delete(mutation::Delete { key }),
     };
     v1::Mutation { kind: Some(kind) }
-}
-
-fn within<T>(message: T, timeout: Duration) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(timeout);
-    request
 }

@@ -16,6 +16,7 @@ use thermocline_shard::{NodeId, ReplicaId, Role};
 use tonic::{Request, Response, Status};
 
 use crate::cluster::Cluster;
+use crate::replication::resident;
 use crate::transport::Lane;
 
 /// A follower that has not responded for this long is not waited for.
@@ -24,13 +25,6 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// Serves the requests of damaged replicas.
 pub struct RepairService(pub Arc<Cluster>);
 
-impl RepairService {
-    fn resident(&self, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
-        let found = self.0.host.resident(ReplicaId(replica));
-        found.ok_or_else(|| Status::not_found(format!("replica {replica} is not on this node")))
-    }
-}
-
 #[tonic::async_trait]
 impl Repair for RepairService {
     async fn rebuild_replica(
@@ -38,7 +32,7 @@ impl Repair for RepairService {
         request: Request<wire::RebuildReplicaRequest>,
     ) -> Result<Response<wire::RebuildReplicaResponse>, Status> {
         let wire::RebuildReplicaRequest { leader, replica } = request.into_inner();
-        let leader = self.resident(leader)?;
+        let leader = resident(&self.0.host, leader)?;
         let rebuilt = leader.replica().rebuild(&self.0.wire, ReplicaId(replica)).await;
         rebuilt.map_err(|error| Status::unavailable(chain(&error)))?;
         Ok(Response::new(wire::RebuildReplicaResponse {}))
@@ -49,7 +43,7 @@ impl Repair for RepairService {
         request: Request<wire::GetOutcomesRequest>,
     ) -> Result<Response<wire::GetOutcomesResponse>, Status> {
         let wire::GetOutcomesRequest { replica, index } = request.into_inner();
-        let outcomes = self.resident(replica)?.replica().on_outcomes(index).await;
+        let outcomes = resident(&self.0.host, replica)?.replica().on_outcomes(index).await;
         let outcomes = outcomes.ok_or_else(|| Status::not_found(format!("no outcomes of entry {index} are kept")))?;
         let outcomes = outcomes.into_iter().map(|kind| wire::Outcome { kind: Some(kind) }).collect();
         Ok(Response::new(wire::GetOutcomesResponse { outcomes }))

@@ -7,9 +7,10 @@ use prost::Message;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::offload;
 use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{Codec, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Status, Streaming};
+use tonic_prost::ProstDecoder;
 
 use crate::transport::PeerChannel;
 
@@ -32,14 +33,14 @@ impl Codec for AppendCodec {
     type Encode = wire::Appends;
     type Decode = wire::AppendAnswers;
     type Encoder = Self;
-    type Decoder = Self;
+    type Decoder = ProstDecoder<wire::AppendAnswers>;
 
     fn encoder(&mut self) -> Self {
         Self
     }
 
-    fn decoder(&mut self) -> Self {
-        Self
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::default()
     }
 }
 
@@ -54,15 +55,5 @@ impl Encoder for AppendCodec {
             item.encode(buffer)
         });
         encoded.map_err(|error| Status::internal(format!("cannot encode log entries: {error}")))
-    }
-}
-
-impl Decoder for AppendCodec {
-    type Item = wire::AppendAnswers;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<wire::AppendAnswers>, Status> {
-        let decoded = wire::AppendAnswers::decode(buffer);
-        decoded.map(Some).map_err(|error| Status::internal(format!("cannot decode a follower's response: {error}")))
     }
 }

@@ -8,6 +8,7 @@ mod service;
 mod wire;
 
 pub(crate) use following::PROMOTION_BUDGET;
+pub(crate) use service::resident;
 pub use service::{ReplicasService, only_for, only_members};
 pub use wire::Wire;
 

@@ -59,22 +59,17 @@ impl ReplicasService {
         Self { clock: Some(clock), ..self }
     }
 
-    fn resident(&self, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
-        let found = self.host.resident(ReplicaId(replica));
-        found.ok_or_else(|| Status::not_found(format!("replica {replica} is not on this node")))
-    }
-
     /// A replica that is sent a snapshot, and what it was given last. Waits while something is being installed for it; nothing else is
     /// before the second one is dropped.
     async fn receiver(
         &self,
         replica: u64,
     ) -> Result<(Arc<Resident<Engine>>, OwnedMutexGuard<arriving::Given>), Status> {
-        self.resident(replica)?;
+        resident(&self.host, replica)?;
         let given = self.installed.of(replica, |other| self.host.resident(ReplicaId(other)).is_some());
         let given = given.lock_owned().await;
         // It may have gone, or have been started again, meanwhile.
-        Ok((self.resident(replica)?, given))
+        Ok((resident(&self.host, replica)?, given))
     }
 
     /// Refuses a snapshot that the disks would refuse: a replica's consensus stops where its storage does, until the node is started
@@ -144,6 +139,11 @@ fn staged(engine: &Engine, folder: &Path, effort: Effort) -> Result<ExportedData
     Ok(ExportedData::Staged(Box::new(staged)))
 }
 
+pub(crate) fn resident(host: &NodeHost, replica: u64) -> Result<Arc<Resident<Engine>>, Status> {
+    let found = host.resident(ReplicaId(replica));
+    found.ok_or_else(|| Status::not_found(format!("replica {replica} is not on this node")))
+}
+
 fn not_arrived(error: &arriving::ArrivalError) -> Status {
     Status::failed_precondition(chain(error))
 }
@@ -183,7 +183,7 @@ impl Replicas for ReplicasService {
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Answer<wire::VoteResponse> {
         let request = request.into_inner();
-        let resident = self.resident(request.to)?;
+        let resident = resident(&self.host, request.to)?;
         let (request, pre) = message::known_vote_request(&request).map_err(unreadable)?;
         let answer = resident.replica().on_vote(request, pre).await.map_err(stopped)?;
         Ok(Response::new(wire::VoteResponse { restores: self.book.restores(), ..message::vote_response(&answer) }))
@@ -194,14 +194,14 @@ impl Replicas for ReplicasService {
         request: Request<wire::TransferLeaderRequest>,
     ) -> Answer<wire::TransferLeaderResponse> {
         let request = request.into_inner();
-        let resident = self.resident(request.to)?;
+        let resident = resident(&self.host, request.to)?;
         let request = message::known_transfer_request(&request).map_err(unreadable)?;
         let answer = resident.replica().on_transfer_leader(request).await.map_err(stopped)?;
         Ok(Response::new(message::transfer_response(&answer)))
     }
 
     async fn read_index(&self, request: Request<wire::ReadIndexRequest>) -> Answer<wire::ReadIndexResponse> {
-        let resident = self.resident(request.into_inner().to)?;
+        let resident = resident(&self.host, request.into_inner().to)?;
         let index = resident.replica().on_read_index().await.map_err(stopped)?;
         Ok(Response::new(wire::ReadIndexResponse { index }))
     }
@@ -324,7 +324,7 @@ impl Replicas for ReplicasService {
 
     async fn hash_replica(&self, request: Request<wire::HashReplicaRequest>) -> Answer<wire::HashReplicaResponse> {
         let request = request.into_inner();
-        let resident = self.resident(request.replica)?;
+        let resident = resident(&self.host, request.replica)?;
         let hash = tokio::time::timeout(HASH, resident.replica().hash_at(request.index)).await;
         let hash =
             hash.map_err(|_| Status::unavailable(format!("the hash at entry {} is not ready yet", request.index)))?;
@@ -349,7 +349,7 @@ impl Replicas for ReplicasService {
 
     async fn tell_heat(&self, request: Request<wire::TellHeatRequest>) -> Answer<wire::TellHeatResponse> {
         let wire::TellHeatRequest { to, digest } = request.into_inner();
-        self.resident(to)?;
+        resident(&self.host, to)?;
         let host = Arc::clone(&self.host);
         let taken = tokio::task::spawn_blocking(move || host.store().take_heat(&digest)).await;
         taken.map_err(|error| Status::internal(error.to_string()))?;
@@ -362,7 +362,7 @@ impl Replicas for ReplicasService {
     ) -> Answer<wire::FollowPlacementResponse> {
         let request = request.into_inner();
         self.book.require(Feature::PlacementHints)?;
-        let resident = self.resident(request.to)?;
+        let resident = resident(&self.host, request.to)?;
         self.following.follow(&resident, request).await.map(Response::new)
     }
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use thermocline_proto::replica::v1 as wire;
+use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::features_server::Features;
 use thermocline_shard::NodeId;
 use tonic::{Code, Request, Response, Status};
 
-use super::lines::Lines;
+use super::{Lane, Lines};
 use crate::membership::{FeatureNames, supported};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +27,8 @@ impl Features for FeaturesService {
 
 /// Asks a node for its features. A build from before negotiation has none.
 pub(crate) async fn supported_by(lines: &Lines, node: NodeId) -> Result<FeatureNames, Status> {
-    let mut client = lines.features(node).map_err(|error| Status::unavailable(error.to_string()))?;
+    let channel = lines.peer_channel(node, Lane::Control).map_err(|error| Status::unavailable(error.to_string()))?;
+    let mut client = FeaturesClient::new(channel);
     match tokio::time::timeout(TIMEOUT, client.supported(wire::SupportedRequest {})).await {
         Ok(Ok(response)) => Ok(response.into_inner().names.into_iter().collect()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(FeatureNames::new()),

@@ -10,7 +10,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thermocline_kv::limits::MAX_MESSAGE_BYTES;
 use thermocline_proto::replica::v1::cut_peers_client::CutPeersClient;
-use thermocline_proto::replica::v1::features_client::FeaturesClient;
 use thermocline_proto::replica::v1::feed_client::FeedClient;
 use thermocline_proto::replica::v1::redis_peers_client::RedisPeersClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
@@ -125,12 +124,6 @@ impl Lines {
         Self { dialer: dialer.expecting(&[MemberRole::Active]), ..self }
     }
 
-    /// Opens connections to Active nodes with this node's certificate, if it has one.
-    #[doc(hidden)]
-    pub const fn dialer(&self) -> &Dialer {
-        &self.dialer
-    }
-
     /// The replicas of a node, and of no other that has its address by now.
     ///
     /// # Errors
@@ -175,32 +168,9 @@ impl Lines {
         self.book.node(node).filter(|_| !self.book.is_fenced(node)).ok_or(LineError::Unknown(node))
     }
 
-    /// The feature negotiation of a node, and of no other that has its address by now.
-    pub(crate) fn features(&self, node: NodeId) -> Result<FeaturesClient<PeerChannel>, LineError> {
-        self.peer_channel(node, Lane::Control).map(FeaturesClient::new)
-    }
-
     /// The shard calls of a node.
     pub(crate) fn shard_calls(&self, node: NodeId) -> Result<ShardCallsClient<PeerChannel>, LineError> {
         Ok(ShardCallsClient::new(self.peer_channel(node, Lane::Data)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
-    }
-
-    /// A node's part in a cut.
-    #[doc(hidden)]
-    pub fn cut_peer(&self, node: NodeId) -> Result<CutPeersClient<PeerChannel>, LineError> {
-        Ok(CutPeersClient::new(self.peer_channel(node, Lane::Data)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
-    }
-
-    /// The change journal of a node.
-    #[doc(hidden)]
-    pub fn feed(&self, node: NodeId) -> Result<FeedClient<PeerChannel>, LineError> {
-        Ok(FeedClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
-    }
-
-    /// The Redis front end of a node. It shares the feed's connection, so that large messages delay no log entry.
-    #[doc(hidden)]
-    pub fn redis(&self, node: NodeId) -> Result<RedisPeer, LineError> {
-        Ok(RedisPeersClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// A token that is cancelled when `node` turns up at another IP address, or its relay changes.
@@ -279,32 +249,6 @@ impl Lines {
         Ok(KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// The Admin service of a node.
-    #[doc(hidden)]
-    pub fn admin(&self, node: NodeId) -> Result<AdminClient<Channel>, LineError> {
-        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
-        Ok(AdminClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
-    }
-
-    /// The Cuts service of a node. Its calls do not queue behind an export.
-    #[doc(hidden)]
-    pub fn cuts(&self, node: NodeId) -> Result<CutsClient<Channel>, LineError> {
-        Ok(CutsClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
-    }
-
-    /// The Backups service of a node. It is on the admin port, so a slow backup shares no connection with replication.
-    #[doc(hidden)]
-    pub fn backups(&self, node: NodeId) -> Result<BackupsClient<Channel>, LineError> {
-        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
-        Ok(BackupsClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
-    }
-
-    /// The Restores service of a node.
-    #[doc(hidden)]
-    pub fn restores(&self, node: NodeId) -> Result<RestoresClient<Channel>, LineError> {
-        Ok(RestoresClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
-    }
-
     /// The `host:port` at which the data plane of a node is dialled.
     ///
     /// # Errors
@@ -324,25 +268,9 @@ impl Lines {
         Ok(self.routes.resolve(node, advertised))
     }
 
-    /// The current path to a listener of a node.
-    #[doc(hidden)]
-    pub fn path(&self, node: NodeId, listener: Listener) -> Result<PeerPath, LineError> {
-        self.path_through(self.book.links.relay(node), node, listener)
-    }
-
     fn path_through(&self, relay: Option<NodeId>, node: NodeId, listener: Listener) -> Result<PeerPath, LineError> {
         let tunnel = relay.map(|relay| Tunnel { relay, node, listener });
         Ok(PeerPath { address: self.address(node, listener)?, tunnel })
-    }
-
-    /// A channel of its own along a path, which connects on first use.
-    #[doc(hidden)]
-    pub fn dial(&self, path: &PeerPath, endpoint: Endpoint) -> Result<Channel, LineError> {
-        let Some(through) = path.tunnel else {
-            return Ok(self.dialer.channel_from(self.source, endpoint));
-        };
-        let (to_relay, target) = self.relay_of(through)?;
-        Ok(self.dialer.channel_over(&endpoint, move |_| tunnel::open(to_relay.clone(), target)))
     }
 
     /// Each tunnel has its own connection to the relay, so that the lanes stay apart.
@@ -380,6 +308,71 @@ impl Lines {
         self.open.lock().insert(key, Line { channel: channel.clone(), transport });
         Ok(channel)
     }
+}
+
+#[doc(hidden)]
+impl Lines {
+    /// Opens connections to Active nodes with this node's certificate, if it has one.
+    pub const fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
+    /// A node's part in a cut.
+    pub fn cut_peer(&self, node: NodeId) -> Result<CutPeersClient<PeerChannel>, LineError> {
+        Ok(CutPeersClient::new(self.peer_channel(node, Lane::Data)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The change journal of a node.
+    pub fn feed(&self, node: NodeId) -> Result<FeedClient<PeerChannel>, LineError> {
+        Ok(FeedClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The Redis front end of a node. It shares the feed's connection, so that large messages delay no log entry.
+    pub fn redis(&self, node: NodeId) -> Result<RedisPeer, LineError> {
+        Ok(RedisPeersClient::new(self.peer_channel(node, Lane::Feed)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// The Admin service of a node.
+    pub fn admin(&self, node: NodeId) -> Result<AdminClient<Channel>, LineError> {
+        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
+        Ok(AdminClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
+    }
+
+    /// The Cuts service of a node. Its calls do not queue behind an export.
+    pub fn cuts(&self, node: NodeId) -> Result<CutsClient<Channel>, LineError> {
+        Ok(CutsClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
+    }
+
+    /// The Backups service of a node. It is on the admin port, so a slow backup shares no connection with replication.
+    pub fn backups(&self, node: NodeId) -> Result<BackupsClient<Channel>, LineError> {
+        let channel = self.channel(self.path(node, Listener::Admin)?, Lane::Bulk)?;
+        Ok(BackupsClient::new(channel).max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES))
+    }
+
+    /// The Restores service of a node.
+    pub fn restores(&self, node: NodeId) -> Result<RestoresClient<Channel>, LineError> {
+        Ok(RestoresClient::new(self.channel(self.path(node, Listener::Admin)?, Lane::Data)?))
+    }
+
+    /// The current path to a listener of a node.
+    pub fn path(&self, node: NodeId, listener: Listener) -> Result<PeerPath, LineError> {
+        self.path_through(self.book.links.relay(node), node, listener)
+    }
+
+    /// A channel of its own along a path, which connects on first use.
+    pub fn dial(&self, path: &PeerPath, endpoint: Endpoint) -> Result<Channel, LineError> {
+        let Some(through) = path.tunnel else {
+            return Ok(self.dialer.channel_from(self.source, endpoint));
+        };
+        let (to_relay, target) = self.relay_of(through)?;
+        Ok(self.dialer.channel_over(&endpoint, move |_| tunnel::open(to_relay.clone(), target)))
+    }
+}
+
+pub(crate) fn within<T>(message: T, timeout: Duration) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(timeout);
+    request
 }
 
 fn endpoint_of(address: &str, lane: Lane) -> Result<Endpoint, LineError> {

@@ -13,7 +13,7 @@ pub use feature_service::FeaturesService;
 pub(crate) use feature_service::supported_by;
 pub(crate) use lane::Lane;
 pub use lines::{LineError, Lines, PeerPath, RedisPeer};
-pub(crate) use lines::{PeerChannel, PeerClient};
+pub(crate) use lines::{PeerChannel, PeerClient, within};
 pub use mesh::Mesh;
 pub use relay::RelayService;
 pub(crate) use routes::with_ip;

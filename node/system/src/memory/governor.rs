@@ -13,6 +13,7 @@ use thermocline_engine::ElasticCache;
 
 use super::gate::{Gate, OPEN};
 use crate::allocator;
+use crate::process::kibibytes;
 
 const MIB: u64 = 1 << 20;
 /// The next sample is due before growth at this rate could reach the limit.
@@ -71,8 +72,7 @@ const fn floor(limit: u64) -> u64 {
 
 /// The limits of a host's processes may add up to more than it has, so a node counts on only half of the available memory.
 fn host_limit(meminfo: &str, resident: u64) -> Option<u64> {
-    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:")?.trim().strip_suffix(" kB"))?;
-    Some(resident + available.parse::<u64>().ok()? * 1024 / 2)
+    Some(resident + kibibytes(meminfo, "MemAvailable:")? / 2)
 }
 
 struct Step {
