@@ -22,6 +22,8 @@ mod occupancy;
 mod queue;
 mod reuse;
 mod rule;
+#[cfg(test)]
+mod simulation_test;
 mod sketch;
 
 use std::sync::atomic::Ordering;

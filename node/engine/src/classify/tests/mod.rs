@@ -1,9 +1,8 @@
-//! Tests of the classification, a file for each part, and a simulated store under long loads.
+//! Tests of the classification, a file for each part.
 mod age;
 mod classifier;
 mod explain;
 mod policy;
-mod simulation;
 
 use std::time::Duration;
 
