@@ -29,6 +29,7 @@ const STEPS: usize = 50;
 /// How often each situation occurred.
 type Coverage = RefCell<BTreeMap<&'static str, u64>>;
 
+#[suite::slow]
 #[test]
 fn seeded_scripts_converge_with_no_write_lost_or_applied_twice() {
     let setting = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());

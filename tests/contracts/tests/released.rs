@@ -61,8 +61,8 @@ fn metrics_that_no_run_provokes_are_in_the_reference() -> Result<()> {
     check(Contract::MetricsReference)
 }
 
+#[suite::long]
 #[test]
-#[ignore = "the demo takes minutes: make soak"]
 fn demo_json_is_kept() -> Result<()> {
     check(Contract::Demo)
 }

@@ -94,6 +94,7 @@ const fn failed(actual: u64) -> Outcome {
     Outcome::ConditionFailed { actual }
 }
 
+#[suite::slow]
 #[test]
 fn operations_one_after_the_other_and_at_once_are_right() {
     Told::new()
@@ -109,6 +110,7 @@ fn operations_one_after_the_other_and_at_once_are_right() {
         .proves_right();
 }
 
+#[suite::slow]
 #[test]
 fn a_stale_read_is_a_violation() {
     Told::new()
@@ -118,6 +120,7 @@ fn a_stale_read_is_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_read_that_goes_back_behind_another_read_is_a_violation() {
     let history = || Told::new().add((0, 1), put("a"), written(1)).add((2, 20), put("b"), written(2));
@@ -125,6 +128,7 @@ fn a_read_that_goes_back_behind_another_read_is_a_violation() {
     history().add((3, 4), GET, found(1, "a")).add((5, 6), GET, found(2, "b")).proves_right();
 }
 
+#[suite::slow]
 #[test]
 fn an_acknowledged_write_that_is_gone_is_a_violation() {
     Told::new().add((0, 1), put("a"), written(1)).add((2, 3), GET, Outcome::Absent).proves_wrong();
@@ -135,6 +139,7 @@ fn an_acknowledged_write_that_is_gone_is_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_deleted_record_that_comes_back_is_a_violation() {
     Told::new()
@@ -144,6 +149,7 @@ fn a_deleted_record_that_comes_back_is_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_write_that_was_applied_a_second_time_is_a_violation() {
     let overwritten = || Told::new().add((0, 1), put("a"), written(1)).add((2, 3), put("b"), written(2));
@@ -157,6 +163,7 @@ fn a_write_that_was_applied_a_second_time_is_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_conditional_write_that_was_applied_a_second_time_is_a_violation() {
     let first = || Told::new().add((0, 1), put("a"), written(1)).add((2, 3), put_if(1, "b"), written(2));
@@ -169,6 +176,7 @@ fn a_conditional_write_that_was_applied_a_second_time_is_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn two_conditional_writes_at_one_version_that_both_hold_are_a_violation() {
     Told::new()
@@ -178,6 +186,7 @@ fn two_conditional_writes_at_one_version_that_both_hold_are_a_violation() {
         .proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_read_of_what_is_written_only_later_or_never_is_a_violation() {
     Told::new().add((0, 1), GET, found(1, "a")).add((2, 3), put("a"), written(1)).proves_wrong();
@@ -185,6 +194,7 @@ fn a_read_of_what_is_written_only_later_or_never_is_a_violation() {
     Told::new().add((0, 1), put("b"), written(1)).add((2, 3), GET, found(1, "a")).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn versions_of_a_key_that_do_not_grow_are_a_violation() {
     Told::new().add((0, 1), put("a"), written(2)).add((2, 3), put("b"), written(2)).proves_wrong();
@@ -195,6 +205,7 @@ fn versions_of_a_key_that_do_not_grow_are_a_violation() {
     deleted().add((5, 6), put("b"), written(3)).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_write_of_unknown_outcome_may_take_effect_late_or_never() {
     let open = || Told::new().add((0, 1), put("a"), written(1)).open(2, put("b"));
@@ -205,6 +216,7 @@ fn a_write_of_unknown_outcome_may_take_effect_late_or_never() {
     open().add((5, 6), GET, found(9, "b")).add((7, 8), GET, found(1, "a")).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_conditional_write_of_unknown_outcome_takes_effect_only_where_its_condition_holds() {
     let open = |expected| Told::new().add((0, 1), put("a"), written(1)).open(2, put_if(expected, "b"));
@@ -213,6 +225,7 @@ fn a_conditional_write_of_unknown_outcome_takes_effect_only_where_its_condition_
     open(1).add((3, 4), put("c"), written(2)).add((5, 6), GET, found(3, "b")).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_deletion_of_unknown_outcome_may_take_effect_late_or_never() {
     let open = || Told::new().add((0, 1), put("a"), written(1)).open(2, DELETE);
@@ -221,6 +234,7 @@ fn a_deletion_of_unknown_outcome_may_take_effect_late_or_never() {
     open().add((5, 6), GET, Outcome::Absent).add((7, 8), GET, found(1, "a")).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn a_batch_of_unknown_outcome_takes_effect_in_all_its_parts_or_in_none() {
     let open = || {
@@ -243,6 +257,7 @@ fn a_batch_of_unknown_outcome_takes_effect_in_all_its_parts_or_in_none() {
     other(open(), found(3, "c")).proves_wrong();
 }
 
+#[suite::slow]
 #[test]
 fn many_open_writes_do_not_keep_a_history_from_being_judged() {
     let mut history = Told::new().add((0, 1), put("a"), written(1));
@@ -255,6 +270,7 @@ fn many_open_writes_do_not_keep_a_history_from_being_judged() {
     history.proves_right();
 }
 
+#[suite::slow]
 #[test]
 fn a_history_that_is_no_history_is_refused_by_name() {
     let folder = tempfile::tempdir().unwrap();
@@ -274,6 +290,7 @@ fn a_history_that_is_no_history_is_refused_by_name() {
     refused(&format!("{put}\n{put}\n"), "written twice");
 }
 
+#[suite::slow]
 #[test]
 fn the_checker_can_be_built_by_several_at_once() {
     let folder = tempfile::tempdir().unwrap();

@@ -56,6 +56,7 @@ async fn eight(host: &str) -> Vec<Client> {
     clients(CLIENTS, address(host, 7400), address(host, 7401)).await
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_killed_and_stopped_under_load_stays_linearizable() {
     let host = host(1);
@@ -64,6 +65,7 @@ async fn a_node_that_is_killed_and_stopped_under_load_stays_linearizable() {
     run.must_be_linearizable(eight(&host).await, around).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_behind_links_that_misbehave_stays_linearizable() {
     let host = host(2);
@@ -78,6 +80,7 @@ async fn a_node_behind_links_that_misbehave_stays_linearizable() {
     drop(admin);
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_clock_jumps_stays_linearizable_over_restarts() {
     let host = host(3);
@@ -86,6 +89,7 @@ async fn a_node_whose_clock_jumps_stays_linearizable_over_restarts() {
     run.must_be_linearizable(eight(&host).await, around).await;
 }
 
+#[suite::slow]
 #[test]
 fn a_node_takes_a_clock_that_jumped_for_the_time() {
     let mut node = FaultyNode::start(&host(4));
@@ -99,6 +103,7 @@ fn a_node_takes_a_clock_that_jumped_for_the_time() {
     assert!(day(&node) < today, "{} is before {today}", day(&node));
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_comes_back_without_its_data_is_a_violation() {
     let host = host(5);
@@ -109,6 +114,7 @@ async fn a_node_that_comes_back_without_its_data_is_a_violation() {
     assert!(matches!(ran.verdict, Verdict::Violation { .. }), "{:?}", ran.verdict);
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_logs_failed_ends_with_the_reason_and_has_all_after_a_restart() {
     let host = host(6);

@@ -122,6 +122,7 @@ fn verdict(history: &History) -> Verdict {
     Checker::build(Path::new(env!("CARGO_BIN_EXE_histories")).parent().unwrap()).unwrap().judge(&file).unwrap()
 }
 
+#[suite::slow]
 #[test]
 fn an_honest_store_whose_answers_get_lost_is_linearizable() {
     let history = recorded(Lie::None);
@@ -130,6 +131,7 @@ fn an_honest_store_whose_answers_get_lost_is_linearizable() {
     assert!(matches!(verdict, Verdict::Linearizable { .. }), "{verdict:?}");
 }
 
+#[suite::slow]
 #[test]
 fn a_store_that_breaks_any_of_its_promises_is_caught() {
     for lie in

@@ -50,11 +50,13 @@ fn longest(other: Other) -> u64 {
     all.last().copied().unwrap()
 }
 
+#[suite::slow]
 #[test]
 fn a_leader_that_is_killed_is_replaced_within_two_seconds() {
     assert!(longest(Other::HasAll) < 2000);
 }
 
+#[suite::slow]
 #[test]
 fn so_is_one_whose_last_entries_only_the_witness_has() {
     assert!(longest(Other::LacksSome) < 2200);

@@ -63,6 +63,7 @@ fn holds(seed: u64, seconds: u64) -> Run {
     run
 }
 
+#[suite::slow]
 #[test]
 fn a_seed_replays_to_the_same_trace_in_every_process() {
     let seconds = 10;
@@ -96,6 +97,7 @@ fn run_until_covered(minimums: &[(&str, u64)], run: impl Fn(u64) -> Run) -> Vec<
     runs
 }
 
+#[suite::slow]
 #[test]
 fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
     let changes = ["splits", "merges", "done", "exchanges", "snapshots", "transfers", "purges", "expired"];
@@ -111,6 +113,7 @@ fn invariants_hold_while_nodes_fail_and_shards_split_move_and_merge() {
     assert!(total(&runs, "answered") >= 30 * SECONDS * runs.len() as u64, "the fixed seeds have too few of answered");
 }
 
+#[suite::long]
 #[test]
 fn transfers_across_shards_keep_the_total_and_leave_no_lock() {
     let minimums = [("committed", 100), ("abandoned", 5), ("splits", 2), ("done", 7), ("kills", 1), ("cuts", 1)];
@@ -121,12 +124,14 @@ fn transfers_across_shards_keep_the_total_and_leave_no_lock() {
     });
 }
 
+#[suite::slow]
 #[test]
 fn a_snapshot_that_conflicts_with_a_deposed_leaders_log_truncates_nothing_committed() {
     holds(617_936_564, 25);
 }
 
 /// `THERMOCLINE_SEED` replays one, `SIMULATION_SEEDS` tries so many new ones. None without either.
+#[suite::slow]
 #[test]
 fn invariants_hold_for_seeds_that_nobody_has_tried() {
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
@@ -144,6 +149,7 @@ fn invariants_hold_for_seeds_that_nobody_has_tried() {
     assert_eq!(counted as u64, seeds, "too many runs did too little");
 }
 
+#[suite::long]
 #[test]
 fn bugs_are_found_by_some_seed() {
     for flaw in Flaw::ALL {

@@ -7,8 +7,8 @@ use thermocline_harness::{NODES, Programs, Site};
 use thermocline_upgrade::Load;
 use thermocline_upgrade::data_set::{self, PREFIXES};
 
+#[suite::upgrade]
 #[test]
-#[ignore = "make test-upgrade"]
 fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     let (released, current) = (Programs::released()?, Programs::current()?);
     ensure!(fs::read(released.node())? != fs::read(current.node())?, "both builds have the same node binary");

@@ -29,6 +29,7 @@ fn smuggle(cell: &Cell, write: Write) -> impl Sized + use<> {
     cell.validator(FAULTY).mempool.lock().add(id, Some(write), 1).unwrap()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn twins_with_one_key_equivocate_without_a_fork() {
     let mut cell = Cell::new();
@@ -54,6 +55,7 @@ async fn twins_with_one_key_equivocate_without_a_fork() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn withheld_blocks_are_skipped_or_fetched_from_others() {
     let mut cell = Cell::new().bootstrap().await;
@@ -65,6 +67,7 @@ async fn withheld_blocks_are_skipped_or_fetched_from_others() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_liar_is_outvoted_and_reported() {
     let mut cell = Cell::new().bootstrap().await;
@@ -77,11 +80,12 @@ async fn a_liar_is_outvoted_and_reported() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_liar_cannot_poison_a_rebuild() {
     let mut cell = Cell::new().bootstrap().await;
     cell.stop(2).await;
-    crate::state::State::open(super::fixtures::engine(&cell.disk(2)[0]), false).unwrap().quarantine().unwrap();
+    crate::state::State::open(crate::tests::fixtures::engine(&cell.disk(2)[0]), false).unwrap().quarantine().unwrap();
     cell.inject(Fault::Lies);
     cell.start(2);
     until("a forged page was refused", || cell.world.forged_pages.load(Relaxed) > 1).await;
@@ -90,6 +94,7 @@ async fn a_liar_cannot_poison_a_rebuild() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_accepts_no_lone_relayed_or_replayed_answer() {
     let mut cell = Cell::new().bootstrap().await;
@@ -103,6 +108,7 @@ async fn a_client_accepts_no_lone_relayed_or_replayed_answer() {
     cell.finish(&[0, 1, 3]).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_cannot_forge_replay_or_reorder_writes() {
     let mut cell = Cell::new().bootstrap().await;
@@ -126,6 +132,7 @@ async fn a_leader_cannot_forge_replay_or_reorder_writes() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_cannot_change_the_membership() {
     let mut cell = Cell::new().bootstrap().await;
@@ -137,6 +144,7 @@ async fn a_leader_cannot_change_the_membership() {
     cell.finish(&HONEST).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_needs_a_members_proof_for_this_challenge_and_receiver() {
     let cell = Cell::new().bootstrap().await;

@@ -20,6 +20,7 @@ async fn wipe(cell: &mut Cell, seat: usize) {
     cell.start(seat);
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn one_validator_may_be_down_and_two_halt_the_cell() {
     let mut cell = Cell::new().bootstrap().await;
@@ -42,6 +43,7 @@ async fn one_validator_may_be_down_and_two_halt_the_cell() {
     cell.finish(&ALL).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn validators_that_lost_their_disks_return_in_new_epochs() {
     let mut cell = Cell::new().bootstrap().await;
@@ -56,6 +58,7 @@ async fn validators_that_lost_their_disks_return_in_new_epochs() {
     cell.finish(&[0, 1, 3]).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_validator_that_missed_the_end_of_an_epoch_learns_it_from_one_peer() {
     let mut cell = Cell::new().bootstrap().await;
@@ -74,6 +77,7 @@ async fn a_validator_that_missed_the_end_of_an_epoch_learns_it_from_one_peer() {
     cell.finish(&ALL).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupted_row_is_detected_and_the_replica_is_rebuilt() {
     let mut cell = Cell::new().bootstrap().await;
@@ -95,6 +99,7 @@ async fn a_corrupted_row_is_detected_and_the_replica_is_rebuilt() {
     cell.finish(&[1, 2, 3]).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_is_bounded_and_a_validator_behind_it_transfers_only_new_rows() {
     let mut cell = Cell::new();
@@ -114,6 +119,7 @@ async fn storage_is_bounded_and_a_validator_behind_it_transfers_only_new_rows() 
     cell.finish(&ALL).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_are_kept_for_a_lagging_validator_so_that_it_needs_no_transfer() {
     let mut cell = Cell::new().bootstrap().await;

@@ -105,6 +105,7 @@ fn zipf(random: &mut ChaCha8Rng) -> u64 {
     (rank * 7919) % KEYS
 }
 
+#[suite::slow]
 #[test]
 fn a_skewed_load_settles_with_its_hot_keys_fast_and_then_rests() {
     for (load, least_hit_ratio) in [(zipf as fn(&mut ChaCha8Rng) -> u64, 0.6), (|random| scattered(random, 0), 0.85)] {
@@ -115,6 +116,7 @@ fn a_skewed_load_settles_with_its_hot_keys_fast_and_then_rests() {
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_load_that_swings_does_not_make_data_swing() {
     let mut store = Store::new(7);

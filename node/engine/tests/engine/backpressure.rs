@@ -14,6 +14,7 @@ fn fill_until_refused(engine: &Engine) -> (u64, EngineError) {
     (0..200_000).find_map(refused).expect("200 MB were taken")
 }
 
+#[suite::slow]
 #[test]
 fn loading_many_times_the_fast_tier_is_never_refused_and_stays_within_the_sizes() {
     let directory = tempfile::tempdir().unwrap();
@@ -31,6 +32,7 @@ fn loading_many_times_the_fast_tier_is_never_refused_and_stays_within_the_sizes(
     audit(&engine);
 }
 
+#[suite::slow]
 #[test]
 fn a_snapshot_that_holds_the_evicted_records_does_not_stop_writers() {
     let directory = tempfile::tempdir().unwrap();
@@ -41,6 +43,7 @@ fn a_snapshot_that_holds_the_evicted_records_does_not_stop_writers() {
     assert_eq!(snapshot.scan(&KeyRange::all(), ScanOptions::default()).count(), 20_000);
 }
 
+#[suite::slow]
 #[test]
 fn an_idle_export_pins_no_file_of_the_faster_tiers_and_still_has_its_records() {
     let directory = tempfile::tempdir().unwrap();
@@ -58,6 +61,7 @@ fn an_idle_export_pins_no_file_of_the_faster_tiers_and_still_has_its_records() {
     assert_eq!(export.write_to(&directory.path().join("rest")).unwrap().logical_hash, hash);
 }
 
+#[suite::slow]
 #[test]
 fn arriving_hot_records_take_the_fastest_tier_only_while_it_has_room() {
     let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -78,6 +82,7 @@ fn arriving_hot_records_take_the_fastest_tier_only_while_it_has_room() {
     audit(&receiver);
 }
 
+#[suite::slow]
 #[test]
 fn a_full_store_refuses_puts_by_name_and_takes_them_again_after_deletes() {
     let directory = tempfile::tempdir().unwrap();
@@ -94,6 +99,7 @@ fn a_full_store_refuses_puts_by_name_and_takes_them_again_after_deletes() {
     assert!((taken / 2..taken).all(|number| engine.get(&hashed(number)).unwrap().is_some()));
 }
 
+#[suite::slow]
 #[test]
 fn a_full_tier_under_a_paused_policy_says_so_and_takes_writes_when_tiering_resumes() {
     let directory = tempfile::tempdir().unwrap();
@@ -106,6 +112,7 @@ fn a_full_tier_under_a_paused_policy_says_so_and_takes_writes_when_tiering_resum
     fill(&engine, hashed, taken..taken + 5000);
 }
 
+#[suite::slow]
 #[test]
 fn a_full_store_slows_puts_during_relief_and_otherwise_refuses_them_with_the_advised_remedy() {
     let directory = tempfile::tempdir().unwrap();
@@ -121,6 +128,7 @@ fn a_full_store_slows_puts_during_relief_and_otherwise_refuses_them_with_the_adv
     fill(&engine, hashed, taken..taken + 10);
 }
 
+#[suite::slow]
 #[test]
 fn a_range_that_was_wiped_under_a_snapshot_is_reclaimed_after_it() {
     let directory = tempfile::tempdir().unwrap();

@@ -166,8 +166,8 @@ fn load(engine: &Engine) -> (f64, Duration) {
     })
 }
 
+#[suite::manual]
 #[test]
-#[ignore = "a measurement: make bench-capacity"]
 fn many_files() {
     println!("\n| files | reads for a status call | reads in 12 s idle | writes/s | hot-read p99 |");
     let [few, many] = [2_000, 20_000].map(|files| {
@@ -187,8 +187,8 @@ fn many_files() {
     assert_eq!([few.2, many.2], [0, 0], "reads for a status call and while idle");
 }
 
+#[suite::manual]
 #[test]
-#[ignore = "a measurement: make bench-capacity"]
 fn metadata_per_record() {
     const RECORDS: u64 = 1 << 17;
     println!("\n| medium | value | index B/record | filter B/record | GiB per TiB of keys and values |");

@@ -71,6 +71,7 @@ impl Store {
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_scattered_hot_set_of_half_the_fast_tier_is_promoted_and_replaced_when_it_shifts() {
     let mut store = Store::new("scattered", &[FAST_MIB, 1024], hashed);
@@ -82,6 +83,7 @@ fn a_scattered_hot_set_of_half_the_fast_tier_is_promoted_and_replaced_when_it_sh
     audit(&store.engine);
 }
 
+#[suite::long]
 #[test]
 fn a_contiguous_hot_set_is_promoted_and_survives_a_scan_and_a_flood_of_writes() {
     let mut store = Store::new("contiguous", &[FAST_MIB, 1024], ordered);
@@ -100,6 +102,7 @@ fn a_contiguous_hot_set_is_promoted_and_survives_a_scan_and_a_flood_of_writes() 
     assert!(shares[0] > 0.88, "{shares:?}");
 }
 
+#[suite::slow]
 #[test]
 fn uniform_reads_promote_next_to_nothing() {
     let mut store = Store::new("uniform", &[FAST_MIB, 1024], hashed);
@@ -107,6 +110,7 @@ fn uniform_reads_promote_next_to_nothing() {
     assert!(store.promoted() < 600, "{} of 60,000 reads", store.promoted());
 }
 
+#[suite::long]
 #[test]
 fn the_middle_tier_gets_the_hot_records_that_the_fast_one_has_no_room_for() {
     let mut store = Store::new("middle", &[4, 24, 1024], hashed);
@@ -122,6 +126,7 @@ fn the_middle_tier_gets_the_hot_records_that_the_fast_one_has_no_room_for() {
     audit(&store.engine);
 }
 
+#[suite::long]
 #[test]
 fn a_follower_that_serves_no_reads_has_the_hot_set_of_its_leader() {
     let sizes = [FAST_MIB, 1024];
@@ -139,6 +144,7 @@ fn a_follower_that_serves_no_reads_has_the_hot_set_of_its_leader() {
     }
 }
 
+#[suite::slow]
 #[test]
 fn deltas_alone_warm_a_follower_that_skips_each_of_them_once() {
     let sizes = [FAST_MIB, 1024];
@@ -163,6 +169,7 @@ fn deltas_alone_warm_a_follower_that_skips_each_of_them_once() {
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_follower_is_warmed_by_values_and_stays_warm_through_a_long_write_load() {
     let (sizes, range) = ([FAST_MIB, 1024], &KeyRange::all());
@@ -191,6 +198,7 @@ fn a_follower_is_warmed_by_values_and_stays_warm_through_a_long_write_load() {
     audit(&follower.engine);
 }
 
+#[suite::slow]
 #[test]
 fn a_rate_that_the_policy_sets_is_a_lower_bound_and_a_paused_policy_promotes_nothing() {
     let mut store = Store::new("bounds", &[FAST_MIB, 1024], hashed);
@@ -203,6 +211,7 @@ fn a_rate_that_the_policy_sets_is_a_lower_bound_and_a_paused_policy_promotes_not
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_key_that_the_row_cache_serves_is_promoted_without_waiting_for_an_evaluation() {
     let directory = tempfile::tempdir().unwrap();
@@ -215,6 +224,7 @@ fn a_key_that_the_row_cache_serves_is_promoted_without_waiting_for_an_evaluation
     assert_eq!(placed(&engine, &hashed(8)).len(), 1);
 }
 
+#[suite::slow]
 #[test]
 fn a_cached_record_is_promoted_at_the_threshold_unless_it_is_overwritten_first() {
     let directory = tempfile::tempdir().unwrap();
@@ -233,6 +243,7 @@ fn a_cached_record_is_promoted_at_the_threshold_unless_it_is_overwritten_first()
     audit(&engine);
 }
 
+#[suite::slow]
 #[test]
 fn an_outdated_value_in_the_queue_does_not_displace_the_current_one() {
     let directory = tempfile::tempdir().unwrap();
@@ -247,6 +258,7 @@ fn an_outdated_value_in_the_queue_does_not_displace_the_current_one() {
     audit(&engine);
 }
 
+#[suite::slow]
 #[test]
 fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_or_deleted() {
     for sizes in [&[FAST_MIB, 1024][..], &[FAST_MIB, 64, 1024]] {
@@ -271,6 +283,7 @@ fn a_value_that_waits_for_promotion_does_not_come_back_after_it_was_overwritten_
     }
 }
 
+#[suite::long]
 #[test]
 fn the_forecast_for_twice_the_size_matches_a_store_of_that_size() {
     let hot = 0..2 * HOT;

@@ -14,6 +14,7 @@ use crate::reader::{ReadPlan, Workload};
 const CLIENTS: usize = 24;
 const ROUNDS: usize = 10;
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_job_of_a_queue_is_taken_once_while_its_shard_splits() {
     const ADD: &str = "local id = redis.call('INCR', KEYS[1])
@@ -40,6 +41,7 @@ async fn each_job_of_a_queue_is_taken_once_while_its_shard_splits() {
     cluster.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_increment_is_lost_when_scripts_choose_their_keys_by_the_time() {
     const INCREMENT: &str = "local now = math.floor(redis.call('TIME')[2] / 1000)
@@ -67,6 +69,7 @@ async fn no_increment_is_lost_when_scripts_choose_their_keys_by_the_time() {
     cluster.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_that_uses_no_key_writes_no_log_entry() {
     let cluster = Cluster::start(&[]).await;
@@ -75,6 +78,7 @@ async fn a_script_that_uses_no_key_writes_no_log_entry() {
     cluster.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn an_undeclared_collection_keeps_its_elements_in_the_shard_of_its_head() {
     let cluster = Cluster::start(&["m", "z\0"]).await;
@@ -85,6 +89,7 @@ async fn an_undeclared_collection_keeps_its_elements_in_the_shard_of_its_head() 
     cluster.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_with_too_large_an_effect_writes_nothing() {
     let cluster = Cluster::start(&[]).await;
@@ -94,6 +99,7 @@ async fn a_script_with_too_large_an_effect_writes_nothing() {
     cluster.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn scripts_that_do_not_end_leave_threads_to_commands() {
     let cluster = Cluster::start(&[]).await;

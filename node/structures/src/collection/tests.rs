@@ -107,6 +107,7 @@ fn a_packed_stream_replies_like_a_plain_one() {
     assert_packing_is_invisible("XGROUP CREATE k g 0 MKSTREAM", "; XADD k # f v", &templates, last);
 }
 
+#[suite::slow]
 #[test]
 fn a_hash_of_300_000_fields_is_swapped_and_read_within_the_lowest_limits() {
     let mut database = Database::default();
@@ -117,6 +118,7 @@ fn a_hash_of_300_000_fields_is_swapped_and_read_within_the_lowest_limits() {
     assert!(database.call("HGETALL live").starts_with("%300000 "));
 }
 
+#[suite::slow]
 #[test]
 fn half_of_300_000_members_are_removed_within_the_lowest_limits() {
     let mut database = Database::default();

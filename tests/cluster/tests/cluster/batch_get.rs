@@ -55,6 +55,7 @@ async fn concurrent_responses_take_turns(kv: &Kv, pid: u32) -> Result<()> {
     Ok(())
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn large_responses_pass_every_node_and_an_edge_in_bounded_memory() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;

@@ -81,6 +81,7 @@ fn read_bytes(cluster: &Cluster) -> Result<u64> {
     NODES.into_iter().map(of_node).sum()
 }
 
+#[suite::slow]
 #[test]
 fn a_small_store_has_exact_counts_on_every_node() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -108,6 +109,7 @@ fn a_small_store_has_exact_counts_on_every_node() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
 fn a_large_shard_counts_each_live_record_once_and_info_does_not_scan_it() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
@@ -146,6 +148,7 @@ fn a_large_shard_counts_each_live_record_once_and_info_does_not_scan_it() -> Res
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn monitoring_does_not_keep_unread_keys_hot() -> Result<()> {
     let temperature = json!({"reads": 3, "per": "5s", "readWithin": "5s"});

@@ -4,8 +4,8 @@ use anyhow::Result;
 use serde_json::Value;
 use thermocline_harness::{Programs, Site};
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn the_demo_follows_one_write_through_all_layers() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let site = Site::free(directory.path())?;

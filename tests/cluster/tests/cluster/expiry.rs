@@ -45,6 +45,7 @@ async fn keys(client: &Client) -> Result<Vec<bytes::Bytes>> {
     Ok(client.scan(ScanOptions::default()).into_stream().map_ok(|record| record.key).try_collect().await?)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn expiry_survives_slower_tiers_leader_changes_a_replica_move_and_a_backup() -> Result<()> {
     let starting = std::thread::spawn(|| Cluster::start(Spec::default().paused()));

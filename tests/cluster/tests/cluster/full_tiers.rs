@@ -87,6 +87,7 @@ fn fill_tiers(redis: &mut Connection) -> Result<()> {
     anyhow::bail!("the tiers do not fill up")
 }
 
+#[suite::slow]
 #[test]
 fn the_commands_of_the_test_are_all_that_free_space() {
     let name = |line: &&str| line.split(' ').next().unwrap().to_lowercase();
@@ -97,6 +98,7 @@ fn the_commands_of_the_test_are_all_that_free_space() {
     );
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
     let shrink = |spec: Spec, tier| spec.object("StorageTier", tier, json!({"size": "8Mi", "reserve": "1Mi"}));

@@ -180,6 +180,7 @@ async fn until_pending(fixture: &Fixture, holds: impl Fn(u32) -> bool) -> Result
     Ok(())
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn hot_requests_are_answered_while_the_slow_device_is_blocked() -> Result<()> {
     let fixture = start().await?;
@@ -216,6 +217,7 @@ async fn hot_requests_are_answered_while_the_slow_device_is_blocked() -> Result<
     fixture.cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_misses_of_a_batch_reach_the_device_together() -> Result<()> {
     let (fixture, mut serial) = (start().await?, Vec::new());

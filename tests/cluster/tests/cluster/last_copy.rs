@@ -153,6 +153,7 @@ fn value(number: u64) -> Vec<u8> {
     value
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_with_the_only_current_copy_is_awaited_and_its_shard_serves_when_the_disks_return() -> Result<()> {
     let scene = Scene::start(Spec::default().paused())?;
@@ -169,6 +170,7 @@ async fn the_node_with_the_only_current_copy_is_awaited_and_its_shard_serves_whe
     scene.cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_witness_is_promoted_while_the_follower_is_down_and_demoted_when_it_returns() -> Result<()> {
     // So only the purge of the log can start the repair.
@@ -194,8 +196,8 @@ async fn the_witness_is_promoted_while_the_follower_is_down_and_demoted_when_it_
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits for two repairs: make test-faults"]
 async fn a_promoted_witness_keeps_the_data_when_the_leader_loses_its_disks() -> Result<()> {
     let scene = Scene::start(Spec::default().paused())?;
     let witnesses = scene.cluster.metric(&scene.witness, WITNESSES)?;
@@ -220,8 +222,8 @@ async fn a_promoted_witness_keeps_the_data_when_the_leader_loses_its_disks() -> 
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits for longer than nodeLostAfter: make test-faults"]
 async fn neither_a_drain_nor_time_removes_the_node_with_the_only_current_copy() -> Result<()> {
     let scene = Scene::start(Spec::default().paused())?;
     let away = scene.lose_the_only_current_copy().await?;

@@ -150,6 +150,7 @@ fn move_fast_disk(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+#[suite::slow]
 #[test]
 fn a_leader_with_a_flipped_byte_in_its_raft_log_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
@@ -157,6 +158,7 @@ fn a_leader_with_a_flipped_byte_in_its_raft_log_is_replaced() -> Result<()> {
     scene.cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_fast_disk_that_is_mounted_late_is_waited_for_and_one_that_stays_empty_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
@@ -183,6 +185,7 @@ fn a_fast_disk_that_is_mounted_late_is_waited_for_and_one_that_stays_empty_is_re
     scene.cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_follower_that_is_restored_from_a_volume_snapshot_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
@@ -200,8 +203,8 @@ fn a_follower_that_is_restored_from_a_volume_snapshot_is_replaced() -> Result<()
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "replaces three nodes: make test-faults"]
 fn a_node_whose_raft_log_is_truncated_or_deleted_is_replaced() -> Result<()> {
     let mut scene = Scene::start("10s")?;
     scene.damage_leader(|root| truncate(&largest(&root.join("raft-log/db"), ".seg")?))?;
@@ -210,8 +213,8 @@ fn a_node_whose_raft_log_is_truncated_or_deleted_is_replaced() -> Result<()> {
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "replaces three nodes: make test-faults"]
 fn a_node_whose_wal_manifest_or_metadata_is_damaged_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
     scene.damage_leader(|root| flip(&largest(&root.join("wal"), ".log")?, 0..100, usize::MAX))?;
@@ -223,8 +226,8 @@ fn a_node_whose_wal_manifest_or_metadata_is_damaged_is_replaced() -> Result<()> 
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "writes megabytes past a stopped follower: make test-faults"]
 fn a_leader_that_reads_a_corrupt_entry_while_it_runs_is_replaced() -> Result<()> {
     let mut scene = Scene::start("1h")?;
     let shard = scene.cluster.shard_of(&key(0))?;
@@ -241,8 +244,8 @@ fn a_leader_that_reads_a_corrupt_entry_while_it_runs_is_replaced() -> Result<()>
     scene.cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "waits until the controller reports that it cannot replace the node: make test-faults"]
 fn a_damaged_node_is_kept_while_a_second_one_is_down() -> Result<()> {
     let mut scene = Scene::start("10s")?;
     let shard = scene.cluster.shard_of(&key(0))?;

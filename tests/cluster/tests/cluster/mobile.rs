@@ -13,6 +13,7 @@ use thermocline_mobile::{Credentials, Error, Lookup, Options, Policy, Remote, St
 use thermocline_proto::v1::records_client::RecordsClient;
 use thermocline_proto::v1::{DeleteRangeRequest, Expiry, SetExpiryRequest};
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().secured())?;
@@ -37,6 +38,7 @@ async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> 
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn other_readers_of_a_prefix_see_no_markers_unless_they_ask() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;

@@ -178,13 +178,14 @@ async fn move_under_load(scale: Scale) -> Result<()> {
     cluster.finish()
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_hot_tier_keeps_its_size_during_throttled_moves() -> Result<()> {
     move_under_load(Scale { hot_mib: 64, records: 160_000 }).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn a_hot_tier_of_128_mib_keeps_its_size_during_throttled_moves_of_700_000_records() -> Result<()> {
     move_under_load(Scale { hot_mib: 128, records: 700_000 }).await
 }

@@ -186,8 +186,8 @@ async fn seed(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(keys)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn an_overloaded_slow_tier_serves_most_of_its_capacity_in_time() -> Result<()> {
     let spec = Spec::default().object("StorageTier", "cold", json!({"profile": {"blockSize": "4Ki"}}));
     let cluster = Cluster::start(spec.redis())?;

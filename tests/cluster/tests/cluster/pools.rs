@@ -80,8 +80,8 @@ fn value() -> String {
     "v".repeat(4096)
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn authority_validators_are_rebuilt_and_restarted_one_at_a_time() -> Result<()> {
     let cluster = cluster_with_archive()?;
     // Only a rebuild that waits for the one before it leaves the cell a quorum.
@@ -111,8 +111,8 @@ fn authority_validators_are_rebuilt_and_restarted_one_at_a_time() -> Result<()> 
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn authority_pools_are_unlinked_only_after_a_recall() -> Result<()> {
     let cluster = cluster_with_archive()?;
     let delete = || cluster.run(&["delete", "tcp", "ledger", "--yes"]);

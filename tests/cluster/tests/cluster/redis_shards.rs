@@ -82,8 +82,8 @@ fn commands_across_shards_behave_as_within_one() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn an_outage_fails_only_the_commands_that_read_archived_keys() -> Result<()> {
     let (cluster, runtime) = (start(archive::spec())?, Runtime::new()?);
     let peers = Peers::of(&cluster, runtime.handle())?;

@@ -98,6 +98,7 @@ async fn must_hold(number: u8, run: Run) {
     assert!(silence < PATIENCE, "no client was answered for {silence:?}");
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_stays_linearizable_while_nodes_are_lost_and_parted_and_its_shards_change() {
     let _alone = ALONE.lock().await;
@@ -105,6 +106,7 @@ async fn a_cluster_stays_linearizable_while_nodes_are_lost_and_parted_and_its_sh
     must_hold(0, run("cluster-parted", SHORT_SECONDS, palette)).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_stays_linearizable_while_devices_and_clocks_fail_and_its_shards_change() {
     let _alone = ALONE.lock().await;
@@ -112,6 +114,7 @@ async fn a_cluster_stays_linearizable_while_devices_and_clocks_fail_and_its_shar
     must_hold(1, run("cluster-devices", SHORT_SECONDS, palette)).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_across_shards_keep_the_total_under_kills_partitions_splits_and_moves() {
     let _alone = ALONE.lock().await;
@@ -131,8 +134,8 @@ async fn transfers_across_shards_keep_the_total_under_kills_partitions_splits_an
     Minimums(Counts::of([("transfers", 20)])).check(&counts).unwrap();
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-redis runs it"]
 async fn the_redis_port_stays_linearizable_under_kills_partitions_and_shard_changes() {
     let _alone = ALONE.lock().await;
     let (members, hosts) = Members::start(4).await;
@@ -147,6 +150,7 @@ async fn the_redis_port_stays_linearizable_under_kills_partitions_and_shard_chan
     copies::must_be_equal(&hand, &hand.must_come_to_rest().await).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_comes_to_a_full_node_is_there_when_the_node_has_space() {
     let _alone = ALONE.lock().await;
@@ -168,6 +172,7 @@ async fn a_replica_that_comes_to_a_full_node_is_there_when_the_node_has_space() 
     assert_eq!(moving.await.unwrap().as_deref(), Some("Done"));
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_of_a_cluster_that_reads_what_it_remembers_is_a_violation() {
     let _alone = ALONE.lock().await;

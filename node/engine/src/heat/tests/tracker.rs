@@ -63,6 +63,7 @@ fn the_hottest_keys_of_a_skewed_load_are_found_in_bounded_memory() {
     assert!(hottest[0].range.start() < &key(1000)[..]);
 }
 
+#[suite::long]
 #[test]
 fn a_million_samples_are_absorbed_without_getting_stuck() {
     let mut tracker = tracker(1_000_000);

@@ -402,6 +402,7 @@ fn run_of_every_operation(name: &str, tiers: usize, next: &mut dyn FnMut(&mut Ru
     }
 }
 
+#[suite::slow]
 #[test]
 fn tiers_that_come_and_go_hold_what_a_map_in_memory_has() {
     for run in 0..runs() {
@@ -410,21 +411,25 @@ fn tiers_that_come_and_go_hold_what_a_map_in_memory_has() {
     }
 }
 
+#[suite::slow]
 #[test]
 fn one_tier_holds_what_a_map_in_memory_has() {
     every_operation_leaves_what_a_map_in_memory_has(1);
 }
 
+#[suite::long]
 #[test]
 fn two_tiers_hold_what_a_map_in_memory_has() {
     every_operation_leaves_what_a_map_in_memory_has(2);
 }
 
+#[suite::slow]
 #[test]
 fn three_tiers_hold_what_a_map_in_memory_has() {
     every_operation_leaves_what_a_map_in_memory_has(3);
 }
 
+#[suite::long]
 #[test]
 fn four_tiers_hold_what_a_map_in_memory_has() {
     every_operation_leaves_what_a_map_in_memory_has(4);

@@ -44,6 +44,7 @@ async fn grown_with(log_bounds: LogBounds) -> Fleet {
     fleet
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_grows_from_one_replica_to_two_and_a_witness() {
     let fleet = grown().await;
@@ -55,6 +56,7 @@ async fn a_shard_grows_from_one_replica_to_two_and_a_witness() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_move_of_the_leaders_replica_leaves_nothing_on_its_node_and_loses_nothing_meanwhile() {
     let fleet = grown().await;
@@ -82,6 +84,7 @@ async fn a_move_of_the_leaders_replica_leaves_nothing_on_its_node_and_loses_noth
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_is_finished_by_the_next_leader_where_its_own_is_lost() {
     let fleet = grown().await;
@@ -101,6 +104,7 @@ async fn a_job_is_finished_by_the_next_leader_where_its_own_is_lost() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_move_leaves_members_and_nodes_as_they_were() {
     let fleet = grown().await;
@@ -117,6 +121,7 @@ async fn a_cancelled_move_leaves_members_and_nodes_as_they_were() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_is_not_what_it_was_copied_from_never_votes_and_goes() {
     let fleet = grown().await;
@@ -131,6 +136,7 @@ async fn a_copy_that_is_not_what_it_was_copied_from_never_votes_and_goes() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_that_splits_serves_both_halves_and_comes_back_as_two_after_a_restart() {
     let fleet = grown().await;
@@ -159,6 +165,7 @@ async fn a_shard_that_splits_serves_both_halves_and_comes_back_as_two_after_a_re
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_missed_a_split_is_removed_with_all_the_keys_it_knew_of_and_both_shards_serve_on() {
     let fleet = grown().await;
@@ -180,6 +187,7 @@ async fn a_replica_that_missed_a_split_is_removed_with_all_the_keys_it_knew_of_a
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_data_replica_and_the_witness_trade_places_while_writes_go_on() {
     let fleet = grown().await;
@@ -215,6 +223,7 @@ async fn a_data_replica_and_the_witness_trade_places_while_writes_go_on() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_joins_after_a_split_does_not_write_what_the_other_half_has_long_written_over() {
     let fleet = Fleet::start_with(&[ONE, TWO], LogBounds::default()).await;
@@ -235,6 +244,7 @@ async fn a_replica_that_joins_after_a_split_does_not_write_what_the_other_half_h
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_missed_a_split_and_gets_a_snapshot_has_its_neighbour_too() {
     let fleet = grown().await;
@@ -254,6 +264,7 @@ async fn a_replica_that_missed_a_split_and_gets_a_snapshot_has_its_neighbour_too
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_is_taken_away_answers_no_read_of_a_state_that_it_still_knew_to_be_new() {
     let fleet = grown().await;
@@ -273,6 +284,7 @@ async fn a_replica_that_is_taken_away_answers_no_read_of_a_state_that_it_still_k
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_shard_has_split_answers_for_what_it_has_left() {
     let fleet = grown().await;

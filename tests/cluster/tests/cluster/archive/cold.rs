@@ -36,8 +36,8 @@ fn disk_bytes(path: &Path) -> u64 {
     children.sum::<u64>() + path.metadata().map_or(0, |metadata| metadata.blocks() * 512)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn archiving_cold_data_frees_half_of_the_disk_and_loses_nothing() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     let client = cluster.client().await?;

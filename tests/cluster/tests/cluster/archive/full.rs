@@ -14,8 +14,8 @@ fn degraded(cluster: &Cluster) -> Result<Value> {
     Ok(conditions.find(|condition| condition["type"] == "Degraded").cloned().unwrap_or_default())
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn a_full_pool_refuses_shipments_until_its_tier_grows() -> Result<()> {
     let tier = |size: &str| json!({"tiers": [{"name": "cold", "size": size}]});
     let cluster = Cluster::start(spec().object("StoragePool", "ledger", tier("8Mi")))?;

@@ -18,8 +18,8 @@ use crate::watch::writers::{crash, reshape, rounds};
 const CLIENTS: usize = 6;
 const HOUR: Duration = Duration::from_hours(1);
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn histories_stay_linearizable_while_ranges_are_archived() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     all_is_shipped(&cluster).await?;

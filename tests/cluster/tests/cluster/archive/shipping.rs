@@ -11,8 +11,8 @@ use thermocline_proto::v1;
 use super::{TWO_VALIDATORS, VALIDATORS, all_is_shipped, archivers, spec, total};
 use crate::watch::writers::{History, Writers, crash, reshape, rounds};
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn every_change_is_shipped_once_and_in_order_until_the_spool_overflows() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;

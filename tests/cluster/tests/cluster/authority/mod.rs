@@ -58,8 +58,8 @@ fn refusal<T>(result: Result<T, Error>) -> Option<Code> {
     if let Err(Error::Refused { code, .. }) = result { Some(code) } else { None }
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn a_cell_heals_after_a_disk_loss_and_survives_a_crash_of_all_validators() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     until_active(&cluster, 1)?;

@@ -74,8 +74,8 @@ fn cpu_seconds(cluster: &Cluster) -> Result<f64> {
     VALIDATORS.iter().map(of_node).sum()
 }
 
+#[suite::manual]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement; make bench-authority runs it"]
 async fn ordered_operations_per_second_and_idle_cpu() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     until_active(&cluster, 1)?;
@@ -91,8 +91,8 @@ async fn ordered_operations_per_second_and_idle_cpu() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes 3 GB; make test-authority runs it"]
 async fn a_rebuild_copies_more_than_the_caches_the_block_store_and_the_fastest_tier_hold() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     until_active(&cluster, 1)?;

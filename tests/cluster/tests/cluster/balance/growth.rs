@@ -88,24 +88,25 @@ async fn grow(keys: Keys, nodes: u32) -> Result<()> {
     conclude(cluster, result)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a time: make balance"]
 async fn five_nodes_take_random_keys() -> Result<()> {
     grow(Keys::Random, 5).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a time: make balance"]
 async fn five_nodes_take_ascending_keys() -> Result<()> {
     grow(Keys::Ascending, 5).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a time: make balance"]
 async fn three_nodes_are_scaled_to_five_on_the_way() -> Result<()> {
     grow(Keys::Random, 3).await
 }
 
+#[suite::slow]
 #[test]
 fn a_paused_cluster_refuses_writes_and_names_its_policy() -> Result<()> {
     let cluster = Cluster::start(spec(4, ["8Mi"; 3], "4Mi").policy(json!({"mode": "Paused"})))?;

@@ -177,20 +177,20 @@ async fn run(scenario: impl AsyncFnOnce(&Scene) -> Result<()>) -> Result<()> {
     conclude(scene.fixture.cluster, result)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a time: make balance"]
 async fn a_slow_node_leads_nothing_until_it_recovers() -> Result<()> {
     run(slow_down_the_leader).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes: make balance"]
 async fn equally_slow_nodes_move_nothing() -> Result<()> {
     run(slow_down_all_nodes).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a time: make balance"]
 async fn a_restarting_node_leads_nothing_until_it_recovers() -> Result<()> {
     run(keep_restarting_the_leader).await
 }

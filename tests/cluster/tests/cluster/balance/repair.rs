@@ -71,8 +71,8 @@ async fn lose_two_nodes(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: make balance"]
 async fn shards_with_a_quorum_are_repaired_while_two_nodes_are_down() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis().pool(json!({"replicas": 5})))?;
     let result = lose_two_nodes(&cluster).await;

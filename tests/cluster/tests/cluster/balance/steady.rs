@@ -78,8 +78,8 @@ async fn settle_and_stay(cluster: &Cluster, quiet: Duration) -> Result<()> {
     Ok(())
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes over ten minutes: make balance"]
 async fn a_steady_load_causes_no_migration() -> Result<()> {
     let seconds = std::env::var("BALANCE_QUIET_SECONDS").map_or(Ok(600), |seconds| seconds.parse::<u64>());
     let quiet = Duration::from_secs(seconds.context("BALANCE_QUIET_SECONDS is not a number")?);

@@ -120,8 +120,8 @@ async fn five_nodes(cluster: &Cluster, devices: &Devices, alone: Sample) -> Resu
     }
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asserts a throughput: make balance"]
 async fn a_device_bound_surge_reaches_twice_the_leader_alone() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let (devices, spec) = Devices::create(directory.path())?;

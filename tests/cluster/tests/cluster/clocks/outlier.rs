@@ -49,6 +49,7 @@ fn await_no_leadership(cluster: &Cluster, node: &str) -> Result<()> {
     })
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_clock_jumps_expires_nothing_and_steps_aside() -> Result<()> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
@@ -69,6 +70,7 @@ async fn a_leader_whose_clock_jumps_expires_nothing_and_steps_aside() -> Result<
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to_lead() -> Result<()> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
@@ -98,6 +100,7 @@ async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_snapshot_of_a_quiet_shard_omits_expired_records() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
@@ -111,8 +114,8 @@ async fn a_watch_snapshot_of_a_quiet_shard_omits_expired_records() -> Result<()>
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "outlasts the probation of a step: make test-faults"]
 async fn a_clock_that_stays_wrong_expires_nothing() -> Result<()> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     fill_mixed(&cluster).await?;
@@ -134,8 +137,8 @@ async fn a_clock_that_stays_wrong_expires_nothing() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts the nodes twice: make test-faults"]
 async fn two_nodes_that_disagree_from_their_start_serve_and_expire_nothing_early() -> Result<()> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = fill_mixed(&cluster).await?;

@@ -78,14 +78,15 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
     Ok((clocks, cluster))
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_in_the_future_loses_no_write_and_a_reset_brings_it_back() -> Result<()> {
     let (_clocks, cluster) = future_and_reset().await?;
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "runs four Migrations and a restart after the reset: make test-faults"]
 async fn expired_records_stay_gone_through_merges_splits_snapshots_and_restarts() -> Result<()> {
     let (_clocks, cluster) = future_and_reset().await?;
     let (client, node) = (cluster.client().await?, NODES[0]);
@@ -100,8 +101,8 @@ async fn expired_records_stay_gone_through_merges_splits_snapshots_and_restarts(
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "outlasts the probation of a step: make test-faults"]
 async fn a_step_of_all_clocks_counts_after_a_minute_and_a_restore_waits_for_the_reset() -> Result<()> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = cluster.client().await?;

@@ -204,6 +204,7 @@ fn until_the_metrics_cover_the_chain(cluster: &Cluster) -> Result<()> {
     })
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_errors_name_the_cause_and_the_remedy() -> Result<()> {
     let (cluster, ca) = (Cluster::start(Spec::default().paused().secured())?, Ca::new()?);
@@ -225,6 +226,7 @@ async fn certificate_errors_name_the_cause_and_the_remedy() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn one_secret_works_with_a_warning_and_loses_its_rights_to_a_secret_for_each_role() -> Result<()> {
     let (cluster, ca) = (Cluster::start(with_edge())?, Ca::new()?);
@@ -273,6 +275,7 @@ async fn one_secret_works_with_a_warning_and_loses_its_rights_to_a_secret_for_ea
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn the_cluster_command_announces_a_host_that_the_certificate_has() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().single_node().secured().redis())?;

@@ -44,6 +44,7 @@ async fn different_guesses_are_throttled(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn right_passwords_work_and_only_guesses_are_throttled() -> Result<()> {
     let cluster = Cluster::start(with_edge().redis())?;

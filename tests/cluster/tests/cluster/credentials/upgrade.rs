@@ -32,8 +32,8 @@ fn start(directory: &Path, released: &Programs) -> Result<Cluster> {
     Ok(cluster)
 }
 
+#[suite::upgrade]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the programs of aa60114: make test-upgrade"]
 async fn the_shared_certificate_of_the_release_ends_up_without_rights() -> Result<()> {
     let (released, current, directory) = (Programs::released()?, Programs::current()?, tempfile::tempdir()?);
     let cluster = &mut start(directory.path(), &released)?;

@@ -49,8 +49,8 @@ fn private_keys(directory: &Path) -> Result<Vec<String>> {
     Ok(files.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|text| text.contains("PRIVATE KEY")).collect())
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-authority"]
 async fn a_validator_or_an_edge_cannot_act_as_an_active_node_or_the_operator() -> Result<()> {
     let cluster = Cluster::start(spec())?;
     let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;

@@ -105,8 +105,8 @@ async fn a_damaged_leader_serves_its_other_keys_until_its_follower_returns() -> 
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn a_last_copy_with_a_bad_block_gets_a_second_copy_of_its_other_keys() -> Result<()> {
     let cluster = Cluster::start(Spec::default())?;
     fill_both(&cluster).await?;

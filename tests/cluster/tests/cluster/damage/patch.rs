@@ -45,8 +45,8 @@ async fn replicas_with_different_bad_blocks_serve_and_repair_each_other() -> Res
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn the_scrub_advises_to_delete_only_the_range_that_both_replicas_have_lost() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
     fill_both(&cluster).await?;

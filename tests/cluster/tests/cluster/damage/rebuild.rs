@@ -28,6 +28,7 @@ async fn filled(spec: Spec, tier: &str) -> Result<Cluster> {
     Ok(cluster)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<()> {
     let cluster = filled(Spec::default().paused(), "cold").await?;
@@ -84,6 +85,7 @@ async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<(
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_depend_on_a_corrupt_block_get_the_right_answers_and_no_replica_diverges() -> Result<()> {
     let cluster = filled(Spec::default().paused().redis(), "warm").await?;
@@ -115,6 +117,7 @@ async fn writes_that_depend_on_a_corrupt_block_get_the_right_answers_and_no_repl
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scrub_finds_and_repairs_blocks_that_nobody_reads() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;

@@ -44,8 +44,8 @@ async fn measure(name: &str, kv: Kv) -> Result<Duration> {
     Ok(p50)
 }
 
+#[suite::manual]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement; make bench-edge runs it"]
 async fn median_latency_through_an_edge() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
     let loader = cluster.client().await?;

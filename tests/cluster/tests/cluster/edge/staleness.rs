@@ -134,13 +134,14 @@ async fn check_under(faults: impl AsyncFnOnce(&Cluster, &Network, &Edge) -> Resu
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_bound_is_exceeded_under_partitions_and_leader_changes() -> Result<()> {
     check_under(async |cluster, network, edge| partitions(cluster, network, edge, Duration::from_secs(1)).await).await
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes; make test-edge runs it"]
 async fn no_bound_is_exceeded_under_pauses_crashes_and_shard_changes() -> Result<()> {
     check_under(async |cluster, network, edge| {
         for seconds in [1, 3, 9] {

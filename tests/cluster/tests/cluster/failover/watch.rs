@@ -55,6 +55,7 @@ fn misses_change(connection: &mut Connection, counter: Option<&str>) -> RedisRes
     Ok(block.query::<Option<(Option<u64>,)>>(connection)?.map(|(after,)| after != before))
 }
 
+#[suite::slow]
 #[test]
 fn no_block_commits_after_a_change_through_splits_failovers_and_merges() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
@@ -107,6 +108,7 @@ fn no_block_commits_after_a_change_through_splits_failovers_and_merges() -> Resu
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn only_a_write_to_one_of_many_missing_keys_aborts_a_block() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;

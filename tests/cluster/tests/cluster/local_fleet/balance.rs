@@ -161,8 +161,8 @@ fn using(
     (stop, used)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the machine to itself: other tests' load would move its shards; `make balance` runs it"]
 async fn what_is_all_on_one_node_is_spread_without_a_hand_and_then_stays_where_it_is() {
     let fleet = Fleet::new();
     let manifests = one_copy_each(&fleet, &[("size: 2Gi", "size: 256Mi")]);

@@ -94,8 +94,8 @@ async fn filled_up(client: &Client) -> (v1::NodeStatus, u64) {
     }
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the machine to itself for minutes; `make balance` runs it"]
 async fn a_node_whose_disk_is_nearly_full_falls_under_its_low_watermark_and_nothing_is_lost() {
     let fleet = Fleet::new();
     let manifests = one_copy_each(&fleet, &[HELD, NO_REBALANCE, ("size: 2Gi", "size: 128Mi")]);
@@ -205,8 +205,8 @@ async fn until_it_bears(fleet: &Fleet, client: &Client, node: u64, cpu: f64, so:
     }
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the machine to itself for minutes; `make balance` runs it"]
 async fn an_overloaded_node_loses_two_fifths_of_its_load_or_more_to_nodes_with_room() {
     let fleet = Fleet::new();
     // All stays in the fastest tier, which is never nearly full: no slow medium holds up the load, and no other trigger comes

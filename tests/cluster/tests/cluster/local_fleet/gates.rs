@@ -37,6 +37,7 @@ async fn until_told(fleet: &Fleet, object: &[&str], words: &str) {
     eventually_within(4 * LOST, words, async || fleet.ok(&[&["describe"], object].concat()).contains(words)).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_that_loses_its_quorum_is_not_repaired_and_why_is_told() {
     let fleet = Fleet::pinned().started(4);
@@ -59,6 +60,7 @@ async fn a_shard_that_loses_its_quorum_is_not_repaired_and_why_is_told() {
     assert_filled(&client).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_gone_and_back_change_nothing() {
     let fleet = Fleet::pinned().started(4);
@@ -80,6 +82,7 @@ async fn all_nodes_gone_and_back_change_nothing() {
     assert_filled(&client).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_on_the_disks_of_another_cluster_does_not_serve_and_leaves_them_as_they_are() {
     let (fleet, other) = (Fleet::pinned().started(4), Fleet::pinned().started(4));
@@ -109,6 +112,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     stdout_of(Command::new("cp").arg("-a").arg(from).arg(to)).unwrap();
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_supervisor_that_is_killed_at_any_step_of_a_move_leaves_it_to_its_leader_and_the_next_one_follows_it() {
     let fleet = Fleet::pinned().started(4);
@@ -167,6 +171,7 @@ async fn until_replaced(fleet: &Fleet, gone: &str) {
     until("nothing of it is left", || !fleet.layout().node(gone).exists());
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_supervisor_that_is_killed_in_the_middle_of_a_drain_or_a_replacement_leaves_it_to_the_next_one() {
     let fleet = Fleet::pinned().started(3);
@@ -189,6 +194,7 @@ async fn a_supervisor_that_is_killed_in_the_middle_of_a_drain_or_a_replacement_l
     assert_filled(&fleet.client().await).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisors_that_are_killed_while_a_cluster_begins_splits_merges_and_restarts_are_followed_by_one_that_ends_it()
  {

@@ -116,6 +116,7 @@ impl Drop for Frozen {
     }
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_to_a_node_that_is_silent_says_so_and_begins_when_it_is_back() {
     let (fleet, client) = filled(4).await;
@@ -133,6 +134,7 @@ async fn a_move_to_a_node_that_is_silent_says_so_and_begins_when_it_is_back() {
     until_phase(&fleet, "held", "Completed").await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_a_person_moves_is_on_the_other_node_and_gone_from_the_first() {
     let (fleet, client) = filled(4).await;
@@ -314,6 +316,7 @@ async fn what_the_planner_proposes_waits_for_approval_and_expires_without_it() {
     assert_eq!(members(&client).await.0.len(), 3);
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_under_way_is_paused_outlives_its_supervisor_and_is_cancelled_without_a_trace() {
     let (fleet, client) = filled(4).await;

@@ -96,6 +96,7 @@ fn a_node_whose_start_was_not_recorded_is_found_and_not_run_twice() {
     assert!(!process::is_alive(&unrecorded), "and it is stopped with the others");
 }
 
+#[suite::long]
 #[test]
 fn a_supervisor_whose_log_cannot_be_written_goes_on() {
     let fleet = Fleet::new().started(3);
@@ -123,6 +124,7 @@ fn the_log_of_the_supervisor_is_bounded() {
     assert!(!fleet.site.state().exists(), "what was cut off is removed too");
 }
 
+#[suite::long]
 #[test]
 fn the_demonstration_ends_well_and_leaves_nothing() {
     let fleet = Fleet::new();

@@ -133,6 +133,7 @@ async fn a_migration_moves_its_range_and_is_gone_when_it_is_deleted() {
     assert!(!is_there("tcm"));
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_freezes_while_it_moves_a_range_holds_up_neither_the_others_nor_the_end() {
     let fleet = Fleet::new().started(3);

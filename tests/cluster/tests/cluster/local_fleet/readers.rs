@@ -96,6 +96,7 @@ async fn a_reader_that_a_person_adds_answers_reads_until_it_is_removed() {
     assert_eq!(near.get("key000").await.unwrap().unwrap().value, "after");
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_that_grows_hot_gets_a_reader_by_itself_and_loses_it_when_it_has_cooled() {
     let (fleet, client) = with_neighbours(4).await;

@@ -154,6 +154,7 @@ async fn a_node_is_drained_and_replaced_another_is_wanted_again_and_the_pool_shr
     all_whole(&fleet).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pool_that_is_deleted_gives_all_to_one_with_other_tiers_while_writes_go_on() {
     let fleet = Fleet::new().started(3);
@@ -190,6 +191,7 @@ async fn until_copies(fleet: &Fleet, copies: usize) {
     until_members(fleet, FIRST, |all| all.len() == copies && all.iter().all(|member| !member.witness)).await;
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pool_keeps_its_data_three_times_then_five_times_and_then_serves_without_two_of_its_nodes() {
     let fleet = Fleet::new();

@@ -83,6 +83,7 @@ fn shares(fleet: &Fleet) -> Option<[f64; 2]> {
     (first == look()).then_some(first)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_read_shares_of_the_tiers_add_up_to_a_hundred() {
     let fleet = Fleet::new().started(3);

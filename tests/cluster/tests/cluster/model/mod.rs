@@ -112,14 +112,15 @@ fn run(spec: Spec, kinds: BTreeSet<Kind>, mut paths: Vec<Path>) -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn every_kind_of_record_survives_every_path() -> Result<()> {
     let kinds = Kind::all().into_iter().filter(|kind| *kind != Kind::Stub).collect();
     run(Spec::default().paused(), kinds, Path::ALL.into_iter().filter(|path| *path != Path::Archive).collect())
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn every_kind_of_record_survives_every_path_with_an_archive() -> Result<()> {
     run(archive::spec(), Kind::all(), Path::ALL.into())
 }

@@ -93,6 +93,7 @@ async fn an_idle_node_is_silent_between_its_signs_of_life() {
     assert!(more <= 3, "{more} messages without a change");
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn heat_tells_the_hottest_keys_and_ranges_with_pattern_class_and_size() {
     let node = Node::start(&[]);

@@ -4,6 +4,7 @@ use thermocline_harness::Node;
 use thermocline_harness::requests::{batch, move_range, noise, put, put_mutation, value};
 use thermocline_proto::v1;
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn sequential_point_reads_of_cold_data_use_most_of_what_is_prefetched() {
     const RECORDS: u64 = 2500;

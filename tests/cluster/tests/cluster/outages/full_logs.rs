@@ -31,8 +31,8 @@ fn fill(cluster: &Cluster, node: &str) -> Result<PathBuf> {
     Ok(filler)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs mount namespaces: make test-faults"]
 async fn reads_and_backups_go_on_across_an_expiry_and_a_leader_change() -> Result<()> {
     let cluster = start(spec()).await?;
     cluster.relaunch(ON_TMPFS)?;
@@ -70,8 +70,8 @@ async fn reads_and_backups_go_on_across_an_expiry_and_a_leader_change() -> Resul
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs mount namespaces: make test-faults"]
 async fn expired_keys_are_read_while_only_the_leader_has_room() -> Result<()> {
     let cluster = start(spec()).await?;
     cluster.relaunch(ON_TMPFS)?;

@@ -81,6 +81,7 @@ async fn until_grpc_is_served(cluster: &Cluster, node: &str) -> Result<()> {
     .await
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_serves_across_a_broken_link_and_the_status_names_it() -> Result<()> {
     let network = Network::start(spec()).await?;
@@ -111,8 +112,8 @@ async fn every_node_serves_across_a_broken_link_and_the_status_names_it() -> Res
     network.cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn a_relay_carries_tls_and_a_snapshot() -> Result<()> {
     let network = Network::start(spec().secured()).await?;
     let (cluster, shard) = (&network.cluster, network.cluster.shard_of("a")?);
@@ -123,8 +124,8 @@ async fn a_relay_carries_tls_and_a_snapshot() -> Result<()> {
     network.cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn an_isolated_node_is_ready_only_while_no_other_node_can_serve() -> Result<()> {
     let network = Network::start(spec()).await?;
     let (cluster, shard) = (&network.cluster, network.cluster.shard_of("a")?);

@@ -11,8 +11,8 @@ use super::{change_leaders, spec, start, until_read, until_written};
 /// A sync costs as much as this many bytes. It also queues behind the disk probes.
 const BYTES_PER_SECOND: u64 = 4096;
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn elections_end_after_a_transfer_and_after_a_failure() -> Result<()> {
     let cluster = start(spec()).await?;
     let logs = NODES.map(|node| cluster.node_directory(node).join("root/raft-log"));

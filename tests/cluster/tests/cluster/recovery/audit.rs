@@ -39,6 +39,7 @@ fn log_in(cluster: &Cluster, user: &str, password: &str) -> Result<redis::Connec
     Ok(connection)
 }
 
+#[suite::slow]
 #[test]
 fn a_cluster_without_security_logs_destructive_commands_but_no_polling() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().single_node().redis())?;
@@ -53,6 +54,7 @@ fn a_cluster_without_security_logs_destructive_commands_but_no_polling() -> Resu
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_denied_user_deletes_no_range_and_the_log_names_every_sender() -> Result<()> {
     let spec = Spec::default().paused().redis().secured().cluster(json!({"tls": {"allowPlaintext": true}}));
@@ -101,6 +103,7 @@ async fn a_denied_user_deletes_no_range_and_the_log_names_every_sender() -> Resu
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_calls_need_an_admin_and_a_denied_replace_changes_nothing() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().single_node().secured())?;

@@ -24,6 +24,7 @@ fn curl(s3: &S3, path: &str, arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_with_a_default_retention_takes_backups_deletes_and_restores() -> Result<()> {
     const URL: &str = "s3://locked";
@@ -79,6 +80,7 @@ async fn mock_sts(s3: &S3) -> Result<String> {
     Ok(url)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_controller_and_thermoctl_back_up_with_a_web_identity() -> Result<()> {
     let (s3, token) = (S3::start()?, tempfile::NamedTempFile::new()?);
@@ -108,8 +110,8 @@ async fn the_controller_and_thermoctl_back_up_with_a_web_identity() -> Result<()
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn a_client_moves_to_a_new_edge_without_a_failed_call_or_a_broken_watch() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().single_node())?;
     let upstream = [cluster.kv(NODES[0])?];

@@ -71,6 +71,7 @@ async fn check_backups(cluster: Cluster, bank: Bank, backups: usize) -> Result<(
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_under_transfers_restore_the_exact_total() -> Result<()> {
     let (_s3, cluster) = start(4).await?;
@@ -92,8 +93,8 @@ const FAULTS: [(&str, Fault); 5] = [
 ];
 
 /// S3 stalls each backup for one fault, which thus falls between its first snapshot and its cut. The checker's cuts race the faults.
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn twenty_backups_under_splits_moves_and_leader_kills_restore_the_exact_total() -> Result<()> {
     let (s3, cluster) = start(96).await?;
     let (bank, checker) = Checker::start(&cluster).await?;
@@ -129,8 +130,8 @@ async fn overwrite(client: Client, prefix: String, done: CancellationToken) -> R
     Ok(())
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn a_backup_completes_under_saturating_writes() -> Result<()> {
     let (_s3, cluster) = start(16).await?;
     let bank = Bank::start(&cluster).await?;
@@ -150,8 +151,8 @@ async fn a_backup_completes_under_saturating_writes() -> Result<()> {
 }
 
 /// As when a coordinator dies after its second round. More writes arrive than the shard's queue takes.
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn the_longest_hold_fails_no_request() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
     let bank = Bank::start(&cluster).await?;
@@ -195,6 +196,7 @@ async fn take_cuts(cluster: &Cluster, node: &str, count: usize) -> Result<()> {
     Ok(())
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn cuts_are_taken_by_concurrent_callers_and_while_a_node_hangs() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;

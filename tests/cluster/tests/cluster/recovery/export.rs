@@ -18,6 +18,7 @@ fn balance(line: &str) -> Result<i64> {
     Ok(record["value"].as_str().context("the record has no value")?.parse()?)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
@@ -35,6 +36,7 @@ async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn without_writes_it_equals_an_ordinary_export() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;

@@ -32,8 +32,8 @@ fn compare(name: &str, s3: &S3, seconds_at: impl Fn(u64) -> Result<f64>) -> Resu
     Ok(near / far)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn backup_and_restore_keep_half_their_speed_with_100_ms_per_request() -> Result<()> {
     let mib = std::env::var("LATENCY_MIB").map_or(Ok(DEFAULT_MIB), |text| text.parse())?;
     let s3 = S3::start()?;

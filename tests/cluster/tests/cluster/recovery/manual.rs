@@ -86,6 +86,7 @@ fn destroy(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
     Ok(())
 }
 
+#[suite::long]
 #[test]
 fn the_manual_leads_out_of_each_accident() -> Result<()> {
     let (s3, mut manual, node) = (S3::start()?, Manual::read(), NODES[0]);

@@ -85,6 +85,7 @@ async fn restore(cluster: &Cluster, time: Timestamp) -> Result<()> {
     Ok(())
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_time_before_a_flushall_is_consistent_and_has_the_writes_of_an_s3_outage() -> Result<()> {
     let (s3, cluster, bank) = start().await?;
@@ -108,8 +109,8 @@ async fn the_time_before_a_flushall_is_consistent_and_has_the_writes_of_an_s3_ou
     cluster.finish()
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn shipping_resumes_after_a_crash_of_the_supervisor_and_a_restore_keeps_the_window() -> Result<()> {
     let (_s3, cluster, bank) = start().await?;
     let first_base = status(&cluster)?["lastSuccessfulTime"].clone();
@@ -137,8 +138,8 @@ async fn shipping_resumes_after_a_crash_of_the_supervisor_and_a_restore_keeps_th
     cluster.finish()
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn an_outage_that_overflows_the_nodes_blocks_no_writer_and_starts_a_new_base_backup() -> Result<()> {
     let (s3, cluster, bank) = start().await?;
     let early = restorable_from(&cluster, Timestamp::now())?;

@@ -87,6 +87,7 @@ fn wait_for_replacement(cluster: &Cluster, lost: &[&str]) -> Result<()> {
     })
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_records_of_one_survivor_are_served_and_replicated_again() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused()).await?;
@@ -115,8 +116,8 @@ async fn the_records_of_one_survivor_are_served_and_replicated_again() -> Result
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused().secured()).await?;
     let survivor = witness_of_meta(&cluster, &key(0), &key(20))?;
@@ -139,6 +140,7 @@ async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_printed_commands_confirm_the_plan_and_restore_only_the_recreated_range() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused().redis()).await?;
@@ -214,8 +216,8 @@ async fn lock(cluster: &Cluster, cluster_id: &str) -> Result<()> {
     cluster.shards_within(0).map(drop)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn an_interrupted_recovery_continues_frees_locks_and_leaves_a_gap_in_the_feed() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused()).await?;
     let survivor = witness_of_meta(&cluster, &key(20), &key(0))?;
@@ -258,8 +260,8 @@ async fn an_interrupted_recovery_continues_frees_locks_and_leaves_a_gap_in_the_f
     cluster.finish()
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused()).await?;
     // Otherwise the supervisor would stop them.
@@ -302,8 +304,8 @@ fn reply(connection: &TcpStream) -> Result<String> {
     Ok(BufReader::new(connection).lines().next().and_then(Result::ok).unwrap_or_default())
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-recovery"]
 async fn frozen_nodes_that_wake_after_a_recovery_serve_no_request() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused().redis()).await?;
     // Otherwise the supervisor would stop them.

@@ -18,6 +18,7 @@ fn sizes(cluster: &Cluster) -> Result<Vec<usize>> {
     [0, 1, 14].into_iter().map(|database| Ok(redis::<Vec<Vec<u8>>>(cluster, database, &["KEYS", "*"])?.len())).collect()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_range_spares_other_databases_and_functions_and_the_flushes_do_not() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;

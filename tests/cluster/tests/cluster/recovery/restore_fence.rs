@@ -68,6 +68,7 @@ fn lose(cluster: &Cluster, restore_from: &Value) -> Result<()> {
     Ok(fs::write(cluster.site.manifests(), lines.join("\n"))?)
 }
 
+#[suite::slow]
 #[test]
 fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -102,6 +103,7 @@ fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> R
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_removed() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
@@ -116,6 +118,7 @@ fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_remove
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -179,6 +182,7 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
@@ -199,6 +203,7 @@ async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()>
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn the_fence_and_the_pin_outlast_a_restart_until_the_restore_is_abandoned() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;

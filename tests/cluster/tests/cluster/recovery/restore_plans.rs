@@ -20,6 +20,7 @@ fn backups(cluster: &Cluster) -> Result<Vec<Timestamp>> {
     backups.map(|backup| Ok(backup["startedAt"].as_str().context("no start time")?.parse()?)).collect()
 }
 
+#[suite::slow]
 #[test]
 fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -44,6 +45,7 @@ fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -76,6 +78,7 @@ fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Re
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
@@ -119,6 +122,7 @@ fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> 
 }
 
 /// Three nodes of 24 MiB hold two copies of 36 MiB.
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replace_that_cannot_fit_deletes_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;

@@ -43,6 +43,7 @@ pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
     Ok(objects.into_iter().max().context("the repository is empty")?.1)
 }
 
+#[suite::slow]
 #[test]
 fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
@@ -80,6 +81,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
@@ -112,6 +114,7 @@ fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replace_fences_earlier_loads_and_a_prefix_yields_to_a_whole_restore() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().single_node())?;
@@ -150,6 +153,7 @@ shift 6
 exec /usr/bin/env -i "$THERMOCTL" "$@"
 "#;
 
+#[suite::slow]
 #[test]
 fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
     let s3 = S3::start()?;
@@ -209,6 +213,7 @@ pub(super) fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, Chil
     Ok((process, input))
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
@@ -271,8 +276,8 @@ async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -
 }
 
 /// 250 MiB go to six nodes of 192 MiB.
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-recovery"]
 async fn a_backup_larger_than_a_node_is_restored_under_the_default_policy() -> Result<()> {
     const RECORDS: u64 = 4000;
     let directory = tempfile::tempdir()?;

@@ -9,6 +9,7 @@ use thermocline_harness::{Cluster, NODES, Spec, eventually};
 /// Covers a background renewal of the staleness bound. Polling with a read would itself renew it.
 const RENEWAL: Duration = Duration::from_secs(10);
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_node_serves_new_clients_from_shards_that_were_never_read() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;

@@ -14,6 +14,7 @@ fn until_blocked(cluster: &Cluster, per_node: usize) -> Result<()> {
     })
 }
 
+#[suite::slow]
 #[test]
 fn waiters_on_all_nodes_get_one_element_each_after_a_split_and_a_leader_change() -> Result<()> {
     const WAITERS: usize = 9;
@@ -41,6 +42,7 @@ fn waiters_on_all_nodes_get_one_element_each_after_a_split_and_a_leader_change()
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn keyspace_events_reach_a_subscriber_on_another_node() -> Result<()> {
     let cluster = start(Spec::default().paused())?;

@@ -3,6 +3,7 @@ use thermocline_harness::Spec;
 
 use super::{Client, start};
 
+#[suite::slow]
 #[test]
 fn any_name_is_a_separate_key_in_each_database() -> Result<()> {
     let cluster = start(Spec::default().paused())?;
@@ -23,6 +24,7 @@ fn any_name_is_a_separate_key_in_each_database() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn watch_sees_a_key_that_was_created_and_deleted() -> Result<()> {
     let cluster = start(Spec::default().paused())?;

@@ -10,6 +10,7 @@ const TAKE_TICKET: &str = "
     assert(redis.call('SETNX', ARGV[1] .. ticket, 'taken') == 1)
     return {ticket, redis.call('RPUSH', ARGV[1] .. 'all', ticket)}";
 
+#[suite::slow]
 #[test]
 fn scripts_with_undeclared_keys_are_atomic_within_and_across_shards() -> Result<()> {
     let cluster = start(Spec::default().paused())?;
@@ -30,6 +31,7 @@ fn scripts_with_undeclared_keys_are_atomic_within_and_across_shards() -> Result<
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_script_that_exceeds_a_limit_writes_nothing() -> Result<()> {
     let cluster = start(Spec::default().paused())?;

@@ -18,6 +18,7 @@ fn fill(client: &mut Client, command: &str, key: &str, len: u32) -> Result<()> {
     Ok(pairs.chunks(5000).try_for_each(|pairs| client.run((command, key, pairs)))?)
 }
 
+#[suite::long]
 #[test]
 fn a_hash_of_300000_fields_is_swapped_across_shards_and_read_whole() -> Result<()> {
     let cluster = start_small_nodes()?;
@@ -33,6 +34,7 @@ fn a_hash_of_300000_fields_is_swapped_across_shards_and_read_whole() -> Result<(
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
 fn one_command_removes_150000_members() -> Result<()> {
     let cluster = start_small_nodes()?;
@@ -43,6 +45,7 @@ fn one_command_removes_150000_members() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_limit_discards_the_whole_block() -> Result<()> {
     let cluster = start_small_nodes()?;
@@ -57,6 +60,7 @@ fn a_limit_discards_the_whole_block() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
 fn many_clients_with_large_values_are_not_refused() -> Result<()> {
     let cluster = start_small_nodes()?;

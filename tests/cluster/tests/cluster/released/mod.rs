@@ -205,8 +205,8 @@ async fn a_range_that_0_2_0_has_quarantined_stays_lost_until_it_is_deleted() -> 
     quarantine::check(&archive_of("d0e22c20-quarantine")).await
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn stubs_and_an_authority_store_of_format_2_open_whole_and_take_writes() -> Result<()> {
     for archive in ["aa60114-authority", "d0e22c20-authority"].map(archive_of) {
         check_cluster(&archive, true)?;

@@ -288,8 +288,8 @@ fn record(archive: &Path, has_authority: bool) -> Result<()> {
 }
 
 /// Records `FIXTURE_ARCHIVE`, whose name selects the kind of fixture, and opens it with the release itself.
+#[suite::manual]
 #[test]
-#[ignore = "scripts/record-fixture runs it"]
 fn record_a_fixture() -> Result<()> {
     let archive = std::env::var("FIXTURE_ARCHIVE").context("run scripts/record-fixture")?;
     ensure!(now_ms() < EXPIRED_SINCE.1, "the clock must be before {}", EXPIRED_SINCE.0);

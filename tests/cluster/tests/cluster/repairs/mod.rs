@@ -30,13 +30,14 @@ async fn drain(fault: Fault) -> Result<()> {
     scene.check_and_finish(Vec::new()).await
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_drain_of_a_node_with_a_failed_disk_ends() -> Result<()> {
     drain(Fault::Eio).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn the_drain_of_a_node_with_a_hung_disk_ends() -> Result<()> {
     drain(Fault::Hang).await
 }
@@ -75,24 +76,25 @@ fn has_member(shard: &Value, node: &str) -> bool {
     shard["members"].as_array().into_iter().flatten().any(|member| member["node"] == node)
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn the_replicas_of_a_sick_node_move_to_a_spare() -> Result<()> {
     stay_sick(4, Disk::Cold, Fault::Eio).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn the_replicas_of_a_node_with_a_hung_log_move_to_a_spare() -> Result<()> {
     stay_sick(4, Disk::Log, Fault::Hang).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn witnesses_stand_in_for_a_sick_node_until_it_heals() -> Result<()> {
     stay_sick(3, Disk::Cold, Fault::Eio).await
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_lost_nodes_are_both_replaced() -> Result<()> {
     let scene = Scene::start(Spec::default(), 5).await?;

@@ -86,20 +86,20 @@ async fn slow_down_the_second_copy(nodes: usize) -> Result<()> {
     scene.check_and_finish(Vec::new()).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn a_second_copy_keeps_its_log_until_the_witness_stands_in() -> Result<()> {
     slow_down_the_second_copy(3).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn a_second_copy_keeps_its_log_until_a_spare_replaces_it() -> Result<()> {
     slow_down_the_second_copy(4).await
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-faults"]
 async fn a_witness_moves_to_a_spare() -> Result<()> {
     let scene = start(4).await?;
     let slow = scene.cluster().shard_of("a")?.witness()?.to_owned();

@@ -140,11 +140,13 @@ async fn survive(disk: Disk, fault: Fault) -> Result<Duration> {
     Ok(outage)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_log_device_returns_errors_forwards_requests_and_restarts_itself_when_it_works() -> Result<()> {
     survive(Disk::Log, Fault::Eio).await.map(drop)
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_slowest_tier_hangs_steps_aside_and_heals() -> Result<()> {
     survive(Disk::Cold, Fault::Hang).await.map(drop)
@@ -157,8 +159,8 @@ macro_rules! matrix {
             use super::*;
 
             $(
+                #[suite::timed]
                 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-                #[ignore = "asserts a time: make test-faults"]
                 async fn $name() -> Result<()> {
                     let outage = survive(Disk::$disk, Fault::$fault).await?;
                     ensure!(outage <= PROMISED, "it took {outage:?}");
@@ -187,6 +189,7 @@ matrix! {
     both_logs_are_full: Log Full,
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_healthier_replica_the_leaders_keep_serving_what_they_can() -> Result<()> {
     let fixture = Fixture::start().await?;
@@ -229,8 +232,8 @@ async fn without_a_healthier_replica_the_leaders_keep_serving_what_they_can() ->
     fixture.cluster.finish()
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a busy host can cause an election: make test-faults"]
 async fn saturated_disks_cause_no_failover() -> Result<()> {
     let fixture = Fixture::start().await?;
     let mut clients = Clients::connect(&fixture.cluster).await?;

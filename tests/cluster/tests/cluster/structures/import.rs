@@ -113,8 +113,8 @@ fn a_restore_sees_the_keys_of_every_database() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
-#[ignore = "needs Valkey: make test-valkey"]
 fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
     let mut pair =
@@ -144,8 +144,8 @@ fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
-#[ignore = "needs Valkey: make test-valkey"]
 fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);
     let mut pair =
@@ -187,8 +187,8 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
-#[ignore = "needs Valkey: make test-valkey"]
 fn both_sides_authenticate_and_permissions_apply() -> Result<()> {
     let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().paused().redis().secured())?);
     Connection::open(valkey.address)?

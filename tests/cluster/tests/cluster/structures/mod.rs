@@ -30,8 +30,8 @@ fn every_command_has_a_template() {
     }
 }
 
+#[suite::slow]
 #[test]
-#[ignore = "needs Valkey: make test-valkey"]
 fn random_commands_get_the_same_replies_as_from_valkey() -> Result<()> {
     let (first, seeds) = (seed(0), setting("VALKEY_SEEDS", 4_u64));
     let (valkey, cluster) = (Valkey::start()?, sharded_cluster()?);

@@ -191,8 +191,8 @@ async fn a_user_with_one_prefix_needs_no_redis_listener() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "make test-authority"]
 fn an_export_has_the_values_and_ttls_of_archived_keys() -> Result<()> {
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}]});
     let spec =

@@ -7,6 +7,7 @@ use thermocline_harness::{Cluster, Spec, until};
 
 use super::{assert_same, command, connect, contents, fill};
 
+#[suite::slow]
 #[test]
 fn hidden_records_of_an_emptied_cluster_neither_win_nor_come_back() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
@@ -45,14 +46,15 @@ async fn write(client: &Client) -> Result<(u64, u64)> {
     Ok((versions[0], versions[39]))
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_continues_above_every_version_of_its_source() -> Result<()> {
     restore_in_turn(&[("one", "one")]).await
 }
 
 /// The last restore goes back to a backup that is older than its source.
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts four clusters: make test-faults"]
 async fn versions_grow_through_repeated_restores() -> Result<()> {
     restore_in_turn(&[("one", "one"), ("two", "two"), ("three", "one")]).await
 }

@@ -77,6 +77,7 @@ fn since_snapshot(history: &History, batches: &[WatchBatch]) -> History {
     rest
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_change_is_missed_or_reordered_across_splits_merges_moves_and_leader_kills() -> Result<()> {
     let (cluster, stop) = (Cluster::start(Spec::default().paused())?, CancellationToken::new());

@@ -72,6 +72,7 @@ async fn split_and_merge(running: &Running, left: &Left, acknowledged: &mut Vec<
     .await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_killed_before_any_write_of_a_split_or_a_merge_loses_nothing_and_comes_to_the_end_of_it() {
     let writes = before_each_write(async |count| {
@@ -97,6 +98,7 @@ async fn a_node_that_is_killed_before_any_write_of_a_split_or_a_merge_loses_noth
     assert!(writes > 20, "{writes} writes are not all of them");
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_node_is_killed_before_any_write_of_its_removal_is_there_wholly_or_leaves_nothing() {
     let writes = before_each_write(async |count| {

@@ -141,6 +141,7 @@ async fn log_is_let_go(resident: &Resident<Stopping>, left: &Left) {
     until("a part of the log is let go", gone).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_killed_before_any_write_of_log_or_state_has_all_that_it_acknowledged() {
     for count in 0.. {
@@ -177,6 +178,7 @@ async fn a_node_that_is_killed_before_any_write_of_log_or_state_has_all_that_it_
     }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_killed_before_any_write_of_a_snapshot_it_gets_ends_with_all_of_it() {
     let (first, wires) = (Disks::new(TOGETHER), Wires::default());
@@ -228,6 +230,7 @@ async fn a_node_that_is_killed_before_any_write_of_a_snapshot_it_gets_ends_with_
     leading.kill(&wires).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_takes_long_to_compare_is_hashed_once() {
     let (first, second, wires) = (Disks::new(TOGETHER), Disks::new(TOGETHER), Wires::default());

@@ -177,6 +177,7 @@ fn applied(log: &[Command], upto: usize) -> Arc<MemoryStore> {
     store
 }
 
+#[suite::slow]
 #[test]
 fn a_machine_that_is_killed_before_any_write_comes_to_the_same_state_from_the_log() {
     for seed in 0..20 {
@@ -197,6 +198,7 @@ fn a_machine_that_is_killed_before_any_write_comes_to_the_same_state_from_the_lo
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_machine_that_is_killed_before_any_write_of_a_merge_comes_to_the_same_state_from_the_logs() {
     for seed in 0..20 {
@@ -216,6 +218,7 @@ fn a_machine_that_is_killed_before_any_write_of_a_merge_comes_to_the_same_state_
     }
 }
 
+#[suite::slow]
 #[test]
 fn a_machine_that_is_killed_before_any_write_of_an_install_has_the_old_state_or_the_new_one_or_says_that_it_has_none() {
     for seed in 0..20 {

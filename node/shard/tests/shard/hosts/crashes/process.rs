@@ -79,6 +79,7 @@ async fn begin_a_move(fleet: &Fleet, notes: &Notes) {
 }
 
 /// Not a test by itself: the process that is killed.
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_process_that_is_killed() {
     let Ok(folder) = std::env::var(FOLDER) else { return };
@@ -106,7 +107,7 @@ async fn the_process_that_is_killed() {
 /// Starts the process and waits until it has looked for all that was acknowledged; how much that was.
 fn checked(folder: &Path) -> (std::process::Child, usize) {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "hosts::crashes::process::the_process_that_is_killed", "--nocapture"]);
+    command.args(["--exact", "hosts::crashes::process::the_process_that_is_killed::slow", "--nocapture"]);
     let mut child = command.env(FOLDER, folder).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = std::io::BufReader::new(child.stdout.take().unwrap()).lines();
     let found = lines.find_map(|line| line.ok()?.strip_prefix("checked ")?.parse().ok());
@@ -116,9 +117,11 @@ fn checked(folder: &Path) -> (std::process::Child, usize) {
     (child, found)
 }
 
+#[suite::slow]
 #[test]
 fn a_process_that_is_killed_at_any_moment_has_all_that_it_acknowledged() {
-    let seed = std::env::var("THERMOCLINE_SEED").map_or_else(|_| u64::from(std::process::id()), |seed| seed.parse().unwrap());
+    let seed =
+        std::env::var("THERMOCLINE_SEED").map_or_else(|_| u64::from(std::process::id()), |seed| seed.parse().unwrap());
     println!("THERMOCLINE_SEED={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let folder = tempfile::tempdir().unwrap();

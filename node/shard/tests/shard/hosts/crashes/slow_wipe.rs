@@ -48,6 +48,7 @@ async fn wiping(disks: &Disks) -> (Running, HeldWipe, JoinHandle<Result<(), Host
     (running, wipe, removal)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_replicas_start_during_a_wipe() {
     let disks = Disks::new(ALONE);
@@ -62,6 +63,7 @@ async fn other_replicas_start_during_a_wipe() {
     running.host.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_with_the_keys_or_the_id_of_a_removed_one_waits_for_the_wipe() {
     let disks = Disks::new(ALONE);
@@ -79,6 +81,7 @@ async fn a_replica_with_the_keys_or_the_id_of_a_removed_one_waits_for_the_wipe()
     host.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_recovery_does_not_overtake_a_queued_removal() {
     let disks = Disks::new(ALONE);

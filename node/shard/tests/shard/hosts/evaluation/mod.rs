@@ -110,6 +110,7 @@ fn put(key: &'static str, value: &'static str) -> Update {
     Update { conditions: Vec::new(), changes: vec![plain(key.into(), Some(value.into()))] }
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_cold_key_delays_only_its_own_writes_which_keep_their_order_and_share_an_entry() {
     let (fleet, leader) = alone().await;
@@ -133,6 +134,7 @@ async fn a_cold_key_delays_only_its_own_writes_which_keep_their_order_and_share_
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn writes_wait_in_order_behind_a_lock_and_a_prepare_out_of_key_order_yields() {
     let (fleet, leader) = alone().await;
@@ -147,6 +149,7 @@ async fn writes_wait_in_order_behind_a_lock_and_a_prepare_out_of_key_order_yield
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn an_unreadable_record_fails_only_the_command_that_needs_it() {
     let (fleet, leader) = alone().await;
@@ -155,6 +158,7 @@ async fn an_unreadable_record_fails_only_the_command_that_needs_it() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn large_effects_wait_for_memory_and_small_ones_do_not() {
     let (fleet, leader) = alone().await;
@@ -169,6 +173,7 @@ async fn large_effects_wait_for_memory_and_small_ones_do_not() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_conditional_plain_write_does_not_start_the_shards_clock() {
     let (fleet, leader) = alone().await;
@@ -197,6 +202,7 @@ async fn increment_across_leaders(fleet: &Fleet) -> Result<Outcome, SubmitError>
     stale.await
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_command_is_evaluated_again_if_another_leader_came_between_its_read_and_its_entry() {
     // A stall of the machine ends a leader's lease. Resubmitting would not be stale, so the whole scenario is repeated.
@@ -212,6 +218,7 @@ async fn a_command_is_evaluated_again_if_another_leader_came_between_its_read_an
     panic!("a leader refused a write in every attempt");
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_load_does_not_insert_a_locked_key() {
     let (fleet, leader) = alone().await;

@@ -35,6 +35,7 @@ impl Leader {
     }
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_runs_again_only_if_a_write_came_between() {
     let (fleet, leader) = alone().await;
@@ -44,6 +45,7 @@ async fn a_script_runs_again_only_if_a_write_came_between() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_sees_a_transaction_that_finishes_during_its_evaluation() {
     let (fleet, leader) = alone().await;
@@ -52,6 +54,7 @@ async fn a_script_sees_a_transaction_that_finishes_during_its_evaluation() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_waits_for_the_lock_on_a_key_that_it_only_reads() {
     let (fleet, leader) = alone().await;
@@ -63,6 +66,7 @@ async fn a_script_waits_for_the_lock_on_a_key_that_it_only_reads() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn scripts_that_share_only_an_undeclared_key_take_turns() {
     let (fleet, leader) = alone().await;
@@ -71,6 +75,7 @@ async fn scripts_that_share_only_an_undeclared_key_take_turns() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_that_needs_another_shard_has_no_effect_on_its_group() {
     let (fleet, leader) = alone().await;
@@ -87,6 +92,7 @@ async fn a_script_that_needs_another_shard_has_no_effect_on_its_group() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test]
 async fn a_script_asks_for_the_recall_of_an_undeclared_stub() {
     let (fleet, leader) = alone().await;

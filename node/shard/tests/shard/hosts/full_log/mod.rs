@@ -15,6 +15,7 @@ async fn data_replicas(fleet: &Fleet) -> [(NodeId, ReplicaId); 2] {
     [leader, if leader.0 == ONE { (TWO, ReplicaId(11)) } else { (ONE, ReplicaId(10)) }]
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_refused_committed_entries_catches_up_when_space_returns() {
     let fleet = grown().await;
@@ -39,6 +40,7 @@ async fn a_follower_that_refused_committed_entries_catches_up_when_space_returns
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_saved_commit_index_is_past_its_log_starts_and_catches_up() {
     let fleet = grown().await;

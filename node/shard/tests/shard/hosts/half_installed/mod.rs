@@ -22,6 +22,7 @@ async fn half_installed(fleet: &Fleet) -> (NodeId, NodeId, ReplicaId) {
     (leader, other, replica)
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_snapshot_was_installed_by_half_gets_another_one_while_writes_go_on() {
     let fleet = grown_with(LogBounds { stuck: Duration::from_secs(2), ..LogBounds::default() }).await;
@@ -41,6 +42,7 @@ async fn a_replica_whose_snapshot_was_installed_by_half_gets_another_one_while_w
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_without_data_gets_it_from_a_leader_that_began_since() {
     let fleet = grown_with(LogBounds { stuck: Duration::from_secs(2), ..LogBounds::default() }).await;
@@ -57,6 +59,7 @@ async fn a_replica_without_data_gets_it_from_a_leader_that_began_since() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_replica_whose_first_snapshot_was_installed_by_half_gets_another_one_from_a_leader_that_sent_it_none() {
     // Not because it is found to take nothing.
@@ -74,6 +77,7 @@ async fn a_new_replica_whose_first_snapshot_was_installed_by_half_gets_another_o
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_snapshot_was_installed_by_half_does_not_lead_even_where_nobody_else_can() {
     let fleet = grown_with(LogBounds::default()).await;

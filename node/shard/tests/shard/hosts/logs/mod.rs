@@ -43,6 +43,7 @@ fn last(fleet: &Fleet, node: NodeId) -> u64 {
     fleet.host(node).of_shard(SHARD).unwrap().replica().group().last
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_replica_stops_no_write_and_no_log_goes_on_growing_for_it() {
     let fleet = grown_with(SMALL).await;
@@ -66,6 +67,7 @@ async fn a_dead_replica_stops_no_write_and_no_log_goes_on_growing_for_it() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_keeps_what_a_data_replica_lacks_as_long_as_there_is_room_for_it() {
     let fleet = grown_with(LogBounds { kept_bytes: 1 << 30, ..SMALL }).await;
@@ -87,6 +89,7 @@ async fn a_witness_keeps_what_a_data_replica_lacks_as_long_as_there_is_room_for_
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_wait_for_a_live_replica_that_lags_and_go_on_when_it_has_caught_up() {
     let fleet = grown_with(LogBounds { patience: Duration::from_secs(600), ..SMALL }).await;
@@ -110,6 +113,7 @@ async fn writes_wait_for_a_live_replica_that_lags_and_go_on_when_it_has_caught_u
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_wait_for_a_copy_that_would_be_begun_anew_if_they_went_on() {
     let fleet = grown_with(LogBounds { patience: Duration::from_secs(10), ..SMALL }).await;
@@ -139,6 +143,7 @@ async fn writes_wait_for_a_copy_that_would_be_begun_anew_if_they_went_on() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_answers_but_takes_no_entries_is_given_a_snapshot() {
     let fleet = grown_with(LogBounds { stuck: Duration::from_secs(2), ..SMALL }).await;
@@ -155,6 +160,7 @@ async fn a_replica_that_answers_but_takes_no_entries_is_given_a_snapshot() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_all_replicas_have_goes_from_every_log() {
     let fleet = grown_with(SMALL).await;
@@ -168,6 +174,7 @@ async fn what_all_replicas_have_goes_from_every_log() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_missed_a_split_and_got_a_snapshot_has_its_neighbour_made_too() {
     let fleet = grown_with(SMALL).await;

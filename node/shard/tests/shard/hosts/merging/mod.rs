@@ -92,6 +92,7 @@ async fn are_two(fleet: &Fleet) {
     assert_eq!(fleet.host(leader).owner(b"key049").unwrap().shard(), RIGHT);
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_neighbours_become_one_while_writes_go_on_and_after_a_restart_there_is_one() {
     let fleet = neighbours().await;
@@ -118,6 +119,7 @@ async fn two_neighbours_become_one_while_writes_go_on_and_after_a_restart_there_
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_to_the_right_shard_that_is_sent_again_to_the_merged_one_is_applied_once() {
     let fleet = neighbours().await;
@@ -147,6 +149,7 @@ async fn a_write_to_the_right_shard_that_is_sent_again_to_the_merged_one_is_appl
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_whose_leaders_are_lost_at_any_step_is_finished_or_undone_by_the_next_ones() {
     for step in ["begun", "frozen", "absorbed", "right leader"] {
@@ -187,6 +190,7 @@ async fn a_merge_whose_leaders_are_lost_at_any_step_is_finished_or_undone_by_the
     }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_is_thawed_where_its_merge_is_cancelled_or_a_data_replica_does_not_follow() {
     let fleet = neighbours().await;
@@ -214,6 +218,7 @@ async fn a_shard_is_thawed_where_its_merge_is_cancelled_or_a_data_replica_does_n
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_was_away_when_its_neighbour_was_absorbed_catches_up_by_log_or_by_snapshot() {
     for by_snapshot in [false, true] {
@@ -239,6 +244,7 @@ async fn a_replica_that_was_away_when_its_neighbour_was_absorbed_catches_up_by_l
     }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_that_goes_on_while_the_neighbours_snapshot_replaces_its_keys_finds_nothing_that_holds() {
     let fleet = neighbours().await;
@@ -264,6 +270,7 @@ async fn a_read_that_goes_on_while_the_neighbours_snapshot_replaces_its_keys_fin
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_goes_whose_shard_was_absorbed_and_split_off_again_before_its_node_heard_of_either() {
     let fleet = neighbours().await;
@@ -288,6 +295,7 @@ async fn a_replica_goes_whose_shard_was_absorbed_and_split_off_again_before_its_
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_was_removed_while_it_was_away_and_whose_shard_was_then_absorbed_goes_by_the_index() {
     let fleet = neighbours().await;

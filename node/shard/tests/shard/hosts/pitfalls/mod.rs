@@ -11,6 +11,7 @@ use thermocline_shard::{Epoch, ReplicaId};
 
 use super::{ONE, SHARD, THREE, TWO, grown};
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_is_cut_off_does_not_raise_its_term() {
     let fleet = grown().await;
@@ -28,6 +29,7 @@ async fn a_replica_that_is_cut_off_does_not_raise_its_term() {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_voters_that_nobody_goes_on_with_is_brought_to_its_end_by_whoever_leads() {
     let fleet = grown().await;
@@ -54,6 +56,7 @@ async fn a_change_of_voters_that_nobody_goes_on_with_is_brought_to_its_end_by_wh
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_that_leads_because_nobody_else_can_answers_no_client() {
     let fleet = grown().await;

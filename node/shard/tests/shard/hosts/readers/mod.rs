@@ -41,6 +41,7 @@ async fn follower(fleet: &Fleet) -> NodeId {
     if fleet.leader(SHARD).await.0 == ONE { TWO } else { ONE }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_answers_whoever_leads_and_after_a_restart_and_no_write_counts_on_it() {
     let fleet = with_reader(LogBounds::default()).await;
@@ -64,6 +65,7 @@ async fn a_reader_answers_whoever_leads_and_after_a_restart_and_no_write_counts_
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_halves_of_a_shard_have_a_reader_and_so_has_the_one_that_they_become_again() {
     let fleet = with_reader(LogBounds::default()).await;
@@ -85,6 +87,7 @@ async fn both_halves_of_a_shard_have_a_reader_and_so_has_the_one_that_they_becom
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_reader_stops_no_write_holds_no_log_for_long_and_goes_by_the_index_where_it_was_let_go() {
     let fleet = with_reader(SMALL).await;

@@ -40,21 +40,25 @@ async fn serves_with_fewer_than_half_away(data_replicas: u64) {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_of_one_data_replica_serves() {
     serves_with_fewer_than_half_away(1).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_of_three_data_replicas_serves_without_one_of_them() {
     serves_with_fewer_than_half_away(3).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_of_five_data_replicas_serves_without_two_of_them() {
     serves_with_fewer_than_half_away(5).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_the_witness_of_one_shard_and_holds_the_data_of_another() {
     let (fleet, right) = (grown().await, ShardId(2));

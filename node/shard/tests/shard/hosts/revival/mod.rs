@@ -24,6 +24,7 @@ fn put(key: &str) -> Write {
     Write { request: None, epoch: Epoch(1), conditions: Vec::new(), mutations: vec![put] }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_storage_failed_is_opened_anew_and_has_what_was_logged() {
     let folder = tempfile::tempdir().unwrap();

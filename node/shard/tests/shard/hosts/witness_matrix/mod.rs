@@ -183,21 +183,22 @@ async fn nothing_is_lost(victim: Victim, fault: Fault, lag: Lag, moving: bool) {
 
 /// A module for each replica and what happens to it, with a test for each lag.
 macro_rules! nothing_is_lost_where {
-    ($($place:ident: $victim:ident $fault:ident;)*) => { $(
+    ($($place:ident: $victim:ident $fault:ident $suite:ident;)*) => { $(
         mod $place {
             use super::{Fault::$fault, Lag, Victim::$victim, nothing_is_lost};
 
             nothing_is_lost_where! { $victim $fault
-                and_all_are_even: Lag::Nothing, false;
-                and_a_data_replica_lacks_100_entries: Lag::Entries, false;
-                and_no_log_has_what_a_data_replica_lacks: Lag::BeyondTheLog, false;
-                and_all_are_even_while_members_change: Lag::Nothing, true;
-                and_a_data_replica_lacks_100_entries_while_members_change: Lag::Entries, true;
-                and_no_log_has_what_a_data_replica_lacks_while_members_change: Lag::BeyondTheLog, true;
+                $suite and_all_are_even: Lag::Nothing, false;
+                slow and_a_data_replica_lacks_100_entries: Lag::Entries, false;
+                $suite and_no_log_has_what_a_data_replica_lacks: Lag::BeyondTheLog, false;
+                $suite and_all_are_even_while_members_change: Lag::Nothing, true;
+                $suite and_a_data_replica_lacks_100_entries_while_members_change: Lag::Entries, true;
+                slow and_no_log_has_what_a_data_replica_lacks_while_members_change: Lag::BeyondTheLog, true;
             }
         }
     )* };
-    ($victim:ident $fault:ident $($name:ident: $lag:expr, $moving:expr;)*) => { $(
+    ($victim:ident $fault:ident $($suite:ident $name:ident: $lag:expr, $moving:expr;)*) => { $(
+        #[suite::$suite]
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
             nothing_is_lost($victim, $fault, $lag, $moving).await;
@@ -206,15 +207,15 @@ macro_rules! nothing_is_lost_where {
 }
 
 nothing_is_lost_where! {
-    nothing_is_lost_where_the_leader_crashes: Leader Crash;
-    nothing_is_lost_where_the_leader_is_paused: Leader Pause;
-    nothing_is_lost_where_the_leader_is_cut_off: Leader Partition;
-    nothing_is_lost_where_the_other_data_replica_crashes: Other Crash;
-    nothing_is_lost_where_the_other_data_replica_is_paused: Other Pause;
-    nothing_is_lost_where_the_other_data_replica_is_cut_off: Other Partition;
-    nothing_is_lost_where_the_witness_crashes: Witness Crash;
-    nothing_is_lost_where_the_witness_is_paused: Witness Pause;
-    nothing_is_lost_where_the_witness_is_cut_off: Witness Partition;
+    nothing_is_lost_where_the_leader_crashes: Leader Crash slow;
+    nothing_is_lost_where_the_leader_is_paused: Leader Pause long;
+    nothing_is_lost_where_the_leader_is_cut_off: Leader Partition long;
+    nothing_is_lost_where_the_other_data_replica_crashes: Other Crash long;
+    nothing_is_lost_where_the_other_data_replica_is_paused: Other Pause long;
+    nothing_is_lost_where_the_other_data_replica_is_cut_off: Other Partition long;
+    nothing_is_lost_where_the_witness_crashes: Witness Crash long;
+    nothing_is_lost_where_the_witness_is_paused: Witness Pause long;
+    nothing_is_lost_where_the_witness_is_cut_off: Witness Partition long;
 }
 
 /// One that does not come back: writes go on before there is another one, and that one is as good.
@@ -247,16 +248,19 @@ async fn writes_outlast(victim: Victim) {
     fleet.stop().await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_dead_stops_no_write_until_it_is_replaced() {
     writes_outlast(Victim::Leader).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_data_replica_that_is_dead_stops_no_write_until_it_is_replaced() {
     writes_outlast(Victim::Other).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_that_is_dead_stops_no_write_until_it_is_replaced() {
     writes_outlast(Victim::Witness).await;

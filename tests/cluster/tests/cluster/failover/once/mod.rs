@@ -57,6 +57,7 @@ fn reshape(cluster: &Cluster, number: usize) -> Result<()> {
     }
 }
 
+#[suite::slow]
 #[test]
 fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> Result<()> {
     let cluster = start(Spec::default().paused())?;
@@ -64,8 +65,8 @@ fn writes_take_effect_once_through_leader_kills_a_split_a_move_and_a_merge() -> 
     cluster.finish()
 }
 
+#[suite::long]
 #[test]
-#[ignore = "long: make test-faults"]
 fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
     let cluster = start(Spec::default().paused())?;
     let impatient_clients = Load::start(&cluster, &NODES, &SIDES)?;
@@ -75,8 +76,8 @@ fn writes_take_effect_once_through_fifty_leader_kills() -> Result<()> {
 }
 
 /// Large writes take a stream of their own to the leader.
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make test-faults"]
 async fn a_large_write_takes_effect_once_through_a_leader_kill() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused())?;
     let shard = cluster.shard_of("a")?;
@@ -101,6 +102,7 @@ async fn a_large_write_takes_effect_once_through_a_leader_kill() -> Result<()> {
 }
 
 /// The leader wakes up with the attempts that were fenced meanwhile.
+#[suite::slow]
 #[test]
 fn writes_take_effect_once_when_their_leader_hangs_and_returns() -> Result<()> {
     let cluster = start(Spec::default())?;

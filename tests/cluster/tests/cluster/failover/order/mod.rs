@@ -40,6 +40,7 @@ fn half_close(cluster: &Cluster, node: &str, commands: &str) -> Result<String> {
     Ok(replies.trim_end().replace("\r\n", " "))
 }
 
+#[suite::slow]
 #[test]
 fn a_write_that_timed_out_never_overwrites_a_later_one() -> Result<()> {
     let cluster = start(Spec::default())?;
@@ -65,6 +66,7 @@ fn a_write_that_timed_out_never_overwrites_a_later_one() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::slow]
 #[test]
 fn a_half_closed_connection_runs_its_commands_until_one_lacks_a_leader() -> Result<()> {
     const COMMANDS: &str = "SET a 1; GET a; MSET a 2 z 3; MULTI; INCR a; INCR z; EXEC; RENAME a y; MGET y z";
@@ -91,6 +93,7 @@ fn a_half_closed_connection_runs_its_commands_until_one_lacks_a_leader() -> Resu
     cluster.finish()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_that_waits_for_a_latch_is_never_applied() -> Result<()> {
     let cluster = start(Spec::default().paused())?;

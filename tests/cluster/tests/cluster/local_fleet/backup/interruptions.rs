@@ -34,6 +34,7 @@ async fn write_forever(client: Client, count: Arc<AtomicU64>) {
     }
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_splits_moves_and_an_s3_outage_restores_every_acknowledged_write() {
     let source = cluster(4, json!({}), &[]);
@@ -76,6 +77,7 @@ async fn a_backup_under_load_splits_moves_and_an_s3_outage_restores_every_acknow
     assert_eq!(condition(&target.get(&["tc", "demo"]), "Restored")["status"], "True");
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_resumes_after_its_controller_and_its_node_are_killed_and_is_not_listed_before() {
     let fleet = cluster(3, json!({}), &[]);

@@ -6,6 +6,7 @@ use thermocline_proto::v1::{self, backups_client::BackupsClient};
 use super::super::replicated::statuses;
 use super::*;
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_or_missing_object_fails_the_restore_by_name_and_the_restore_resumes_after_its_repair() {
     let source = cluster(1, json!({}), &[]);
@@ -66,6 +67,7 @@ async fn invalid_loads_are_refused(fleet: &Fleet, client: &Client) {
     }
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn records_keep_their_tier_and_heat_on_every_replica_of_a_larger_cluster() {
     let source = cluster(1, json!({}), &[]);
@@ -106,6 +108,7 @@ async fn records_keep_their_tier_and_heat_on_every_replica_of_a_larger_cluster()
     assert!(contents(&restored, "").await == contents(&client, "").await);
 }
 
+#[suite::slow]
 #[test]
 fn clusters_with_tls_and_logins_use_an_https_bucket_and_never_show_its_credentials() {
     let password = secret("root", &json!({"password": "sesame"}));

@@ -9,6 +9,7 @@ fn last_success_metric(fleet: &Fleet) -> i64 {
     fleet.metric("main-0", "thermocline_backup_last_success_timestamp_seconds").unwrap() as i64
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_frees_expired_backups_and_keeps_all_data_of_the_others() {
     let fleet = cluster(1, json!({}), &[]);

@@ -53,8 +53,8 @@ fn bench(fleet: &Fleet, options: &[&str]) -> (f64, f64) {
     (millis("p50Micros"), millis("p99Micros"))
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute; `make balance` runs it"]
 async fn a_leader_moves_to_the_zone_that_its_clients_declare() {
     let fleet = Fleet::pinned();
     let links = up_in_two_zones(&fleet).await;
@@ -105,8 +105,8 @@ async fn leader_follows(fleet: &Fleet, protocol: &str, mut read: impl AsyncFnMut
     assert_ne!(members(&fleet.client().await).await.0[0], "main-0");
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute; `make balance` runs it"]
 async fn a_leader_moves_to_the_zone_that_redis_clients_connect_to() {
     let fleet = Fleet::pinned();
     let _links = up_in_two_zones(&fleet).await;
@@ -121,8 +121,8 @@ async fn a_leader_moves_to_the_zone_that_redis_clients_connect_to() {
     .await;
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute; `make balance` runs it"]
 async fn a_leader_moves_to_the_zone_that_grpc_clients_connect_to() {
     let fleet = Fleet::pinned();
     let _links = up_in_two_zones(&fleet).await;
@@ -133,8 +133,8 @@ async fn a_leader_moves_to_the_zone_that_grpc_clients_connect_to() {
     .await;
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes half a minute; `make balance` runs it"]
 async fn a_move_over_a_slow_link_is_forecast_with_the_bandwidth_that_an_earlier_one_measured() {
     let fleet = Fleet::pinned();
     let links = Links::up(&fleet, &fleet.manifests("pool.yaml", "replicas: 3", "replicas: 4")).await;

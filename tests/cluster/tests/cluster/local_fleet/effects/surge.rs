@@ -62,8 +62,8 @@ async fn surge(fleet: &Fleet, keys: &[Bytes], consistency: Consistency) {
     );
 }
 
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the machine to itself for minutes; `make balance` runs it"]
 async fn a_hot_shard_has_read_replicas_only_while_its_clients_use_them() {
     let (fleet, default) = with_neighbours(3 + READERS).await;
     let (follower, keys) = (default.with_consistency(Consistency::Follower), hot_keys());

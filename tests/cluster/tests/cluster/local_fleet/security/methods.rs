@@ -213,6 +213,7 @@ async fn users_are_confined(fleet: &Fleet, address: &str, paths: &BTreeSet<Strin
 
 /// Runs on one thread. hyper checks the connection again just after it has queued a request. If another thread has received the
 /// GOAWAY that follows a refusal by then, hyper discards the response and the call fails with INTERNAL.
+#[suite::slow]
 #[tokio::test(flavor = "current_thread")]
 async fn every_method_refuses_callers_without_the_right_credentials() {
     let fleet = Fleet::secured();

@@ -56,6 +56,7 @@ impl Fleet {
     }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_switches_security_on_and_off_without_a_failed_request() {
     let fleet = Fleet::new().started(3);
@@ -92,6 +93,7 @@ async fn a_running_cluster_switches_security_on_and_off_without_a_failed_request
     under_load(&plain, || fleet.wait_for_restarts(&secured)).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_and_the_ca_rotate_without_a_restart_or_a_failed_request() {
     let fleet = Fleet::secured();

@@ -25,6 +25,7 @@ async fn has_bypassed(cluster: &NodeGroup, key: &str) -> bool {
     tiers == ["cold", "cold"]
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bulk_writes_reach_the_slowest_tier_and_watches_and_survive_a_crash() {
     let mut cluster = NodeGroup::grown(3, &[]).await;

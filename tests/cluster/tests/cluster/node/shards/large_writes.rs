@@ -4,6 +4,7 @@ use thermocline_harness::requests::{batch, put_mutation};
 use thermocline_harness::{FIRST, NodeGroup};
 use thermocline_proto::MAX_VALUE_BYTES;
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_of_56_mebibytes_reaches_every_replica_in_one_term_and_still_works_after_a_split() {
     let arguments = ["--set", "memoryLimit=2Gi", "--set", "tiers[0].size=2Gi"];

@@ -173,6 +173,7 @@ async fn once_the_first_shard_of_a_cluster_is_there_nothing_of_its_beginning_is_
     }
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_for_a_node_that_is_short_of_space_waits_until_it_has_some() {
     let mut cluster = NodeGroup::start(2, &[]).await;
@@ -279,6 +280,7 @@ async fn leaders_tell_from_which_zone_they_are_used_also_where_a_write_was_sent_
     cluster.stop();
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_is_not_read_is_told_by_its_leader_what_is_hot() {
     let cluster = NodeGroup::grown(3, &[]).await;
@@ -336,6 +338,7 @@ fn letters(seed: u64, length: usize) -> String {
     noise(seed, length).into_iter().map(|byte| char::from(b'a' + byte % 26)).collect()
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_keeps_to_its_rate_tells_how_far_it_is_and_stands_still_while_it_is_paused() {
     const RATE: u64 = 256 << 10;
@@ -368,6 +371,7 @@ async fn a_copy_keeps_to_its_rate_tells_how_far_it_is_and_stands_still_while_it_
     cluster.stop();
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_goes_on_where_it_was_when_the_node_that_gets_it_has_started_again() {
     let mut cluster = NodeGroup::grown(4, &[]).await;
@@ -397,6 +401,7 @@ async fn a_copy_goes_on_where_it_was_when_the_node_that_gets_it_has_started_agai
     cluster.stop();
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_was_let_go_while_its_node_was_away_goes_when_it_is_back() {
     let mut cluster = NodeGroup::grown(4, &[]).await;

@@ -141,6 +141,7 @@ impl Fixture {
     }
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_chains_of_cold_keys_are_prefetched_through_every_node() {
     let fixture = Fixture::start().await;

@@ -40,6 +40,7 @@ async fn read_all(cluster: &NodeGroup, node: usize, round: u64) {
     stream::iter(0..KEYS).for_each_concurrent(16, read).await;
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spilled_reads_see_the_latest_write_and_outlast_a_hung_follower() {
     let cluster = NodeGroup::grown(3, &["--set", "tiers[2].throttle=4Mi"]).await;

@@ -37,6 +37,7 @@ async fn put_batch(kv: &KvClient<Channel>, number: u64) -> Result<(), Status> {
     .await
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_promotes_the_scattered_keys_that_are_hot_on_its_leader() {
     let cluster = NodeGroup::grown(3, &[]).await;
@@ -72,6 +73,7 @@ async fn a_follower_promotes_the_scattered_keys_that_are_hot_on_its_leader() {
     cluster.stop();
 }
 
+#[suite::long]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_of_several_times_the_hot_tier_is_never_refused_and_tier_and_log_stay_small() {
     const HOT_BYTES: u64 = 16 << 20;
@@ -96,6 +98,7 @@ async fn an_import_of_several_times_the_hot_tier_is_never_refused_and_tier_and_l
     cluster.stop();
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_cluster_refuses_puts_with_the_reason_and_takes_deletes() {
     let sizes = "tiers[0].size=8Mi;tiers[1].size=8Mi;tiers[2].size=8Mi";

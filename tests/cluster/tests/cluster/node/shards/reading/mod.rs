@@ -61,6 +61,7 @@ fn refuses(answer: Result<v1::GetResponse, Status>) {
     assert!(misrouted(&refused).is_some_and(|misrouted| misrouted.shards[0].shard == FIRST), "{refused:?}");
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_answers_reads_that_let_it_and_refuses_what_it_is_too_old_for() {
     let cluster = led().await;
@@ -99,6 +100,7 @@ async fn a_follower_answers_reads_that_let_it_and_refuses_what_it_is_too_old_for
     cluster.stop();
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_paused_does_not_take_its_state_for_a_new_one() {
     let cluster = led().await;
@@ -124,6 +126,7 @@ async fn a_follower_that_was_paused_does_not_take_its_state_for_a_new_one() {
     cluster.stop();
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_data_sends_such_a_read_on_and_what_says_two_things_at_once_is_refused() {
     let cluster = led().await;
@@ -145,6 +148,7 @@ async fn a_node_without_data_sends_such_a_read_on_and_what_says_two_things_at_on
     cluster.stop();
 }
 
+#[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_routes_stale_reads_while_the_meta_shard_has_no_quorum() {
     const SPARE: usize = 3;
