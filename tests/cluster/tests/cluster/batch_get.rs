@@ -97,7 +97,7 @@ async fn large_responses_pass_every_node_and_an_edge_in_bounded_memory() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn the_clusters_limit_applies_to_calls_that_state_none() -> Result<()> {
     let edges = json!({"layer": "Edge", "replicas": 1, "region": "eu", "resources": {"limits": {"memory": "256Mi"}}});
-    let spec = Spec::default().paused().cluster(json!({"batchGetLimit": "4Mi"})).object("StoragePool", "edge", edges);
+    let spec = Spec::default().cluster(json!({"batchGetLimit": "4Mi"})).object("StoragePool", "edge", edges);
     let cluster = Cluster::start(spec)?;
     cluster.split(KEYS[2])?;
     let client = cluster.client().await?;

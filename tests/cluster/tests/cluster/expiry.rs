@@ -108,7 +108,7 @@ async fn expired_and_range_deleted_records_free_their_space_without_reads() -> R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_span_shards_and_thermoctl_sets_expiries_and_deletes_ranges() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused())?;
+    let cluster = Cluster::start(Spec::default())?;
     let client = cluster.client().await?;
     cluster.split("m")?;
     let version = client.write(Batch::new().put("a", "1").put("b", "1").put("y", "1").put("z", "1")).await?;
@@ -153,7 +153,7 @@ fn redis(cluster: &Cluster, command: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_elements_of_dead_collections_are_swept_and_those_of_live_ones_are_restored() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let client = cluster.client().await?;
     let members = (0..5000).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
     for key in ["deleted", "expired", "kept", "overwritten"] {

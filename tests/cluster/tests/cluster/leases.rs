@@ -25,7 +25,7 @@ async fn read_until(cluster: &Cluster, client: &Client, is_expected: impl Fn(f64
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_reads_by_lease_until_its_owner_asks_for_a_quorum() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node())?;
+    let cluster = Cluster::start(Spec::default().single_node())?;
     let client = cluster.client().await?;
     read_until(&cluster, &client, |lease, _| lease >= 20.0).await?;
     cluster.apply("StorageCluster", CLUSTER, json!({"readConfirmation": "Quorum"}))?;

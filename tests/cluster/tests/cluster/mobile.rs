@@ -41,7 +41,7 @@ async fn devices_sync_exactly_once_directly_and_through_an_edge() -> Result<()> 
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn other_readers_of_a_prefix_see_no_markers_unless_they_ask() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let remote = Remote::new([cluster.kv("main-0")?.to_string()], &Credentials::default())?;
     let phone = Store::open(":memory:", "users/ada/", Options::default())?;
     phone.put("note", "text")?;

@@ -29,9 +29,8 @@ fn until_reported(cluster: &Cluster, kind: &str, name: &str, text: &str) -> Resu
 #[test]
 fn a_new_edge_gets_the_hot_keys_of_its_own_region() -> Result<()> {
     let edges = |region| json!({"layer": "Edge", "region": region, "replicas": 1, "cacheSize": "8Mi"});
-    let spec =
-        Spec::default().paused().object("StoragePool", "eu", edges("eu")).object("StoragePool", "us", edges("us"));
-    let cluster = Cluster::start(spec.policy(json!({"mode": "Propose"})))?;
+    let spec = Spec::default().object("StoragePool", "eu", edges("eu")).object("StoragePool", "us", edges("us"));
+    let cluster = Cluster::start(spec)?;
     let (active, edge) = (cluster.pid("main-0")?, cluster.kv("eu-3")?);
     cluster.run(&["put", "hot", "value"])?;
     cluster.apply("StoragePool", "eu", json!({"replicas": 2}))?;
@@ -65,7 +64,7 @@ async fn read_often(cluster: &Cluster, edge: std::net::SocketAddr, key: &'static
 fn cluster_with_archive() -> Result<Cluster> {
     let resources = json!({"limits": {"memory": "256Mi"}});
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}], "resources": resources});
-    let spec = Spec::default().paused().object("StoragePool", "ledger", cell).policy(json!({"mode": "Propose"}));
+    let spec = Spec::default().object("StoragePool", "ledger", cell);
     let cluster = Cluster::start(spec.pool(json!({"archive": {"pool": "ledger", "coldAfter": "1s"}})))?;
     cluster.run(&["put", "cold", &value()])?;
     until("the value is archived", || {

@@ -83,7 +83,7 @@ fn words(value: &Value) -> String {
 
 #[test]
 fn the_cluster_command_announces_the_configured_host_or_is_disabled() -> Result<()> {
-    let spec = Spec::default().paused().single_node().redis();
+    let spec = Spec::default().single_node().redis();
     let cluster = Cluster::start(spec.cluster(json!({"redisCluster": {"announcedHost": "cache.test"}})))?;
     let (mut node, port) = (plaintext(&cluster, NODES[0])?, cluster.redis(NODES[0])?.port());
     node.check(&[("CLUSTER SLOTS", &format!("0 16383 cache.test {port}")), ("SET a 1", "OK")])?;
@@ -122,7 +122,7 @@ async fn a_hot_counter_gives_each_number_to_one_client() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let mut nodes = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
 
@@ -164,7 +164,7 @@ async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
 
 #[test]
 fn databases_scripts_and_watches_hold_on_every_node() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let mut nodes = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
     until("scripts are enabled", || nodes.iter_mut().try_for_each(|node| node.check(&[("EVAL return(1) 0", "1")])))?;
@@ -208,7 +208,7 @@ fn scan_in_turn(nodes: &mut [Connection<TcpStream>]) -> Result<Vec<String>> {
 
 #[test]
 fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis().secured())?;
+    let cluster = Cluster::start(Spec::default().redis().secured())?;
     let own = json!({"prefix": "app/", "access": "ReadWrite"});
     cluster.add_user("app", json!([own]))?;
     let (login, large) = (format!("AUTH app {}", password("app")), "v".repeat(1 << 20));
@@ -241,7 +241,7 @@ fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> R
 
 #[test]
 fn pipelined_gets_are_answered_in_order_through_every_node() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     // Two of these fill a page.
     let large = "x".repeat(150_000);
     let replies =

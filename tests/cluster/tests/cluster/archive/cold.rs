@@ -68,7 +68,7 @@ async fn archiving_cold_data_frees_half_of_the_disk_and_loses_nothing() -> Resul
     has_every_value(&client).await?;
     cluster.finish()?;
 
-    let restored = Cluster::start(Spec::default().paused())?;
+    let restored = Cluster::start(Spec::default())?;
     restored.run(&["restore", &url])?;
     has_every_value(&restored.client().await?).await?;
     restored.finish()

@@ -17,7 +17,7 @@ const VALIDATORS: [&str; 4] = ["ledger-3", "ledger-4", "ledger-5", "ledger-6"];
 fn spec() -> Spec {
     let (tiers, resources) = (json!([{"name": "warm"}, {"name": "cold"}]), json!({"limits": {"memory": "512Mi"}}));
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": tiers, "resources": resources});
-    Spec::default().paused().object("StorageTier", "cold", json!({"size": "4Gi"})).object("StoragePool", "ledger", cell)
+    Spec::default().object("StorageTier", "cold", json!({"size": "4Gi"})).object("StoragePool", "ledger", cell)
 }
 
 fn client(cluster: &Cluster, credentials: &Credentials) -> Result<Client> {

@@ -103,7 +103,7 @@ async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_snapshot_of_a_quiet_shard_omits_expired_records() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused())?;
+    let cluster = Cluster::start(Spec::default())?;
     let client = cluster.client().await?;
     // Among so many records, the sweeper leaves one for hours.
     fill(&client, "k/", 3000, Expiry::Never).await?;

@@ -278,7 +278,7 @@ async fn one_secret_works_with_a_warning_and_loses_its_rights_to_a_secret_for_ea
 #[suite::slow]
 #[test]
 fn the_cluster_command_announces_a_host_that_the_certificate_has() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node().secured().redis())?;
+    let cluster = Cluster::start(Spec::default().single_node().secured().redis())?;
     let login =
         format!("AUTH {} {}", thermocline_harness::ADMIN, thermocline_harness::password(thermocline_harness::ADMIN));
     let announces = |server_name, host: &str| {

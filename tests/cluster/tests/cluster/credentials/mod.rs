@@ -20,11 +20,7 @@ use tonic::Code;
 const EDGE: &str = "edge-3";
 
 fn with_edge() -> Spec {
-    Spec::default().paused().secured().object(
-        "StoragePool",
-        "edge",
-        json!({"layer": "Edge", "region": "eu", "replicas": 1}),
-    )
+    Spec::default().secured().object("StoragePool", "edge", json!({"layer": "Edge", "region": "eu", "replicas": 1}))
 }
 
 fn apply_secret(cluster: &Cluster, name: &str, data: &Value) -> Result<()> {

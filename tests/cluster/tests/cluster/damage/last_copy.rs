@@ -34,7 +34,7 @@ async fn lost_around(client: &mut KvClient<Authenticated>, number: usize) -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result<()> {
-    let (cluster, node) = (Cluster::start(Spec::default().paused().single_node().redis())?, "main-0");
+    let (cluster, node) = (Cluster::start(Spec::default().single_node().redis())?, "main-0");
     let (client, mut plain) = (cluster.client().await?, plain_client(&cluster, node)?);
     fill(&client).await?;
     move_to(&cluster, "warm")?;

@@ -53,7 +53,7 @@ async fn an_admin_does_not_get_the_rights_of_a_node(root: Authenticated) {
 #[tokio::test(flavor = "multi_thread")]
 async fn permissions_hold_for_cached_and_forwarded_requests() -> Result<()> {
     let pool = json!({"layer": "Edge", "region": "eu", "replicas": 1});
-    let cluster = Cluster::start(Spec::default().paused().secured().object("StoragePool", "edge", pool))?;
+    let cluster = Cluster::start(Spec::default().secured().object("StoragePool", "edge", pool))?;
     let edge = cluster.kv("edge-3")?;
     let own = json!({"prefix": "alice/", "access": "ReadWrite"});
     let alice = cluster.add_user("alice", json!([own, {"prefix": "shared/", "access": "Read"}]))?;

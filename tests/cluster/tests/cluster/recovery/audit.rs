@@ -42,7 +42,7 @@ fn log_in(cluster: &Cluster, user: &str, password: &str) -> Result<redis::Connec
 #[suite::slow]
 #[test]
 fn a_cluster_without_security_logs_destructive_commands_but_no_polling() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node().redis())?;
+    let cluster = Cluster::start(Spec::default().single_node().redis())?;
     // Any login is accepted here, so its name proves nothing.
     let mut connection = log_in(&cluster, "claimed", "any")?;
     redis::cmd("FLUSHALL").query::<()>(&mut connection)?;
@@ -57,7 +57,7 @@ fn a_cluster_without_security_logs_destructive_commands_but_no_polling() -> Resu
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_denied_user_deletes_no_range_and_the_log_names_every_sender() -> Result<()> {
-    let spec = Spec::default().paused().redis().secured().cluster(json!({"tls": {"allowPlaintext": true}}));
+    let spec = Spec::default().redis().secured().cluster(json!({"tls": {"allowPlaintext": true}}));
     let pool = json!({"layer": "Edge", "region": "eu", "replicas": 1});
     let cluster = Cluster::start(spec.object("StoragePool", "edge", pool))?;
     let app = cluster.add_user("app", json!([{"prefix": "", "access": "ReadWrite"}]))?;
@@ -106,7 +106,7 @@ async fn a_denied_user_deletes_no_range_and_the_log_names_every_sender() -> Resu
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_calls_need_an_admin_and_a_denied_replace_changes_nothing() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node().secured())?;
+    let cluster = Cluster::start(Spec::default().single_node().secured())?;
     let app = cluster.add_user("app", json!([{"prefix": "", "access": "ReadWrite"}]))?;
     let channel = cluster.channel_as(cluster.kv(NODE)?, &app)?;
     let (mut cuts, mut recovery) = (CutsClient::new(channel.clone()), RecoveryClient::new(channel.clone()));

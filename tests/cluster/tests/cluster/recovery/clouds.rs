@@ -33,7 +33,7 @@ async fn a_bucket_with_a_default_retention_takes_backups_deletes_and_restores() 
     let s3 = S3::start()?;
     curl(&s3, "locked", &["-X", "PUT", "-H", "x-amz-bucket-object-lock-enabled: true"])?;
     curl(&s3, "locked?object-lock=", &["-X", "PUT", "--data", RETENTION])?;
-    let cluster = Cluster::start(s3.configure(Spec::default().paused().single_node()))?;
+    let cluster = Cluster::start(s3.configure(Spec::default().single_node()))?;
     let client = cluster.client().await?;
     client.put("key", "saved").await?;
     cluster.run(&["backup", URL, "--name", "first"])?;
@@ -86,7 +86,6 @@ async fn the_controller_and_thermoctl_back_up_with_a_web_identity() -> Result<()
     let (s3, token) = (S3::start()?, tempfile::NamedTempFile::new()?);
     std::fs::write(token.path(), TOKEN)?;
     let spec = Spec::default()
-        .paused()
         .single_node()
         .env("AWS_ACCESS_KEY_ID", "")
         .env("AWS_ENDPOINT_URL", &s3.endpoint())
@@ -113,7 +112,7 @@ async fn the_controller_and_thermoctl_back_up_with_a_web_identity() -> Result<()
 #[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_moves_to_a_new_edge_without_a_failed_call_or_a_broken_watch() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node())?;
+    let cluster = Cluster::start(Spec::default().single_node())?;
     let upstream = [cluster.kv(NODES[0])?];
     let (old, new) = (Edge::start(&cluster, &upstream, "16Mi")?, Edge::start(&cluster, &upstream, "16Mi")?);
     let service = thermocline_faults::Link::open((old.kv.ip(), 0).into(), old.kv).await?;

@@ -21,7 +21,7 @@ fn balance(line: &str) -> Result<i64> {
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused())?;
+    let cluster = Cluster::start(Spec::default())?;
     let bank = Bank::start(&cluster).await?;
     for round in 0..8 {
         let before = bank.transfers();
@@ -39,7 +39,7 @@ async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
 #[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn without_writes_it_equals_an_ordinary_export() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let mut redis = connect(&cluster, "main-1")?;
     store_every_kind(&mut redis)?;

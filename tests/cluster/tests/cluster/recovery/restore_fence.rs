@@ -106,7 +106,7 @@ fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> R
 #[suite::slow]
 #[test]
 fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_removed() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
     lose(&cluster, &json!({"url": repository(&cluster)}))?;
     ensure!(cluster.start_supervisor().is_err(), "an empty repository was restored");
     let mut redis = connect(&cluster, NODES[0])?;
@@ -185,7 +185,7 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
     let url = repository(&cluster);
     fill(&mut connect(&cluster, NODES[0])?, "MSET", "users/# value#", 3000)?;
     cluster.run(&["backup", &url])?;
@@ -206,7 +206,7 @@ async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()>
 #[suite::slow]
 #[test]
 fn the_fence_and_the_pin_outlast_a_restart_until_the_restore_is_abandoned() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
     let url = repository(&cluster);
     fill(&mut connect(&cluster, NODES[0])?, "MSET", "key# value#", 3000)?;
     cluster.run(&["backup", &url, "--name", "source"])?;

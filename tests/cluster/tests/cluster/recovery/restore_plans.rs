@@ -127,7 +127,7 @@ fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> 
 async fn a_replace_that_cannot_fit_deletes_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let url = format!("file://{}", directory.path().display());
-    let source = Cluster::start(Spec::default().paused().single_node())?;
+    let source = Cluster::start(Spec::default().single_node())?;
     let client = source.client().await?;
     for number in 0..60 {
         client.put(format!("data/{number:02}"), (number * 16..).take(16).flat_map(noise).collect::<Vec<u8>>()).await?;

@@ -46,7 +46,7 @@ pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
 #[suite::slow]
 #[test]
 fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("app/m")?;
     let (url, long) = (repository(&cluster), "x".repeat(5000));
     let mut databases = [connect(&cluster, "main-0")?, connect(&cluster, "main-1")?];
@@ -84,7 +84,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
 #[suite::slow]
 #[test]
 fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
     let (url, mut redis) = (repository(&cluster), connect(&cluster, "main-0")?);
     fill(&mut redis, "MSET", "key# value#", 5000)?;
     cluster.run(&["backup", &url])?;
@@ -117,7 +117,7 @@ fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replace_fences_earlier_loads_and_a_prefix_yields_to_a_whole_restore() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().single_node())?;
+    let cluster = Cluster::start(Spec::default().single_node())?;
     let (url, client) = (repository(&cluster), cluster.client().await?);
     client.put("a/key", "value").await?;
     cluster.run(&["backup", &url])?;
@@ -157,7 +157,7 @@ exec /usr/bin/env -i "$THERMOCTL" "$@"
 #[test]
 fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
     let s3 = S3::start()?;
-    let cluster = Cluster::start(Spec::default().paused().redis().single_node())?;
+    let cluster = Cluster::start(Spec::default().redis().single_node())?;
     let (kubectl, thermoctl) = (cluster.directory().join("kubectl"), cluster.thermoctl(&[]).get_program().to_owned());
     fs::write(&kubectl, KUBECTL)?;
     fs::set_permissions(&kubectl, fs::Permissions::from_mode(0o755))?;
@@ -216,7 +216,7 @@ pub(super) fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, Chil
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused())?;
+    let cluster = Cluster::start(Spec::default())?;
     let (url, client) = (repository(&cluster), cluster.client().await?);
     // An index page ends with its shard, so the first load reaches a checkpoint.
     cluster.split("a/010")?;
@@ -282,7 +282,7 @@ async fn a_backup_larger_than_a_node_is_restored_under_the_default_policy() -> R
     const RECORDS: u64 = 4000;
     let directory = tempfile::tempdir()?;
     let url = format!("file://{}", directory.path().display());
-    let source = Cluster::start(Spec::default().paused().single_node())?;
+    let source = Cluster::start(Spec::default().single_node())?;
     let client = source.client().await?;
     for first in (0..RECORDS).step_by(16) {
         let batch =

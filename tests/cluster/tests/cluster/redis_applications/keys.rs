@@ -6,7 +6,7 @@ use super::{Client, start};
 #[suite::slow]
 #[test]
 fn any_name_is_a_separate_key_in_each_database() -> Result<()> {
-    let cluster = start(Spec::default().paused())?;
+    let cluster = start(Spec::default())?;
     let names = [Vec::new(), b"a".to_vec(), vec![b'l'; 5000], b"\xff\xffdigest".to_vec()];
     let mut clients = [Client::connect(&cluster, 0)?, Client::connect(&cluster, 1)?];
     for (database, client) in clients.iter_mut().enumerate() {

@@ -13,7 +13,7 @@ const TAKE_TICKET: &str = "
 #[suite::slow]
 #[test]
 fn scripts_with_undeclared_keys_are_atomic_within_and_across_shards() -> Result<()> {
-    let cluster = start(Spec::default().paused())?;
+    let cluster = start(Spec::default())?;
     let mut client = Client::connect(&cluster, 0)?;
     let digest: String = client.query(("SCRIPT", "LOAD", TAKE_TICKET))?;
     for prefix in ["a:", "n:"] {
@@ -34,7 +34,7 @@ fn scripts_with_undeclared_keys_are_atomic_within_and_across_shards() -> Result<
 #[suite::slow]
 #[test]
 fn a_script_that_exceeds_a_limit_writes_nothing() -> Result<()> {
-    let cluster = start(Spec::default().paused())?;
+    let cluster = start(Spec::default())?;
     let runaways = ["while true do end", "local t = {} while true do t[#t + 1] = string.rep('x', 2^20) .. #t end"];
     concurrently(&cluster, runaways.len(), |number, mut client| {
         let key = format!("a:{number}");

@@ -9,7 +9,7 @@ use thermocline_harness::{Cluster, Spec};
 use super::{Client, concurrently, start};
 
 fn start_small_nodes() -> Result<Cluster> {
-    start(Spec::default().paused().pool(json!({"resources": {"limits": {"memory": "512Mi"}}})))
+    start(Spec::default().pool(json!({"resources": {"limits": {"memory": "512Mi"}}})))
 }
 
 /// Adds the pairs `0 item:0`, `1 item:1` and so on.

@@ -154,7 +154,7 @@ fn check_backups(archive: &Path) -> Result<()> {
         (Expected::read(directory.path())?, format!("file://{}/{BACKUPS}", directory.path().display()));
     ensure!(expected.backups.len() == 2, "the fixture must have a full and an incremental backup");
 
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let clients = Clients::connect(&cluster, runtime.handle())?;
     for (name, contents) in &expected.backups {
         runtime.block_on(clients.grpc.delete_range(&KeyRange::all()))?;

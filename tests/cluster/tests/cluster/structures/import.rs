@@ -98,7 +98,7 @@ fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
 
 #[test]
 fn a_restore_sees_the_keys_of_every_database() -> Result<()> {
-    let (cluster, directory) = (Cluster::start(Spec::default().paused().redis())?, tempfile::tempdir()?);
+    let (cluster, directory) = (Cluster::start(Spec::default().redis())?, tempfile::tempdir()?);
     let (mut ours, url) =
         (Connection::open(cluster.redis("main-1")?)?, format!("file://{}", directory.path().display()));
     ours.call("SELECT 3")?;
@@ -190,7 +190,7 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
 #[suite::slow]
 #[test]
 fn both_sides_authenticate_and_permissions_apply() -> Result<()> {
-    let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().paused().redis().secured())?);
+    let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().redis().secured())?);
     Connection::open(valkey.address)?
         .pipeline(&["SELECT 2", "SET k copied", "CONFIG SET requirepass sesame"].map(command))?;
     cluster.add_user("app", json!([{"prefix": "app/", "access": "ReadWrite"}]))?;

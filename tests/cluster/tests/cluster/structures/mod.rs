@@ -15,7 +15,7 @@ use self::generator::{PREFIXES, TEMPLATES};
 const PIPELINES_PER_SEED: usize = 60;
 
 fn sharded_cluster() -> Result<Cluster> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     for prefix in &PREFIXES[1..] {
         cluster.split(prefix)?;
     }

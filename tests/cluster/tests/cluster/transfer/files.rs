@@ -42,7 +42,7 @@ pub(crate) fn store_every_kind(redis: &mut Connection) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_lines_keep_every_kind_of_record() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let (mut redis, file) = (connect(&cluster, "main-1")?, path(&cluster, "all.jsonl"));
     store_every_kind(&mut redis)?;
@@ -106,7 +106,7 @@ async fn every_node_serves_an_export(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_collection_is_never_torn_or_imported_in_part() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     let (mut redis, file) = (connect(&cluster, "main-0")?, path(&cluster, "queue.jsonl"));
     command("SET first 1").exec(&mut redis)?;
     fill(&mut redis, "RPUSH queue", "#", 6000)?;
@@ -159,7 +159,7 @@ fn assert_is_rotation(export: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_with_one_prefix_needs_no_redis_listener() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().secured())?;
+    let cluster = Cluster::start(Spec::default().secured())?;
     cluster.add_user("app", json!([{"prefix": "app/", "access": "ReadWrite"}]))?;
     let edge = Edge::start(&cluster, &[cluster.kv("main-0")?], "16Mi")?;
     let (file, password_file) = (path(&cluster, "app.jsonl"), path(&cluster, "password"));
@@ -195,8 +195,7 @@ async fn a_user_with_one_prefix_needs_no_redis_listener() -> Result<()> {
 #[test]
 fn an_export_has_the_values_and_ttls_of_archived_keys() -> Result<()> {
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}]});
-    let spec =
-        Spec::default().paused().redis().object("StoragePool", "ledger", cell).policy(json!({"mode": "Propose"}));
+    let spec = Spec::default().redis().object("StoragePool", "ledger", cell);
     let cluster = Cluster::start(spec.pool(json!({"archive": {"pool": "ledger", "coldAfter": "10s"}})))?;
     let (mut redis, mut expected) = (connect(&cluster, "main-0")?, Vec::new());
     for number in 100..400 {

@@ -10,7 +10,7 @@ use super::{assert_same, command, connect, contents, fill};
 #[suite::slow]
 #[test]
 fn hidden_records_of_an_emptied_cluster_neither_win_nor_come_back() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
     let (mut redis, url) = (connect(&cluster, "main-0")?, format!("file://{}/backups", cluster.directory().display()));
     fill(&mut redis, "HSET deleted", "f# backup", 6000)?;
@@ -63,14 +63,14 @@ async fn versions_grow_through_repeated_restores() -> Result<()> {
 async fn restore_in_turn(rounds: &[(&str, &str)]) -> Result<()> {
     let repository = tempfile::tempdir()?;
     let url = format!("file://{}", repository.path().display());
-    let mut cluster = Cluster::start(Spec::default().paused())?;
+    let mut cluster = Cluster::start(Spec::default())?;
     cluster.client().await?.put("doc", "first").await?;
     for &(backup, restored) in rounds {
         cluster.run(&["backup", &url, "--name", backup])?;
         let (_, highest) = write(&cluster.client().await?).await?;
         cluster.finish()?;
 
-        cluster = Cluster::start(Spec::default().paused())?;
+        cluster = Cluster::start(Spec::default())?;
         // The second shard gets no record.
         cluster.split("m")?;
         cluster.run(&["restore", &url, "--name", restored])?;
