@@ -191,6 +191,12 @@ impl Cluster {
         self.site.node(node)
     }
 
+    /// The URL of a backup repository in [`Self::directory`].
+    #[must_use]
+    pub fn repository(&self) -> String {
+        format!("file://{}/repository", self.directory().display())
+    }
+
     /// `thermoctl` without arguments, with full access to this cluster.
     #[must_use]
     pub fn command(&self) -> Command {
@@ -212,6 +218,13 @@ impl Cluster {
     pub fn run(&self, arguments: &[&str]) -> Result<Value> {
         let text = stdout_of(&mut self.thermoctl(arguments))?;
         serde_json::from_str(&text).with_context(|| format!("thermoctl {arguments:?} printed {text:?}"))
+    }
+
+    /// A condition of the StorageCluster.
+    pub fn condition(&self, kind: &str) -> Result<Value> {
+        let object = self.run(&["get", "storagecluster", &self.name])?;
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.find(|one| one["type"] == kind).cloned().with_context(|| format!("{object} has no condition {kind}"))
     }
 
     /// A handle that runs the `thermoctl` of another build against this cluster. Dropping it stops nothing.

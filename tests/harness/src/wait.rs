@@ -60,8 +60,8 @@ impl Attempt for bool {
 pub fn until<A: Attempt>(goal: &str, mut attempt: impl FnMut() -> A) -> A::Output {
     let start = Instant::now();
     loop {
-        let outcome = attempt();
-        let Some(pause) = next_pause(start, TIMEOUT, &outcome) else { return outcome.conclude(goal) };
+        let (attempted, outcome) = (Instant::now(), attempt());
+        let Some(pause) = next_pause(start, attempted, TIMEOUT, &outcome) else { return outcome.conclude(goal) };
         std::thread::sleep(pause);
     }
 }
@@ -79,14 +79,16 @@ pub async fn eventually_within<A: Attempt>(
 ) -> A::Output {
     let start = Instant::now();
     loop {
-        let outcome = attempt().await;
-        let Some(pause) = next_pause(start, timeout, &outcome) else { return outcome.conclude(goal) };
+        let (attempted, outcome) = (Instant::now(), attempt().await);
+        let Some(pause) = next_pause(start, attempted, timeout, &outcome) else { return outcome.conclude(goal) };
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Many attempts spawn `thermoctl`, so a long wait slows down.
-fn next_pause(start: Instant, timeout: Duration, outcome: &impl Attempt) -> Option<Duration> {
-    let pause = (start.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_millis(200));
+/// A long wait slows down if its attempts are expensive, as those that spawn `thermoctl` are.
+fn next_pause(start: Instant, attempted: Instant, timeout: Duration, outcome: &impl Attempt) -> Option<Duration> {
+    let pause = (start.elapsed() / 4)
+        .min(attempted.elapsed() * 20)
+        .clamp(Duration::from_millis(20), Duration::from_millis(200));
     (!outcome.has_succeeded() && start.elapsed() < timeout).then_some(pause)
 }

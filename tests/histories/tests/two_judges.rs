@@ -1,17 +1,14 @@
 //! The fast judge and the plain one agree about small histories, right and wrong ones.
 //!
-//! `HISTORY_SEED` begins elsewhere, `HISTORY_CASES` tries more.
+//! `THERMOCLINE_SEED` begins elsewhere, `HISTORY_CASES` tries more.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::path::Path;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use thermocline_harness::{seed, setting};
 use thermocline_histories::{Action, Checker, History, Operation, Outcome, Verdict, linearizable};
-
-fn setting(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
-}
 
 /// A history of one key that is right, but for one answer changed in half of them.
 fn drawn(random: &mut ChaCha8Rng) -> Vec<Operation> {
@@ -85,8 +82,8 @@ fn changed(result: Outcome, random: &mut ChaCha8Rng) -> Outcome {
 
 #[test]
 fn two_judges_that_were_written_differently_agree() {
-    let (seed, cases) = (setting("HISTORY_SEED", 1), setting("HISTORY_CASES", 300));
-    println!("HISTORY_SEED={seed} HISTORY_CASES={cases}");
+    let (seed, cases) = (seed(1), setting("HISTORY_CASES", 300_u64));
+    println!("HISTORY_CASES={cases}");
     let checker = Checker::build(Path::new(env!("CARGO_BIN_EXE_histories")).parent().unwrap()).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("history.jsonl");

@@ -21,7 +21,7 @@ fn key(number: u64) -> String {
 
 /// Runs a command on batches of keys. With a `length`, an incompressible value follows each key.
 fn for_keys(cluster: &Cluster, name: &str, numbers: impl Iterator<Item = u64>, length: Option<usize>) -> Result<()> {
-    let mut connection = redis::Client::open(format!("redis://{}", cluster.redis(NODES[0])?))?.get_connection()?;
+    let mut connection = cluster.connect(NODES[0])?;
     let mut random = ChaCha8Rng::seed_from_u64(1);
     for batch in numbers.collect::<Vec<_>>().chunks(BATCH_KEYS) {
         let mut command = redis::cmd(name);
@@ -72,15 +72,6 @@ fn until_near(cluster: &Cluster, expected: &[u64]) -> Result<()> {
     })
 }
 
-/// The bytes that the nodes have read from files, cached or not.
-fn read_bytes(cluster: &Cluster) -> Result<u64> {
-    let of_node = |node| {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", cluster.pid(node)?))?;
-        Ok(io.lines().find_map(|line| line.strip_prefix("rchar: ")).context("no rchar")?.parse::<u64>()?)
-    };
-    NODES.into_iter().map(of_node).sum()
-}
-
 #[suite::slow]
 #[test]
 fn a_small_store_has_exact_counts_on_every_node() -> Result<()> {
@@ -123,11 +114,11 @@ fn a_large_shard_counts_each_live_record_once_and_info_does_not_scan_it() -> Res
     until("INFO reads almost nothing", || {
         small_keys += 1;
         plaintext(&cluster, NODES[1])?.check(&[("SELECT 3", "OK"), (&format!("SET {small_keys} 1"), "OK")])?;
-        let before = read_bytes(&cluster)?;
+        let before = crate::hints::bytes_read(&cluster)?;
         for node in NODES {
             ensure!(info(&cluster, node)?.get(&3) == Some(&(small_keys, 0)), "{node} lacks the new key");
         }
-        let read = read_bytes(&cluster)? - before;
+        let read = crate::hints::bytes_read(&cluster)? - before;
         ensure!(read < 5 << 20, "the nodes have read {read} bytes");
         Ok(())
     })?;

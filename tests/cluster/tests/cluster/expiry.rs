@@ -14,15 +14,10 @@ use thermocline_harness::{Cluster, Spec, eventually, until};
 const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 const HOUR: Expiry = Expiry::After(Duration::from_secs(3600));
 
-/// The sum of a series over all nodes.
-fn total(cluster: &Cluster, series: &str) -> Result<f64> {
-    NODES.iter().map(|node| cluster.metric(node, series)).sum()
-}
-
 fn stored_bytes(cluster: &Cluster) -> Result<f64> {
     ["hot", "warm", "cold"]
         .iter()
-        .map(|tier| total(cluster, &format!("thermocline_tier_size_bytes{{tier=\"{tier}\"}}")))
+        .map(|tier| cluster.total(&format!("thermocline_tier_size_bytes{{tier=\"{tier}\"}}")))
         .sum()
 }
 
@@ -57,7 +52,7 @@ async fn expiry_survives_slower_tiers_leader_changes_a_replica_move_and_a_backup
     let expires_at = client.inspect("lasting").await?.and_then(|found| found.expires_at).context("no expiry")?;
     cluster.run(&["move", "--start", "a", "--end", "z", "--to", "cold"])?;
     client.put_expiring("brief", "v", Expiry::After(Duration::from_secs(3))).await?;
-    let repository = format!("file://{}/repository", cluster.directory().display());
+    let repository = cluster.repository();
     cluster.run(&["backup", &repository])?;
     let check = async |client: &Client| {
         ensure!(client.get("brief").await?.is_none() && keys(client).await? == ["lasting"], "brief is visible");
@@ -95,7 +90,7 @@ async fn expired_and_range_deleted_records_free_their_space_without_reads() -> R
     assert!(stored_bytes(&cluster)? > one_prefix);
     assert_eq!(client.delete_range(&KeyRange::prefix("deleted/")).await?, 2);
     until("the space is free on all replicas", || {
-        let (expired, left) = (total(&cluster, "thermocline_sweep_expired_records_total")?, stored_bytes(&cluster)?);
+        let (expired, left) = (cluster.total("thermocline_sweep_expired_records_total")?, stored_bytes(&cluster)?);
         ensure!(
             expired >= count as f64 && left < one_prefix / 4.0,
             "{expired} records are swept, and {left} bytes are left"
@@ -162,12 +157,12 @@ async fn the_elements_of_dead_collections_are_swept_and_those_of_live_ones_are_r
     assert_eq!([redis(&cluster, "DEL deleted")?, redis(&cluster, "PEXPIRE expired 1500")?], [":1", ":1"]);
     client.put("overwritten", "plain").await?;
     until("three sets are swept", || {
-        let swept = total(&cluster, "thermocline_sweep_orphaned_elements_total")?;
+        let swept = cluster.total("thermocline_sweep_orphaned_elements_total")?;
         ensure!(swept >= 15_000.0, "{swept} elements");
         Ok(())
     })?;
 
-    let repository = format!("file://{}/repository", cluster.directory().display());
+    let repository = cluster.repository();
     assert_eq!(cluster.run(&["backup", &repository])?["records"], 5002);
     client.delete_range(&KeyRange::all()).await?;
     cluster.run(&["restore", &repository])?;

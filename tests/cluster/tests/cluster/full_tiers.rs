@@ -11,7 +11,7 @@ use serde_json::json;
 use thermocline_client::{Batch, Expiry};
 use thermocline_harness::{Cluster, NODES, Spec, until};
 
-use crate::transfer::{command, connect, fill};
+use crate::transfer::{command, fill};
 
 /// Each has an effect, so no reply is 0 or null. `a` and `z` are in different shards.
 const FREEING: &[&str] = &[
@@ -104,7 +104,7 @@ async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
     let shrink = |spec: Spec, tier| spec.object("StorageTier", tier, json!({"size": "8Mi", "reserve": "1Mi"}));
     let cluster = Cluster::start(["hot", "warm", "cold"].into_iter().fold(Spec::default().paused().redis(), shrink))?;
     cluster.split("m")?;
-    let mut nodes = NODES.iter().map(|node| connect(&cluster, node)).collect::<Result<Vec<_>>>()?;
+    let mut nodes = NODES.iter().map(|node| cluster.connect(node)).collect::<Result<Vec<_>>>()?;
     for shard in ["a", "z"] {
         let collections =
             [("RPUSH", "list", "e#"), ("HSET", "hash", "f# v"), ("SADD", "set", "m#"), ("ZADD", "zset", "# m#")];

@@ -30,7 +30,7 @@ fn a_steadily_read_or_idle_cluster_does_not_walk_its_fast_tier() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     let mut clients = Vec::new();
     for node in NODES {
-        clients.push(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?);
+        clients.push(cluster.connect(node)?);
     }
     let keys: Vec<String> = (0..RECORDS).map(|number| format!("key:{number:04}")).collect();
     let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(1), vec![0_u8; VALUE_BYTES]);
@@ -73,7 +73,7 @@ fn followers_promote_cached_records_without_reading_their_slow_tier() -> Result<
     cluster.split(SHARDS[1])?;
     let mut clients = Vec::new();
     for node in NODES {
-        clients.push(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?);
+        clients.push(cluster.connect(node)?);
     }
     let (mut random, mut records) = (ChaCha8Rng::seed_from_u64(1), Vec::new());
     for prefix in SHARDS.repeat(4 * HOT) {

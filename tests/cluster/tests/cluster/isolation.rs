@@ -54,7 +54,7 @@ impl Session {
     async fn open(cluster: &Cluster, node: &str) -> Result<Self> {
         let patient = Some(Duration::from_secs(60));
         let config = AsyncConnectionConfig::new().set_connection_timeout(patient).set_response_timeout(patient);
-        let redis = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?;
+        let redis = cluster.redis_client(node)?;
         let redis = redis.get_multiplexed_async_connection_with_config(&config).await?;
         Ok(Self { redis, kv: KvClient::new(cluster.channel(cluster.kv(node)?)?) })
     }

@@ -41,16 +41,10 @@ impl Scene {
     fn pause_controller(&self, pause: bool) -> Result<()> {
         self.cluster.apply("StorageCluster", CLUSTER, json!({"pause": pause}))?;
         until("the controller has seen the change", || {
-            let progressing = self.condition("Progressing")?;
+            let progressing = self.cluster.condition("Progressing")?;
             ensure!((progressing["reason"] == "Paused") == pause, "{progressing}");
             Ok(())
         })
-    }
-
-    fn condition(&self, kind: &str) -> Result<Value> {
-        let cluster = self.cluster.run(&["get", "tc", CLUSTER])?;
-        let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
-        conditions.find(|condition| condition["type"] == kind).cloned().context("the cluster has no such condition")
     }
 
     fn nodes(&self) -> Result<Vec<String>> {
@@ -94,7 +88,7 @@ impl Scene {
 
     fn until_ready(&self) -> Result<()> {
         until("the cluster is Ready and Available", || {
-            let conditions = [self.condition("Ready")?, self.condition("Available")?];
+            let conditions = [self.cluster.condition("Ready")?, self.cluster.condition("Available")?];
             ensure!(conditions.iter().all(|condition| condition["status"] == "True"), "{conditions:?}");
             Ok(())
         })
@@ -105,7 +99,7 @@ impl Scene {
         let needs = format!("shard {} needs {}, which may hold its only current copy", self.shard, self.leader);
         let is_awaited = || {
             assert_eq!(self.nodes()?, NODES, "a node was replaced");
-            let available = self.condition("Available")?;
+            let available = self.cluster.condition("Available")?;
             let names_both = available["message"].as_str().is_some_and(|message| message.contains(&needs));
             ensure!(available["status"] == "False" && names_both, "{available}");
             Ok(())
@@ -230,13 +224,13 @@ async fn neither_a_drain_nor_time_removes_the_node_with_the_only_current_copy() 
     let offline = json!({"cluster": CLUSTER, "pool": "main", "offline": true});
     scene.cluster.apply("StorageNode", &scene.leader, offline)?;
     until("the status explains why the node stays", || {
-        let degraded = scene.condition("Degraded")?;
+        let degraded = scene.cluster.condition("Degraded")?;
         let why = format!("shard {} has no confirmed current copy on another node", scene.shard);
         ensure!(degraded["message"].as_str().is_some_and(|message| message.contains(&why)), "{degraded}");
         Ok(())
     })?;
     tokio::time::sleep(Duration::from_secs(10)).await;
-    ensure!(scene.nodes()?.contains(&scene.leader) && scene.condition("Available")?["status"] == "False");
+    ensure!(scene.nodes()?.contains(&scene.leader) && scene.cluster.condition("Available")?["status"] == "False");
 
     std::fs::rename(away, scene.cluster.node_directory(&scene.leader))?;
     until("the drain has ended", || {

@@ -47,7 +47,7 @@ async fn other_readers_of_a_prefix_see_no_markers_unless_they_ask() -> Result<()
     phone.put("note", "text")?;
     phone.sync(&remote)?;
 
-    let mut redis = redis::Client::open(format!("redis://{}", cluster.redis("main-1")?))?.get_connection()?;
+    let mut redis = cluster.connect("main-1")?;
     assert_eq!(redis::cmd("KEYS").arg("users/*").query::<Vec<String>>(&mut redis)?, ["users/ada/note"]);
     assert_eq!(redis::cmd("DBSIZE").query::<u64>(&mut redis)?, 1);
     let file = cluster.directory().join("users.csv");

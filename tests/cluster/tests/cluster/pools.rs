@@ -68,8 +68,7 @@ fn cluster_with_archive() -> Result<Cluster> {
     let cluster = Cluster::start(spec.pool(json!({"archive": {"pool": "ledger", "coldAfter": "1s"}})))?;
     cluster.run(&["put", "cold", &value()])?;
     until("the value is archived", || {
-        let archived = |node| cluster.metric(node, r#"thermocline_archive_values_total{action="archived"}"#);
-        ensure!(thermocline_harness::NODES.into_iter().map(archived).sum::<Result<f64>>()? > 0.0);
+        ensure!(cluster.total(r#"thermocline_archive_values_total{action="archived"}"#)? > 0.0);
         Ok(())
     })?;
     Ok(cluster)

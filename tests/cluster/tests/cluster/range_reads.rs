@@ -56,10 +56,6 @@ impl ColdReads {
     }
 }
 
-fn repository(cluster: &Cluster) -> String {
-    format!("file://{}/repository", cluster.directory().display())
-}
-
 #[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
 async fn cold_reads_keep_half_their_rate_beside_a_sweep_a_backup_and_an_export() -> Result<()> {
@@ -89,7 +85,7 @@ async fn cold_reads_keep_half_their_rate_beside_a_sweep_a_backup_and_an_export()
     let most = RECORDS * SHARDS.len() as u64 * 3 / 4;
     let mut rates = vec![reads.beside("sweep", |_| Ok(swept()? >= most)).await?];
     let file = directory.path().join("records.jsonl").display().to_string();
-    for (job, target) in [("backup", repository(&cluster)), ("export", file)] {
+    for (job, target) in [("backup", cluster.repository()), ("export", file)] {
         let mut process = Process::spawn(cluster.thermoctl(&[job, &target]).stdout(Stdio::null()))?;
         rates.push(reads.beside(job, |_| Ok(process.try_wait()?.is_some())).await?);
         ensure!(process.exit_status()?.success(), "the {job} failed");
@@ -103,7 +99,7 @@ async fn cold_reads_keep_half_their_rate_beside_a_sweep_a_backup_and_an_export()
 async fn the_hot_tier_keeps_its_size_during_a_throttled_backup() -> Result<()> {
     let cluster = SCALE.start()?;
     let (load, tasks) = Load::start(&cluster, &SCALE).await?;
-    let mut backup = Process::spawn(&mut cluster.thermoctl(&["backup", &repository(&cluster), "--rate", "256Ki"]))?;
+    let mut backup = Process::spawn(&mut cluster.thermoctl(&["backup", &cluster.repository(), "--rate", "256Ki"]))?;
     load.finish(&SCALE, tasks).await?;
     ensure!(backup.try_wait()?.is_none(), "the backup ended before the load");
     drop(backup);

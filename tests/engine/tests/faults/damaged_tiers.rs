@@ -13,6 +13,7 @@ use thermocline_engine::{
 use thermocline_engine_tests::crash::history::value_of;
 use thermocline_engine_tests::crash::store;
 use thermocline_engine_tests::devices::{Devices, Kind, on_devices};
+use thermocline_harness::until;
 
 const KEYS: usize = 300;
 const LENGTH: usize = 2000;
@@ -81,14 +82,6 @@ fn answer<T: Send + 'static>(engine: &Engine, what: &str, operation: impl FnOnce
         drop(sender.send(answer));
     });
     receiver.recv_timeout(LIMIT).unwrap_or_else(|_| panic!("{what} does not answer"))
-}
-
-fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < LIMIT, "still not: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn damage_of(engine: &Engine, tier: &str) -> Option<String> {
@@ -163,13 +156,13 @@ fn the_fastest_tier(devices: &Devices) -> Result<()> {
     // The store opens in this state too, and reaches it again.
     drop(engine);
     let engine = open(devices);
-    eventually("the damage is known again", || damage_of(&engine, "hot").is_some());
-    eventually("writes are refused again", || matches!(engine.health(), Health::Damaged { .. }));
+    until("the damage is known again", || damage_of(&engine, "hot").is_some());
+    until("writes are refused again", || matches!(engine.health(), Health::Damaged { .. }));
     assert!(matches!(put(&engine, "hot", 0, 0), Err(EngineError::TierDamaged { .. })));
 
     // The device reads again: so does the compaction.
     devices.unreadable(&file, false)?;
-    eventually("writes go on", || engine.health() == Health::Serving && damage_of(&engine, "hot").is_none());
+    until("writes go on", || engine.health() == Health::Serving && damage_of(&engine, "hot").is_none());
     answer(&engine, "a write", |engine| put_all(engine, "hot", 2000));
     check(&engine, "hot", 2000);
     engine.close()?;
@@ -225,7 +218,7 @@ fn a_slower_tier(devices: &Devices) -> Result<()> {
     put_all(&engine, "zone", 1);
     assert!(answer(&engine, "a move", |engine| move_to(engine, "zone", "cold"))?.records > 0);
     devices.unreadable(&file, false)?;
-    eventually("the tier is compacted again", || damage_of(&engine, "warm").is_none());
+    until("the tier is compacted again", || damage_of(&engine, "warm").is_none());
     answer(&engine, "a move", |engine| move_to(engine, "warm", "warm"))?;
     check(&engine, "warm", sequence);
     engine.close()?;

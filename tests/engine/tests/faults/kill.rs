@@ -14,16 +14,13 @@ use thermocline_engine_tests::crash::check::{Ending, Model};
 use thermocline_engine_tests::crash::process::{Scenario, Task};
 use thermocline_engine_tests::crash::store;
 use thermocline_engine_tests::crash::zone::Zone;
+use thermocline_harness::{seed, setting};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_engine-crash-writer");
 /// Cycles on one store before the next one is made: old crashes must not make new ones harmless.
 const CYCLES_PER_STORE: u64 = 25;
 /// Far more than any crash point takes.
 const LIMIT: Duration = Duration::from_secs(300);
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
 
 /// Opens the store as a restarted node does and checks what it holds.
 fn check(base: &Path, task: &Task, model: &mut Model, zone: &mut Zone) -> Vec<String> {
@@ -43,8 +40,8 @@ fn check(base: &Path, task: &Task, model: &mut Model, zone: &mut Zone) -> Vec<St
 
 #[test]
 fn a_killed_process_leaves_everything_that_was_acknowledged_as_logged() {
-    let cycles = number("CRASH_CYCLES", 2 * CrashPoint::ALL.len() as u64);
-    let seed = number("THERMOCLINE_SEED", 20_261_121);
+    let cycles = setting("CRASH_CYCLES", 2 * CrashPoint::ALL.len() as u64);
+    let seed = seed(20_261_121);
     println!("{cycles} cycles, seed {seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let (mut steps, mut promised) = (0, 0);

@@ -16,16 +16,13 @@ use thermocline_engine_tests::crash::check::{Ending, Model};
 use thermocline_engine_tests::crash::process::{Scenario, Task};
 use thermocline_engine_tests::crash::store;
 use thermocline_engine_tests::crash::zone::Zone;
+use thermocline_harness::{seed, setting};
 use thermocline_power_loss::{Options, PowerLoss, Survival};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_engine-crash-writer");
 const CYCLES_PER_STORE: u64 = 12;
 /// Far more than any crash point takes.
 const LIMIT: Duration = Duration::from_secs(120);
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
 
 /// A store on devices that lose their power, and what is known of it.
 struct Machine {
@@ -109,8 +106,8 @@ fn crashes(random: &mut ChaCha8Rng) -> Vec<Crash> {
 
 #[test]
 fn a_power_loss_leaves_everything_that_was_acknowledged_as_synced() {
-    let seed = number("THERMOCLINE_SEED", 20_261_121);
-    let cycles = number("POWER_LOSS_CYCLES", 4 * CrashPoint::ALL.len() as u64);
+    let seed = seed(20_261_121);
+    let cycles = setting("POWER_LOSS_CYCLES", 4 * CrashPoint::ALL.len() as u64);
     println!("{cycles} cycles, seed {seed}");
     let [mut order, mut random] = [seed, seed.wrapping_add(1)].map(ChaCha8Rng::seed_from_u64);
     let rounds = std::iter::repeat_with(|| crashes(&mut order)).flatten();

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use thermocline_client::{Authenticated, Client, Credentials, Endpoints, Options};
 use tonic::transport::Endpoint;
 
-use crate::{Cluster, Ready, metric, scrape, until};
+use crate::{Cluster, NODES, Ready, metric, scrape, until};
 
 impl Cluster {
     /// The client port of a node. Like the other addresses, it waits until the node has started.
@@ -29,6 +29,23 @@ impl Cluster {
     /// The Redis port of a node.
     pub fn redis(&self, node: &str) -> Result<SocketAddr> {
         Ok((self.kv(node)?.ip(), self.redis_port.context("the Spec has no Redis listener")?).into())
+    }
+
+    /// A Redis client of a node.
+    pub fn redis_client(&self, node: &str) -> Result<redis::Client> {
+        Ok(redis::Client::open(format!("redis://{}", self.redis(node)?))?)
+    }
+
+    /// A blocking connection to the Redis port of a node. Its timeout catches hangs.
+    pub fn connect(&self, node: &str) -> Result<redis::Connection> {
+        let connection = self.redis_client(node)?.get_connection()?;
+        connection.set_read_timeout(Some(Duration::from_secs(120)))?;
+        Ok(connection)
+    }
+
+    /// The sum of a series over the default pool.
+    pub fn total(&self, series: &str) -> Result<f64> {
+        NODES.iter().map(|node| self.metric(node, series)).sum()
     }
 
     /// The value of one series, such as `thermocline_replicas{role="leader"}`.

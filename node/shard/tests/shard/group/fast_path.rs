@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
+use thermocline_harness::eventually;
 use thermocline_shard::Role;
 use thermocline_shard::raft::{Pace, Vote};
 
@@ -21,7 +22,7 @@ async fn ahead_of_its_core() -> (Group, String) {
         // The core's metrics alone may be one entry late.
         (group.last_index(TWO) > Some(group.replica(TWO).group().last + 1)).then_some(key)
     };
-    let key = group.until("the follower's log is ahead of its core", write).await;
+    let key = eventually("the follower's log is ahead of its core", write).await;
     (group, key)
 }
 
@@ -39,7 +40,7 @@ async fn a_follower_campaigns_with_its_whole_log() {
     group.cut(ONE);
     group.kill(ONE).await;
     let has_seen_all = async || (Some(group.replica(TWO).group().last) == group.last_index(TWO)).then_some(());
-    group.until("the core has the whole log without any message", has_seen_all).await;
+    eventually("the core has the whole log without any message", has_seen_all).await;
     group.join(WITNESS);
     group.put("after").await;
     assert!(group.store(TWO).get(key.as_bytes()).unwrap().is_some());

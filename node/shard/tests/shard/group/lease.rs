@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use openraft::raft::VoteRequest;
 use thermocline_engine::{ApplyEntry, Mutation};
+use thermocline_harness::eventually;
 use thermocline_shard::machine::ShardStore;
 use thermocline_shard::raft::{Pace, Vote};
 use thermocline_shard::{Replica, Role};
@@ -45,7 +46,7 @@ async fn a_transfer_ends_the_lease_even_if_its_request_has_not_arrived() {
     let group = group().await;
     group.cut(ONE);
     group.replica(ONE).transfer_to(TWO).await.unwrap();
-    group.until("the lease ends", async || (!group.replica(ONE).has_lease()).then_some(())).await;
+    eventually("the lease ends", async || (!group.replica(ONE).has_lease()).then_some(())).await;
     group.stop().await;
 }
 
@@ -53,7 +54,7 @@ async fn a_transfer_ends_the_lease_even_if_its_request_has_not_arrived() {
 async fn a_transfer_does_not_wait_for_the_lease() {
     let group = group().await;
     group.replica(ONE).transfer_to(TWO).await.unwrap();
-    group.until("the successor reads", async || group.replica(TWO).read_barrier().await.ok()).await;
+    eventually("the successor reads", async || group.replica(TWO).read_barrier().await.ok()).await;
     assert!(!group.replica(ONE).has_lease());
     group.stop().await;
 }
@@ -94,19 +95,18 @@ async fn a_lease_serves_reads_during_a_stalled_apply_and_no_follower_gets_ahead(
     has_locked.recv().unwrap();
     let (proposer, before) = (Arc::clone(&leader), group.last_index(ONE));
     let write = tokio::spawn(async move { proposer.propose(&put("key")).await });
-    group
-        .until("the write is committed", async || {
-            leader.group().matched.values().all(|matched| *matched > before).then_some(())
-        })
-        .await;
+    eventually("the write is committed", async || {
+        leader.group().matched.values().all(|matched| *matched > before).then_some(())
+    })
+    .await;
     let sent = group.heartbeats();
-    group.until("heartbeats have passed", async || (group.heartbeats() > sent + 6).then_some(())).await;
+    eventually("heartbeats have passed", async || (group.heartbeats() > sent + 6).then_some(())).await;
     assert!(leader.try_read_barrier());
     assert_eq!(group.store(TWO).get(b"key").unwrap(), None);
 
     drop(release);
     stall.join().unwrap();
     write.await.unwrap().unwrap();
-    group.until("the follower applies it", async || group.store(TWO).get(b"key").unwrap()).await;
+    eventually("the follower applies it", async || group.store(TWO).get(b"key").unwrap()).await;
     group.stop().await;
 }

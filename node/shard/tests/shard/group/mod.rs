@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use support::{Group, put};
 use thermocline_engine::{KeyRange, Mutation};
+use thermocline_harness::eventually;
 use thermocline_shard::command::{Command, Split};
 use thermocline_shard::machine::{Answer, Applied};
 use thermocline_shard::raft::Pace;
@@ -67,7 +68,7 @@ async fn a_replica_has_not_stopped_while_it_still_installs_a_snapshot() {
     // The install leaves its mark, and then waits for this.
     let (before, lease) = (records(), group.store(TWO).lease_range(&KeyRange::all()).unwrap());
     tokio::spawn(async move { drop(joining.on_snapshot(vote, meta, snapshot).await) });
-    group.until("the install has begun", async || (records() > before).then_some(())).await;
+    eventually("the install has begun", async || (records() > before).then_some(())).await;
     let held_when_stopped = async {
         group.replica(TWO).stop().await;
         group.hash(TWO)
@@ -133,12 +134,11 @@ async fn a_group_whose_answers_take_longer_than_between_two_signs_of_life_writes
     }
     // For a while nobody writes: then signs of life alone say who leads.
     tokio::time::sleep(Pace::default().election * 3).await;
-    group
-        .until("the leader reads", async || {
-            let leader = group.leader().await;
-            group.replica(leader).read_barrier().await.ok()
-        })
-        .await;
+    eventually("the leader reads", async || {
+        let leader = group.leader().await;
+        group.replica(leader).read_barrier().await.ok()
+    })
+    .await;
     group.stop().await;
 }
 
@@ -231,7 +231,7 @@ async fn a_witness_that_nobody_speaks_to_knows_so_however_often_it_stands_for_el
     group.cut(WITNESS);
     let witness = group.replica(WITNESS);
     let long = Pace::default().election * 10;
-    group.until("it has heard nobody for long", async || (witness.heard_ago() > long).then_some(())).await;
+    eventually("it has heard nobody for long", async || (witness.heard_ago() > long).then_some(())).await;
     group.stop().await;
 }
 
@@ -245,7 +245,7 @@ async fn leadership_goes_to_the_replica_that_is_asked_for_it_without_an_election
     let other = if leader == ONE { TWO } else { ONE };
     group.settled(&[ONE, TWO, WITNESS]).await;
     group.replica(leader).transfer_to(other).await.unwrap();
-    group.until("the other leads", async || (group.leader().await == other).then_some(())).await;
+    eventually("the other leads", async || (group.leader().await == other).then_some(())).await;
     group.put("after").await;
     group.stop().await;
 }
@@ -282,11 +282,11 @@ async fn a_replica_that_joins_gets_a_snapshot_when_the_log_no_longer_begins_at_t
     let members = group.replica(leader).group().members_changed_at;
     group.replica(leader).change_voters(vec![leader, new, WITNESS], members).await.unwrap();
     group.replica(leader).transfer_to(new).await.unwrap();
-    group.until("the new one leads", async || (group.leader().await == new).then_some(())).await;
+    eventually("the new one leads", async || (group.leader().await == new).then_some(())).await;
     group.kill(other).await;
     let retry = support::retry_of(0, "key00");
     // It may lose the lead and win it back on a machine that is busy.
-    let again = group.until("the retry is answered", async || group.replica(new).propose(&retry).await.ok()).await;
+    let again = eventually("the retry is answered", async || group.replica(new).propose(&retry).await.ok()).await;
     let Applied::Writes(answers) = again else { panic!("{again:?}") };
     assert_eq!(answers, [Answer::Written { version: group.version_of("key00") }]);
     group.stop().await;

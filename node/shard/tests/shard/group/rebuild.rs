@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thermocline_harness::eventually;
 use thermocline_shard::Role;
 use thermocline_shard::raft::Pace;
 
@@ -22,12 +23,12 @@ async fn a_snapshot_that_the_log_has_passed_is_refused_and_the_next_one_is_insta
         let last = meta.last_log_id.map(|id| id.index);
         group.put("after").await;
         if is_first {
-            group.until("the log has passed it", async || (group.last_index(TWO) > last).then_some(())).await;
+            eventually("the log has passed it", async || (group.last_index(TWO) > last).then_some(())).await;
             let refused = follower.on_snapshot(vote, meta, snapshot).await.unwrap_err();
             assert!(refused.to_string().contains("passed the snapshot"), "{refused}");
         } else {
             follower.on_snapshot(vote, meta, snapshot).await.unwrap();
-            group.until("it is installed", async || (follower.applied() == last).then_some(())).await;
+            eventually("it is installed", async || (follower.applied() == last).then_some(())).await;
         }
     }
     group.settled(&[ONE, TWO]).await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thermocline_harness::eventually;
 use thermocline_shard::Role;
 use thermocline_shard::raft::Pace;
 
@@ -24,7 +25,7 @@ async fn followers_confirm_their_leader_during_a_sync_but_do_not_acknowledge_the
     let stalls = [TWO, WITNESS].map(|follower| group.stall(follower));
     let write = tokio::spawn(async move { leader.propose(&put("unsynced")).await });
     let have_received = || [TWO, WITNESS].iter().all(|follower| group.last_index(*follower) > before);
-    group.until("the followers have the entry", async || have_received().then_some(())).await;
+    eventually("the followers have the entry", async || have_received().then_some(())).await;
 
     for _ in 0..3 {
         group.replica(ONE).read_barrier().await.unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thermocline_harness::eventually;
 use thermocline_shard::fitness::Cause;
 use thermocline_shard::raft::{Pace, ProposeError};
 use thermocline_shard::{ReplicaId, Role};
@@ -23,20 +24,20 @@ async fn until_leads(group: &Group, replica: ReplicaId) {
         group.exchange_fitness();
         group.replica(replica).leads().then_some(())
     };
-    group.until("the healthier replica leads", leads).await;
+    eventually("the healthier replica leads", leads).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_log_sync_is_stuck_is_no_successor_although_it_answers_heartbeats() {
     let group = group_without_elections().await;
     let leader = group.replica(ONE);
-    group.until("the follower is a successor", async || leader.successor(&[TWO])).await;
+    eventually("the follower is a successor", async || leader.successor(&[TWO])).await;
     let stall = group.stall(TWO);
     group.put("unsynced").await;
     let is_passed_over = || leader.successor(&[TWO]).is_none() && leader.group().can_be_asked_to_lead(TWO);
-    group.until("it is passed over", async || is_passed_over().then_some(())).await;
+    eventually("it is passed over", async || is_passed_over().then_some(())).await;
     drop(stall);
-    group.until("it has caught up", async || leader.successor(&[TWO])).await;
+    eventually("it has caught up", async || leader.successor(&[TWO])).await;
     group.stop().await;
 }
 
@@ -94,7 +95,7 @@ async fn a_group_whose_logs_are_all_full_keeps_serving_reads() {
     [TWO, WITNESS].into_iter().for_each(fill_up);
     let (leader, before) = (group.replica(ONE), group.appends());
     let write = tokio::spawn(async move { leader.propose(&put("waits for room")).await });
-    group.until("the followers have refused the entry", async || (group.appends() > before + 4).then_some(())).await;
+    eventually("the followers have refused the entry", async || (group.appends() > before + 4).then_some(())).await;
     fill_up(ONE);
     assert!(group.replica(ONE).propose(&put("refused")).await.is_err());
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thermocline_harness::eventually;
 use thermocline_shard::Role;
 use thermocline_shard::raft::Pace;
 
@@ -21,7 +22,7 @@ async fn a_leader_reports_the_acknowledgement_of_a_paused_witness_before_openraf
         drop(stall);
         let last = group.last_index(ONE).unwrap();
         let is_reported = || leader.group().matched[&WITNESS] >= Some(last);
-        group.until("the witness has the entry", async || is_reported().then_some(())).await;
+        eventually("the witness has the entry", async || is_reported().then_some(())).await;
 
         // This read needs a new heartbeat to the witness, which shows openraft's match index.
         group.cut(TWO);
@@ -29,6 +30,6 @@ async fn a_leader_reports_the_acknowledgement_of_a_paused_witness_before_openraf
         group.join(TWO);
         (group.highest_previous(WITNESS) < last).then_some(())
     };
-    group.until("the reported match index is ahead of openraft's", attempt).await;
+    eventually("the reported match index is ahead of openraft's", attempt).await;
     group.stop().await;
 }

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fleet::{Fleet, range};
+use thermocline_harness::eventually;
 use thermocline_shard::host::{Consistency, LogBounds, ReadError};
 use thermocline_shard::job::{JobControl, JobKind, JobOutcome};
 use thermocline_shard::{NodeId, ReplicaId, Role, ShardId};
@@ -77,7 +78,7 @@ async fn a_move_of_the_leaders_replica_leaves_nothing_on_its_node_and_loses_noth
     assert_eq!(fleet.nodes_of(SHARD).await, BTreeSet::from([other, THREE, FOUR]));
     assert_eq!(fleet.hash(other), fleet.hash(FOUR));
     assert_eq!(fleet.hash(FOUR).records, 50 + written);
-    fleet.until("the old copy is wiped", async || (fleet.hash(leaving.0).records == 0).then_some(())).await;
+    eventually("the old copy is wiped", async || (fleet.hash(leaving.0).records == 0).then_some(())).await;
     assert!(fleet.host(leaving.0).resident(leaving.1).is_none());
     // A number is not used twice.
     assert!(fleet.host(leaving.0).create(leaving.1, SHARD, Role::Data, None).await.is_err());
@@ -95,7 +96,7 @@ async fn a_job_is_finished_by_the_next_leader_where_its_own_is_lost() {
     let kind = JobKind::Add { replica: ReplicaId(21), node: FOUR, role: Role::Data };
     fleet.begin_job(SHARD, 3, kind).await;
     fleet.cut(leader.0);
-    fleet.until("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
+    eventually("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
     fleet.join(FOUR);
     fleet.ended(SHARD, 3, JobOutcome::Done).await;
     fleet.join(leader.0);
@@ -208,7 +209,7 @@ async fn a_data_replica_and_the_witness_trade_places_while_writes_go_on() {
     assert_eq!(fleet.nodes_of(SHARD).await, BTreeSet::from([ONE, TWO, THREE]));
     assert_eq!(fleet.hash(THREE), fleet.hash(other));
     assert_eq!(fleet.hash(THREE).records, 50 + written);
-    fleet.until("the old data is wiped", async || (fleet.hash(leaving_node).records == 0).then_some(())).await;
+    eventually("the old data is wiped", async || (fleet.hash(leaving_node).records == 0).then_some(())).await;
     let there =
         |node| fleet.host(node).all().iter().map(|one| (one.replica().id(), one.replica().role())).collect::<Vec<_>>();
     assert_eq!(there(leaving_node), [(ReplicaId(31), Role::Witness)]);
@@ -257,7 +258,7 @@ async fn a_replica_that_missed_a_split_and_gets_a_snapshot_has_its_neighbour_too
     fleet.put("key040x").await;
     fleet.forget_log(leader, SHARD).await;
     fleet.join(other);
-    fleet.until("the neighbour is there", async || fleet.host(other).of_shard(ShardId(2)).map(drop)).await;
+    eventually("the neighbour is there", async || fleet.host(other).of_shard(ShardId(2)).map(drop)).await;
     fleet.settled(SHARD).await;
     fleet.settled(ShardId(2)).await;
     assert_eq!(fleet.hash(other), fleet.hash(leader));
@@ -272,12 +273,12 @@ async fn a_replica_that_is_taken_away_answers_no_read_of_a_state_that_it_still_k
     let node = if leader.0 == ONE { TWO } else { ONE };
     let resident = fleet.host(node).of_shard(SHARD).unwrap();
     let (all, hour) = (range("", ""), Consistency::Stale(Duration::from_secs(3600)));
-    let reading = fleet.until("it is read", async || resident.begin_read(&all, hour).await.ok()).await;
+    let reading = eventually("it is read", async || resident.begin_read(&all, hour).await.ok()).await;
     reading.confirm().unwrap();
     assert!(reading.staleness().is_some());
     let kind = JobKind::Remove { leaving: resident.replica().id(), leaving_node: node };
     fleet.job(SHARD, 3, kind).await;
-    fleet.until("its copy is wiped", async || (fleet.hash(node).records == 0).then_some(())).await;
+    eventually("its copy is wiped", async || (fleet.hash(node).records == 0).then_some(())).await;
     assert!(matches!(reading.confirm(), Err(ReadError::Replaced { .. })), "what it read may be of the time after");
     let read = resident.begin_read(&all, hour).await.err().unwrap();
     assert!(matches!(read, ReadError::Replaced { .. }), "{read:?}");
@@ -295,11 +296,10 @@ async fn a_follower_whose_shard_has_split_answers_for_what_it_has_left() {
     // Behind the split, since it was asked for after it.
     let read = async |keys: &thermocline_engine::KeyRange| resident.begin_read(keys, Consistency::Follower).await;
     let left = range("", "key025");
-    fleet.until("its own keys are read", async || read(&left).await.ok()).await.confirm().unwrap();
-    fleet
-        .until("the others are refused", async || {
-            matches!(read(&range("key025", "key026")).await, Err(ReadError::OutOfRange { .. })).then_some(())
-        })
-        .await;
+    eventually("its own keys are read", async || read(&left).await.ok()).await.confirm().unwrap();
+    eventually("the others are refused", async || {
+        matches!(read(&range("key025", "key026")).await, Err(ReadError::OutOfRange { .. })).then_some(())
+    })
+    .await;
     fleet.stop().await;
 }

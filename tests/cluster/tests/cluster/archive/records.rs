@@ -10,7 +10,7 @@ use super::{all_is_shipped, spec};
 #[tokio::test(flavor = "multi_thread")]
 async fn collections_are_marked_in_the_history_and_their_range_deletes_are_shipped() -> Result<()> {
     let cluster = Cluster::start(spec().redis())?;
-    let mut redis = redis::Client::open(format!("redis://{}", cluster.redis("main-0")?))?.get_connection()?;
+    let mut redis = cluster.connect("main-0")?;
     let client = cluster.client().await?;
     all_is_shipped(&cluster).await?;
 

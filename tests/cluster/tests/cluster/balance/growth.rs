@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::json;
-use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
+use thermocline_harness::{Cluster, NODES, Spec, until};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Keys, conclude, connect_many, value};
@@ -110,15 +110,13 @@ async fn three_nodes_are_scaled_to_five_on_the_way() -> Result<()> {
 #[test]
 fn a_paused_cluster_refuses_writes_and_names_its_policy() -> Result<()> {
     let cluster = Cluster::start(spec(4, ["8Mi"; 3], "4Mi").policy(json!({"mode": "Paused"})))?;
-    let (mut redis, mut records) = (crate::transfer::connect(&cluster, NODES[0])?, 0..4000_u64);
+    let (mut redis, mut records) = (cluster.connect(NODES[0])?, 0..4000_u64);
     // Each attempt fills the tiers again, because a compaction or a tier move can make room.
     let result = until("the refusal and the condition name the remedy", || {
         let write = |record| cmd("SET").arg(Keys::Random.key(record)).arg(value(record, 1 << 19)).exec(&mut redis);
         let refusal = records.by_ref().map(write).find_map(Result::err).context("no write is refused")?;
         ensure!(refusal.code() == Some("OOM"), "{refusal}");
-        let object = cluster.run(&["get", "storagecluster", CLUSTER])?;
-        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        let degraded = conditions.find(|condition| condition["type"] == "Degraded").context("no condition")?;
+        let degraded = cluster.condition("Degraded")?;
         ensure!(degraded["status"] == "True", "{degraded}");
         for message in [refusal.to_string(), degraded["message"].to_string()] {
             ensure!(message.contains("MigrationPolicy") && !message.contains("add nodes"), "{message}");

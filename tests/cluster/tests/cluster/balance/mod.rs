@@ -62,7 +62,7 @@ fn value(record: u64, bytes: usize) -> Vec<u8> {
 async fn connect(cluster: &Cluster, node: &str) -> Result<MultiplexedConnection> {
     let timeout = Some(Duration::from_secs(60));
     let config = AsyncConnectionConfig::new().set_connection_timeout(timeout).set_response_timeout(timeout);
-    let client = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?;
+    let client = cluster.redis_client(node)?;
     Ok(client.get_multiplexed_async_connection_with_config(&config).await?)
 }
 

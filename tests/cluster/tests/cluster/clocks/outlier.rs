@@ -19,13 +19,9 @@ async fn fill_mixed(cluster: &Cluster) -> Result<Client> {
     Ok(client)
 }
 
-fn repository(cluster: &Cluster) -> String {
-    format!("file://{}/repository", cluster.directory().display())
-}
-
 /// Reads all records on every path through one node.
 async fn check_nothing_expired(cluster: &Cluster, node: &str) -> Result<()> {
-    let backup = cluster.run(&["backup", &repository(cluster)])?;
+    let backup = cluster.run(&["backup", &cluster.repository()])?;
     ensure!(backup["records"] == RECORDS, "{backup}");
     let client = cluster.client_of(cluster.kv(node)?).await?;
     ensure!(count(&client).await? == RECORDS, "a scan lacks records");
@@ -93,7 +89,7 @@ async fn an_outlier_uses_the_time_of_its_peers_from_its_start_and_when_it_has_to
     check_new_expiries(&cluster, second)?;
     check_nothing_expired(&cluster, second).await?;
     client.delete_range(&KeyRange::all()).await?;
-    cluster.run(&["restore", &repository(&cluster)])?;
+    cluster.run(&["restore", &cluster.repository()])?;
     assert_eq!(count(&client).await?, RECORDS);
     NODES.iter().try_for_each(|node| clocks.set(node, 0))?;
     check_new_expiries(&cluster, first)?;

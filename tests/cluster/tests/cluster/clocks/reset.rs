@@ -107,7 +107,7 @@ async fn a_step_of_all_clocks_counts_after_a_minute_and_a_restore_waits_for_the_
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), 0)?;
     let client = cluster.client().await?;
     fill(&client, "k/", 100, HOUR).await?;
-    let repository = format!("file://{}/repository", cluster.directory().display());
+    let repository = cluster.repository();
     cluster.run(&["backup", &repository])?;
     NODES.iter().try_for_each(|node| clocks.set(node, YEAR))?;
     await_state(&cluster, NODES[0], "in_doubt")?;

@@ -141,7 +141,7 @@ fn a_backup_is_told_the_cause(cluster: &Cluster, ca: &Ca) -> Result<()> {
 /// Gives the nodes a faulty certificate behind the operator's back, with a generation that it cannot replace.
 fn nodes_and_the_operator_report_a_faulty_node(cluster: &Cluster, ca: &Ca) -> Result<()> {
     let (directory, secret) = (cluster.security_directory(), ca.issue_ca_as_leaf()?);
-    let supervisor = process(&cluster.run(&["local", "status"])?["supervisor"])?;
+    let supervisor = cluster.supervisor()?.context("no supervisor runs")?;
     let mut policy: Value = serde_json::from_slice(&std::fs::read(directory.join("access.json"))?)?;
     policy["generation"] = json!(u64::MAX);
     signal(supervisor, Signal::STOP)?;

@@ -46,11 +46,6 @@ fn certificate_in(cluster: &Cluster, directory: &Path) -> Result<Credentials> {
     Ok(anonymous(cluster).with_certificate(copy.join("tls.crt"), copy.join("tls.key")))
 }
 
-/// A process id in the output of `thermoctl local status`.
-fn process(status: &Value) -> Result<u32> {
-    Ok(status.as_u64().context("it does not run")?.try_into()?)
-}
-
 /// The security directory on the command line of a node's process.
 fn mounted_by(pid: u32) -> Result<PathBuf> {
     let arguments = std::fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
@@ -76,9 +71,7 @@ async fn read_own_key(channel: Authenticated) -> Code {
 /// Waits until a condition of the cluster has these words in its reason or its message.
 fn until_told(cluster: &Cluster, about: &str, words: &str) -> Result<()> {
     until(&format!("{about} says {words:?}"), || {
-        let cluster = cluster.run(&["get", "storagecluster", CLUSTER])?;
-        let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
-        let condition = conditions.find(|one| one["type"] == about).context("there is no such condition")?;
+        let condition = cluster.condition(about)?;
         ensure!(
             ["reason", "message"]
                 .iter()

@@ -62,7 +62,7 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
     assert_eq!(get(&mut plain, 400).await?, Some(value(400)));
     assert!(client.get("kez/400").await?.is_none());
 
-    let repository = format!("file://{}/repository", cluster.directory().display());
+    let repository = cluster.repository();
     assert!(cluster.run(&["backup", &repository]).is_err(), "a backup must not lack records in silence");
     assert!(cluster.run(&["shards"])?.to_string().contains("key range [key/"));
     assert_eq!(cluster.metric(node, "thermocline_replicas_damaged")?, 1.0);

@@ -123,7 +123,7 @@ async fn write_if_exists(client: &mut KvClient<Authenticated>, number: usize) ->
 
 /// Appends a byte to a value with Redis, and returns the new length.
 async fn append(cluster: &Cluster, node: &str, number: usize) -> Result<usize> {
-    let client = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?;
+    let client = cluster.redis_client(node)?;
     tokio::task::block_in_place(|| {
         Ok(redis::cmd("APPEND").arg(key(number)).arg("!").query(&mut client.get_connection()?)?)
     })

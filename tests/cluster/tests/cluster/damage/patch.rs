@@ -38,7 +38,7 @@ async fn replicas_with_different_bad_blocks_serve_and_repair_each_other() -> Res
     ensure!(code == Some(0), "{report}");
     await_healing(&cluster, &files)?;
 
-    let backup = cluster.run(&["backup", &format!("file://{}/repository", cluster.directory().display())])?;
+    let backup = cluster.run(&["backup", &cluster.repository()])?;
     assert_eq!(backup["records"], KEYS, "{backup}");
     let runtime = tokio::runtime::Handle::current();
     tokio::task::block_in_place(|| cluster.on_both_replicas(|| runtime.block_on(check_all(&client, None))))?;

@@ -69,7 +69,7 @@ async fn reads_and_backups_of_a_corrupt_block_get_the_right_values() -> Result<(
     await_healing(&cluster, &files)?;
 
     let files = flip(&cluster, &leader(&cluster, 1000)?, "cold", 1000)?;
-    let backup = cluster.run(&["backup", &format!("file://{}/repository", cluster.directory().display())])?;
+    let backup = cluster.run(&["backup", &cluster.repository()])?;
     assert_eq!(backup["records"], KEYS, "{backup}");
     await_healing(&cluster, &files)?;
 

@@ -1,7 +1,6 @@
 //! Broken links. Each node advertises a proxy and connects from its own address, so every pair of nodes has a link of its own.
 
-use std::io::{Read, Write};
-use std::net::{IpAddr, Ipv4Addr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context, Result, ensure};
 use thermocline_faults::{Crossing, Rule};
@@ -54,10 +53,8 @@ exec "$NODE" "$@" --set "shards.source=$own" --set "shards.advertise=$proxy" --s
 
 fn until_readiness(cluster: &Cluster, node: &str, code: &str) -> Result<()> {
     until(&format!("/readyz of {node} is {code}"), || {
-        let (mut connection, mut response) = (TcpStream::connect(cluster.http(node)?)?, String::new());
-        connection.write_all(b"GET /readyz HTTP/1.0\r\n\r\n")?;
-        connection.read_to_string(&mut response)?;
-        ensure!(response.split(' ').nth(1) == Some(code), "{response}");
+        let (status, body) = thermocline_harness::http_get(cluster.http(node)?, "/readyz")?;
+        ensure!(status.to_string() == code, "{status}: {body}");
         Ok(())
     })
 }

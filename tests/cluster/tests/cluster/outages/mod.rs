@@ -7,7 +7,7 @@ mod slow_syncs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
+use thermocline_harness::{Cluster, NODES, Spec, eventually, until};
 use thermocline_proto::v1;
 use thermocline_proto::v1::admin_client::AdminClient;
 use thermocline_proto::v1::change_shard_request::Change;
@@ -33,7 +33,7 @@ async fn start(spec: Spec) -> Result<Cluster> {
 }
 
 fn connect(cluster: &Cluster, node: &str) -> Result<redis::Connection> {
-    let connection = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?;
+    let connection = cluster.connect(node)?;
     connection.set_read_timeout(Some(CALL_TIMEOUT))?;
     Ok(connection)
 }
@@ -62,9 +62,7 @@ fn until_written(cluster: &Cluster, nodes: &[&str]) -> Result<()> {
 /// Waits until a condition of the StorageCluster has this status, and this text in its message.
 fn until_condition(cluster: &Cluster, kind: &str, status: &str, text: &str) -> Result<()> {
     until(&format!("{kind} is {status} with {text:?}"), || {
-        let object = cluster.run(&["get", "storagecluster", CLUSTER])?;
-        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        let found = conditions.find(|condition| condition["type"] == kind).context("it is not reported")?;
+        let found = cluster.condition(kind)?;
         ensure!(found["status"] == status && found["message"].to_string().contains(text), "{found}");
         Ok(())
     })

@@ -29,12 +29,8 @@ fn expect_line(cluster: &Cluster, node: &str, user: &str, fields: &str) -> Resul
     })
 }
 
-fn connect(cluster: &Cluster) -> Result<redis::Connection> {
-    Ok(redis::Client::open(format!("redis://{}", cluster.redis(NODE)?))?.get_connection()?)
-}
-
 fn log_in(cluster: &Cluster, user: &str, password: &str) -> Result<redis::Connection> {
-    let mut connection = connect(cluster)?;
+    let mut connection = cluster.connect(NODE)?;
     redis::cmd("AUTH").arg(user).arg(password).query::<()>(&mut connection)?;
     Ok(connection)
 }

@@ -160,7 +160,7 @@ async fn the_longest_hold_fails_no_request() -> Result<()> {
     let patient = AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
     for node in NODES.into_iter().cycle().take(12) {
         clients.push(Client::connect(cluster.endpoints()?, Options::default()).await?);
-        let redis = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?;
+        let redis = cluster.redis_client(node)?;
         connections.push(redis.get_multiplexed_async_connection_with_config(&patient).await?);
     }
     let caller = Caller::connect(&cluster, NODES[0]).await?;

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use thermocline_harness::{Bank, Cluster, Spec};
 
+use crate::transfer::command;
 use crate::transfer::files::store_every_kind;
-use crate::transfer::{command, connect};
 
 fn export(cluster: &Cluster, options: &[&str]) -> Result<String> {
     let output = cluster.thermoctl(&["export"]).args(options).output()?;
@@ -41,7 +41,7 @@ async fn an_export_during_transfers_has_the_exact_total() -> Result<()> {
 async fn without_writes_it_equals_an_ordinary_export() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
-    let mut redis = connect(&cluster, "main-1")?;
+    let mut redis = cluster.connect("main-1")?;
     store_every_kind(&mut redis)?;
     for line in ["SET a/expired x PX 1", "XADD a/stream * field value", "SELECT 3", "SET mapped value"] {
         command(line).exec(&mut redis)?;

@@ -47,7 +47,7 @@ impl Manual {
 }
 
 fn redis<T: redis::FromRedisValue>(cluster: &Cluster, node: &str, words: &[&str]) -> Result<T> {
-    let mut connection = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?;
+    let mut connection = cluster.connect(node)?;
     Ok(redis::cmd(words[0]).arg(&words[1..]).query(&mut connection)?)
 }
 

@@ -1,12 +1,10 @@
 //! A continuous backup restores the time before an accident, and outlasts outages and gaps.
 
-use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use thermocline_faults::{Signal, signal};
 use thermocline_harness::{Bank, Cluster, NODES, S3, Spec, until};
 
 const MAX_LOSS: Duration = Duration::from_secs(10);
@@ -52,7 +50,7 @@ fn wait_for_stall(cluster: &Cluster) -> Result<()> {
 }
 
 fn command<T: redis::FromRedisValue>(cluster: &Cluster, words: &[&str]) -> Result<T> {
-    let mut connection = redis::Client::open(format!("redis://{}", cluster.redis(NODES[0])?))?.get_connection()?;
+    let mut connection = cluster.connect(NODES[0])?;
     Ok(redis::cmd(words[0]).arg(&words[1..]).query(&mut connection)?)
 }
 
@@ -114,9 +112,7 @@ async fn the_time_before_a_flushall_is_consistent_and_has_the_writes_of_an_s3_ou
 async fn shipping_resumes_after_a_crash_of_the_supervisor_and_a_restore_keeps_the_window() -> Result<()> {
     let (_s3, cluster, bank) = start().await?;
     let first_base = status(&cluster)?["lastSuccessfulTime"].clone();
-    let supervisor = cluster.run(&["local", "status"])?["supervisor"].as_u64().context("no supervisor runs")?;
-    signal(supervisor.try_into()?, Signal::KILL)?;
-    until("the supervisor has ended", || Ok(File::open(cluster.site.state().join("supervisor.lock"))?.try_lock()?))?;
+    cluster.kill_supervisor()?;
     command::<()>(&cluster, &["SET", "unsupervised", "1"])?;
     // The nodes then have that write only in their spools.
     overwrite(&cluster, 8).await?;

@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -145,7 +144,7 @@ async fn shards_with_only_a_witness_are_recreated_under_tls() -> Result<()> {
 async fn the_printed_commands_confirm_the_plan_and_restore_only_the_recreated_range() -> Result<()> {
     let (cluster, client) = start(Spec::default().paused().redis()).await?;
     let survivor = witness_of_meta(&cluster, &key(0), &key(20))?;
-    let url = format!("file://{}/repository", cluster.directory().display());
+    let url = cluster.repository();
     let schedule = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": {"url": url}});
     cluster.apply("BackupSchedule", "always", schedule)?;
     restorable_from(&cluster, Timestamp::now())?;
@@ -280,7 +279,7 @@ async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Resul
     // A node that was down all the time learns of its fence before it listens.
     until("a returning node refuses to start", || {
         fs::write(directory.join("root/cluster.json"), &unfenced)?;
-        let mut node = Command::new(cluster.directory().join("thermocline-node"));
+        let mut node = cluster.programs.command("thermocline-node");
         let output = node.arg("--config").arg(directory.join("node.yaml")).output()?;
         let log = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(log.contains("the node is fenced") && !log.contains("ready"), "{log}");

@@ -31,7 +31,7 @@ async fn an_open_range_spares_other_databases_and_functions_and_the_flushes_do_n
     fill()?;
     redis::<()>(&cluster, 0, &["FUNCTION", "LOAD", LIBRARY])?;
     cluster.split("zz/2")?;
-    let url = format!("file://{}/repository", cluster.directory().display());
+    let url = cluster.repository();
     cluster.run(&["backup", &url])?;
 
     // A scan lists no key with so long a name either.

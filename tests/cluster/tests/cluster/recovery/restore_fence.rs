@@ -13,14 +13,14 @@ use thermocline_proto::v1::{self, kv_client::KvClient};
 use thermocline_proto::watch::WatchClient;
 
 use super::point_in_time::restorable_from;
-use super::restores::{asking, get, largest_object, refused, repository};
-use crate::transfer::{command, connect, fill};
+use super::restores::{asking, get, largest_object, refused};
+use crate::transfer::{command, fill};
 
 const FENCED: &str = "the restore of these keys is unfinished";
 
 /// Starts a continuous schedule, and waits for its first window.
 pub(super) fn ship_changes(cluster: &Cluster) -> Result<()> {
-    let spec = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": {"url": repository(cluster)}});
+    let spec = json!({"schedule": "0 0 29 2 *", "continuous": true, "destination": {"url": cluster.repository()}});
     cluster.apply("BackupSchedule", "always", spec)?;
     restorable_from(cluster, Timestamp::now()).map(drop)
 }
@@ -36,10 +36,9 @@ fn ensure_fenced(redis: &mut Connection, line: &str) -> Result<()> {
 /// Waits for a condition of the cluster, and returns its message.
 fn await_condition(cluster: &Cluster, about: &str, status: &str) -> Result<String> {
     until(&format!("{about} is {status}"), || {
-        let object = cluster.run(&["get", "tc", &cluster.name])?;
-        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        let found = conditions.find(|one| one["type"] == about && one["status"] == status);
-        Ok(found.with_context(|| object.to_string())?["message"].to_string())
+        let found = cluster.condition(about)?;
+        ensure!(found["status"] == status, "{found}");
+        Ok(found["message"].to_string())
     })
 }
 
@@ -72,21 +71,17 @@ fn lose(cluster: &Cluster, restore_from: &Value) -> Result<()> {
 #[test]
 fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
-    let mut redis = connect(&cluster, NODES[0])?;
+    let mut redis = cluster.connect(NODES[0])?;
     fill(&mut redis, "RPUSH jobs", "job#", 5000)?;
     ship_changes(&cluster)?;
     command("SET sequence 5000").exec(&mut redis)?;
     restorable_from(&cluster, Timestamp::now() + Duration::from_secs(1))?;
-    lose(&cluster, &json!({"url": repository(&cluster), "latest": true}))?;
+    lose(&cluster, &json!({"url": cluster.repository(), "latest": true}))?;
 
     let enqueue = |node: &str| {
         until("a job is accepted", || {
             let mut job = redis::pipe();
-            Ok(job
-                .atomic()
-                .rpush("jobs", node)
-                .incr("sequence", 1)
-                .query::<(u64, u64)>(&mut connect(&cluster, node)?)?)
+            Ok(job.atomic().rpush("jobs", node).incr("sequence", 1).query::<(u64, u64)>(&mut cluster.connect(node)?)?)
         })
     };
     std::thread::scope(|scope| {
@@ -107,9 +102,9 @@ fn clients_that_reconnect_to_a_new_cluster_continue_from_its_latest_state() -> R
 #[test]
 fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_removed() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis().single_node())?;
-    lose(&cluster, &json!({"url": repository(&cluster)}))?;
+    lose(&cluster, &json!({"url": cluster.repository()}))?;
     ensure!(cluster.start_supervisor().is_err(), "an empty repository was restored");
-    let mut redis = connect(&cluster, NODES[0])?;
+    let mut redis = cluster.connect(NODES[0])?;
     ensure_fenced(&mut redis, "SET key early")?;
     command("INFO").exec(&mut redis)?;
     cluster.apply("StorageCluster", &cluster.name, json!({"restoreFrom": null}))?;
@@ -123,7 +118,7 @@ fn a_new_cluster_without_its_backup_refuses_clients_until_restore_from_is_remove
 async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("users/5")?;
-    let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
+    let (url, mut redis) = (cluster.repository(), cluster.connect(NODES[0])?);
     fill(&mut redis, "MSET", "users/# value#", 3000)?;
     ship_changes(&cluster)?;
     let restore = ["restore", &url, "--prefix", "users/", "--at", "latest"];
@@ -131,7 +126,7 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
     let interrupted = Timestamp::now();
 
     for node in NODES {
-        let mut redis = connect(&cluster, node)?;
+        let mut redis = cluster.connect(node)?;
         for line in ["GET users/1", "SET users/1 x", "MGET a users/7", "MSET a x users/7 x", "KEYS users/*", "FLUSHDB"]
         {
             ensure_fenced(&mut redis, line)?;
@@ -171,7 +166,7 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
     cluster.run(&restore)?;
     script.join().unwrap()?;
     for node in NODES {
-        assert_eq!(get(&mut connect(&cluster, node)?, "users/1")?.as_deref(), Some("value1!"));
+        assert_eq!(get(&mut cluster.connect(node)?, "users/1")?.as_deref(), Some("value1!"));
     }
     await_condition(&cluster, "Degraded", "False")?;
     until("the backup has the whole prefix", || {
@@ -186,8 +181,8 @@ async fn an_interrupted_replace_is_reported_and_hidden_from_clients_and_backups(
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis().single_node())?;
-    let url = repository(&cluster);
-    fill(&mut connect(&cluster, NODES[0])?, "MSET", "users/# value#", 3000)?;
+    let url = cluster.repository();
+    fill(&mut cluster.connect(NODES[0])?, "MSET", "users/# value#", 3000)?;
     cluster.run(&["backup", &url])?;
     let restore = ["restore", &url, "--prefix", "users/"];
     interrupt(&cluster, &restore)?;
@@ -207,8 +202,8 @@ async fn the_snapshot_of_a_watch_waits_for_an_unfinished_restore() -> Result<()>
 #[test]
 fn the_fence_and_the_pin_outlast_a_restart_until_the_restore_is_abandoned() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis().single_node())?;
-    let url = repository(&cluster);
-    fill(&mut connect(&cluster, NODES[0])?, "MSET", "key# value#", 3000)?;
+    let url = cluster.repository();
+    fill(&mut cluster.connect(NODES[0])?, "MSET", "key# value#", 3000)?;
     cluster.run(&["backup", &url, "--name", "source"])?;
     interrupt(&cluster, &["restore", &url])?;
     let delete = ["backup", &url, "--delete", "--name", "source"];
@@ -216,7 +211,7 @@ fn the_fence_and_the_pin_outlast_a_restart_until_the_restore_is_abandoned() -> R
     ensure!(await_condition(&cluster, "Ready", "False")?.contains("is unfinished"));
     cluster.kill(NODES[0])?;
     let mut redis = until("the node is back", || {
-        let mut redis = connect(&cluster, NODES[0])?;
+        let mut redis = cluster.connect(NODES[0])?;
         Ok(command("PING").exec(&mut redis).map(|()| redis)?)
     })?;
     ensure_fenced(&mut redis, "GET key1")?;

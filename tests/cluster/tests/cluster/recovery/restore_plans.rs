@@ -10,12 +10,12 @@ use thermocline_harness::{Cluster, NODES, Spec, until};
 
 use super::point_in_time::restorable_from;
 use super::restore_fence::ship_changes;
-use super::restores::{asking, get, noise, refused, repository};
-use crate::transfer::{command, connect, fill};
+use super::restores::{asking, get, noise, refused};
+use crate::transfer::{command, fill};
 
 /// The start time of each backup, oldest first.
 fn backups(cluster: &Cluster) -> Result<Vec<Timestamp>> {
-    let listed = cluster.run(&["backup", &repository(cluster), "--list"])?;
+    let listed = cluster.run(&["backup", &cluster.repository(), "--list"])?;
     let backups = listed.as_array().into_iter().flatten();
     backups.map(|backup| Ok(backup["startedAt"].as_str().context("no start time")?.parse()?)).collect()
 }
@@ -24,7 +24,7 @@ fn backups(cluster: &Cluster) -> Result<Vec<Timestamp>> {
 #[test]
 fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
-    let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
+    let (url, mut redis) = (cluster.repository(), cluster.connect(NODES[0])?);
     fill(&mut redis, "MSET", "users/# old#", 3000)?;
     let spec = json!({"schedule": "* * * * * *", "destination": {"url": url}, "retention": {"keepLast": 1}});
     cluster.apply("BackupSchedule", "often", spec)?;
@@ -49,7 +49,7 @@ fn retention_keeps_the_source_of_a_restore_until_it_is_done() -> Result<()> {
 #[test]
 fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
-    let (url, mut redis) = (repository(&cluster), connect(&cluster, NODES[0])?);
+    let (url, mut redis) = (cluster.repository(), cluster.connect(NODES[0])?);
     fill(&mut redis, "MSET", "key# value", 100)?;
     ship_changes(&cluster)?;
     fill(&mut redis, "MSET", "key# value", 1000)?;
@@ -83,8 +83,8 @@ fn a_restore_names_what_it_leaves_out_and_latest_has_every_shipped_write() -> Re
 fn a_range_is_restored_exactly_and_has_other_databases_only_as_stored_keys() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
-    let (url, long) = (repository(&cluster), "x".repeat(5000));
-    let (mut first, mut third) = (connect(&cluster, NODES[0])?, connect(&cluster, NODES[1])?);
+    let (url, long) = (cluster.repository(), "x".repeat(5000));
+    let (mut first, mut third) = (cluster.connect(NODES[0])?, cluster.connect(NODES[1])?);
     command("SELECT 3").exec(&mut third)?;
     let keys: [&[u8]; 6] = [b"b", b"b\x80", b"n", b"n\xfe", b"z", long.as_bytes()];
     for value in ["o", "n"] {

@@ -15,7 +15,7 @@ use thermocline_proto::v1::{
     self, StatusRequest, admin_client::AdminClient, backups_client::BackupsClient, restores_client::RestoresClient,
 };
 
-use crate::transfer::{command, connect, fill};
+use crate::transfer::{command, fill};
 
 pub(super) fn refused(cluster: &Cluster, arguments: &[&str], code: i32, cause: &str) -> Result<()> {
     let output = cluster.thermoctl(arguments).output()?;
@@ -26,10 +26,6 @@ pub(super) fn refused(cluster: &Cluster, arguments: &[&str], code: i32, cause: &
 
 pub(super) fn get(redis: &mut Connection, key: &str) -> Result<Option<String>> {
     Ok(command(&format!("GET {key}")).query(redis)?)
-}
-
-pub(super) fn repository(cluster: &Cluster) -> String {
-    format!("file://{}/repository", cluster.directory().display())
 }
 
 pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
@@ -48,8 +44,8 @@ pub(super) fn largest_object(cluster: &Cluster) -> Result<PathBuf> {
 fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("app/m")?;
-    let (url, long) = (repository(&cluster), "x".repeat(5000));
-    let mut databases = [connect(&cluster, "main-0")?, connect(&cluster, "main-1")?];
+    let (url, long) = (cluster.repository(), "x".repeat(5000));
+    let mut databases = [cluster.connect("main-0")?, cluster.connect("main-1")?];
     command("SELECT 3").exec(&mut databases[1])?;
     for redis in &mut databases {
         fill(redis, "HSET app/hash", "f# old", 500)?;
@@ -85,7 +81,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
 #[test]
 fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis().single_node())?;
-    let (url, mut redis) = (repository(&cluster), connect(&cluster, "main-0")?);
+    let (url, mut redis) = (cluster.repository(), cluster.connect("main-0")?);
     fill(&mut redis, "MSET", "key# value#", 5000)?;
     cluster.run(&["backup", &url])?;
     command("FLUSHALL").exec(&mut redis)?;
@@ -118,7 +114,7 @@ fn only_an_intact_backup_replaces_a_cluster() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replace_fences_earlier_loads_and_a_prefix_yields_to_a_whole_restore() -> Result<()> {
     let cluster = Cluster::start(Spec::default().single_node())?;
-    let (url, client) = (repository(&cluster), cluster.client().await?);
+    let (url, client) = (cluster.repository(), cluster.client().await?);
     client.put("a/key", "value").await?;
     cluster.run(&["backup", &url])?;
     let channel = cluster.channel(cluster.admin("main-0")?)?;
@@ -167,7 +163,7 @@ fn the_kubectl_plugin_takes_the_users_s3_settings_into_the_pod() -> Result<()> {
         "kvAddress": cluster.kv("main-0")?,
         "adminAddress": cluster.admin("main-0")?,
     }}]});
-    let mut redis = connect(&cluster, "main-0")?;
+    let mut redis = cluster.connect("main-0")?;
     command("SET a/key value").exec(&mut redis)?;
     for (line, code) in [
         ("backup URL", 0),
@@ -217,7 +213,7 @@ pub(super) fn asking(cluster: &Cluster, restore: &[&str]) -> Result<(Child, Chil
 #[tokio::test(flavor = "multi_thread")]
 async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -> Result<()> {
     let cluster = Cluster::start(Spec::default())?;
-    let (url, client) = (repository(&cluster), cluster.client().await?);
+    let (url, client) = (cluster.repository(), cluster.client().await?);
     // An index page ends with its shard, so the first load reaches a checkpoint.
     cluster.split("a/010")?;
     for number in 0..128 {

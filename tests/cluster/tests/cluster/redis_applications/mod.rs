@@ -5,8 +5,6 @@ mod keys;
 mod scripts;
 mod sizes;
 
-use std::time::Duration;
-
 use anyhow::Result;
 use redis::{Connection, FromRedisValue, RedisResult, ToRedisArgs};
 use thermocline_harness::{Cluster, NODES, Spec};
@@ -29,10 +27,7 @@ struct Client(Connection);
 impl Client {
     /// Consecutive numbers use the nodes in turn.
     fn connect(cluster: &Cluster, number: usize) -> Result<Self> {
-        let url = format!("redis://{}", cluster.redis(NODES[number % NODES.len()])?);
-        let connection = redis::Client::open(url)?.get_connection()?;
-        connection.set_read_timeout(Some(Duration::from_secs(120)))?;
-        Ok(Self(connection))
+        cluster.connect(NODES[number % NODES.len()]).map(Self)
     }
 
     fn query<T: FromRedisValue>(&mut self, words: impl ToRedisArgs) -> RedisResult<T> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use rand_chacha::ChaCha8Rng;
-use redis::{Connection, cmd};
+use redis::cmd;
 use serde::{Deserialize, Serialize};
 use thermocline_harness::{Cluster, NODES};
 use tokio::runtime::Handle;
@@ -37,7 +37,7 @@ impl Databases {
         }
         let library =
             format!("#!lua name={stage}\nredis.register_function('{stage}', function() return '{stage}' end)");
-        cmd("FUNCTION").arg("LOAD").arg(library).exec(&mut connect(cluster)?)?;
+        cmd("FUNCTION").arg("LOAD").arg(library).exec(&mut cluster.connect(NODES[0])?)?;
         self.functions.push(stage.to_owned());
         Ok(())
     }
@@ -47,15 +47,11 @@ impl Databases {
             let clients = Clients::in_database(cluster, runtime, *database)?;
             clients.check_redis(contents).with_context(|| format!("in database {database}"))?;
         }
-        let mut redis = connect(cluster)?;
+        let mut redis = cluster.connect(NODES[0])?;
         for name in &self.functions {
             let reply: String = cmd("FCALL").arg((name, 0)).query(&mut redis).with_context(|| name.clone())?;
             ensure!(reply == *name, "the function {name} returns {reply}");
         }
         Ok(())
     }
-}
-
-fn connect(cluster: &Cluster) -> Result<Connection> {
-    Ok(redis::Client::open(format!("redis://{}", cluster.redis(NODES[0])?))?.get_connection()?)
 }

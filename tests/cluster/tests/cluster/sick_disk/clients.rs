@@ -93,7 +93,7 @@ impl Clients {
                 rust.put(format!("{prefix}/route"), "learned").await?;
             }
             let grpc = Connection::Grpc(KvClient::new(cluster.channel(cluster.kv(node)?)?));
-            let redis = Connection::Redis(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?, None);
+            let redis = Connection::Redis(cluster.redis_client(node)?, None);
             for (kind, connection) in [("rust", Connection::Rust(rust)), ("grpc", grpc), ("redis", redis)] {
                 let history = History { name: format!("{kind}-{node}"), ..History::default() };
                 clients.histories.push(Arc::new(Mutex::new(history)));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use thermocline_harness::{Cluster, Edge, NODES, Spec, password};
 use thermocline_proto::v1::{self, transfer_client::TransferClient};
 
-use super::{assert_same, command, connect, contents, fill, run};
+use super::{assert_same, command, contents, fill, run};
 
 fn path(cluster: &Cluster, name: &str) -> String {
     cluster.directory().join(name).display().to_string()
@@ -44,7 +44,7 @@ pub(crate) fn store_every_kind(redis: &mut Connection) -> Result<()> {
 async fn json_lines_keep_every_kind_of_record() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
-    let (mut redis, file) = (connect(&cluster, "main-1")?, path(&cluster, "all.jsonl"));
+    let (mut redis, file) = (cluster.connect("main-1")?, path(&cluster, "all.jsonl"));
     store_every_kind(&mut redis)?;
     let before = contents(&mut redis)?;
     let exported = cluster.run(&["export", &file])?;
@@ -107,7 +107,7 @@ async fn every_node_serves_an_export(cluster: &Cluster) -> Result<()> {
 #[test]
 fn a_collection_is_never_torn_or_imported_in_part() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
-    let (mut redis, file) = (connect(&cluster, "main-0")?, path(&cluster, "queue.jsonl"));
+    let (mut redis, file) = (cluster.connect("main-0")?, path(&cluster, "queue.jsonl"));
     command("SET first 1").exec(&mut redis)?;
     fill(&mut redis, "RPUSH queue", "#", 6000)?;
 
@@ -197,7 +197,7 @@ fn an_export_has_the_values_and_ttls_of_archived_keys() -> Result<()> {
     let cell = json!({"layer": "Authority", "replicas": 4, "tiers": [{"name": "cold"}]});
     let spec = Spec::default().redis().object("StoragePool", "ledger", cell);
     let cluster = Cluster::start(spec.pool(json!({"archive": {"pool": "ledger", "coldAfter": "10s"}})))?;
-    let (mut redis, mut expected) = (connect(&cluster, "main-0")?, Vec::new());
+    let (mut redis, mut expected) = (cluster.connect("main-0")?, Vec::new());
     for number in 100..400 {
         // Every seventh value is too small to be archived, and three are too large for one response of the archive.
         let repeats = if (200..203).contains(&number) { 800_000 } else { (number % 7).min(1) * 2000 };
@@ -208,8 +208,7 @@ fn an_export_has_the_values_and_ttls_of_archived_keys() -> Result<()> {
         );
     }
     thermocline_harness::until("the values are archived", || {
-        let archived = NODES.map(|node| cluster.metric(node, r#"thermocline_archive_values_total{action="archived"}"#));
-        anyhow::ensure!(archived.into_iter().sum::<Result<f64>>()? >= 200.0);
+        anyhow::ensure!(cluster.total(r#"thermocline_archive_values_total{action="archived"}"#)? >= 200.0);
         Ok(())
     })?;
     let exported = run(&mut cluster.thermoctl(&["export"]))?;

@@ -5,17 +5,9 @@ mod restore;
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::Result;
 use redis::{Connection, Value, cmd};
-use thermocline_harness::Cluster;
-
-pub(crate) fn connect(cluster: &Cluster, node: &str) -> Result<Connection> {
-    let connection = redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?;
-    connection.set_read_timeout(Some(Duration::from_secs(60)))?;
-    Ok(connection)
-}
 
 /// A command whose words have no spaces.
 pub(crate) fn command(line: &str) -> redis::Cmd {

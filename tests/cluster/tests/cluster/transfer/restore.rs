@@ -5,14 +5,14 @@ use redis::cmd;
 use thermocline_client::Client;
 use thermocline_harness::{Cluster, Spec, until};
 
-use super::{assert_same, command, connect, contents, fill};
+use super::{assert_same, command, contents, fill};
 
 #[suite::slow]
 #[test]
 fn hidden_records_of_an_emptied_cluster_neither_win_nor_come_back() -> Result<()> {
     let cluster = Cluster::start(Spec::default().redis())?;
     cluster.split("m")?;
-    let (mut redis, url) = (connect(&cluster, "main-0")?, format!("file://{}/backups", cluster.directory().display()));
+    let (mut redis, url) = (cluster.connect("main-0")?, format!("file://{}/backups", cluster.directory().display()));
     fill(&mut redis, "HSET deleted", "f# backup", 6000)?;
     fill(&mut redis, "ZADD expired", "# m#", 500)?;
     fill(&mut redis, "MSET", "s# backup", 1000)?;

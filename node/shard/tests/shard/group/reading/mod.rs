@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use thermocline_harness::eventually;
 use thermocline_shard::ReplicaId;
 use thermocline_shard::raft::{RaftReplica, ReadIndexError};
 
@@ -21,13 +22,13 @@ async fn with_follower() -> (Group, ReplicaId, Replica) {
     group.settled(&[ONE, TWO, WITNESS]).await;
     let leader = group.leader().await;
     let follower = group.replica(if leader == ONE { TWO } else { ONE });
-    group.until("it follows", async || (follower.leader().await == Some(leader)).then_some(())).await;
+    eventually("it follows", async || (follower.leader().await == Some(leader)).then_some(())).await;
     (group, leader, follower)
 }
 
 /// As often as it takes: a machine that is busy may change who leads.
-async fn answered<T>(group: &Group, read: impl AsyncFn() -> Result<T, ReadIndexError>) -> T {
-    group.until("the read is answered", async || read().await.ok()).await
+async fn answered<T>(read: impl AsyncFn() -> Result<T, ReadIndexError>) -> T {
+    eventually("the read is answered", async || read().await.ok()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,7 +37,7 @@ async fn a_follower_shows_everything_that_was_acknowledged_before_it_was_asked()
     for number in 0..100 {
         let key = format!("key{number:03}");
         group.put(&key).await;
-        answered(&group, async || follower.follower_barrier().await).await;
+        answered(async || follower.follower_barrier().await).await;
         assert!(group.store(follower.id()).get(key.as_bytes()).unwrap().is_some(), "{key}");
     }
     group.stop().await;
@@ -46,7 +47,7 @@ async fn a_follower_shows_everything_that_was_acknowledged_before_it_was_asked()
 async fn a_follower_that_is_cut_off_refuses_what_it_is_too_old_for() {
     let (group, _, follower) = with_follower().await;
     let minute = Duration::from_secs(60);
-    answered(&group, async || follower.fresh_within(minute).await).await;
+    answered(async || follower.fresh_within(minute).await).await;
     group.cut(follower.id());
     group.put("after").await;
     let known = follower.fresh_within(HOUR).await.unwrap();
@@ -60,7 +61,7 @@ async fn a_follower_that_is_cut_off_refuses_what_it_is_too_old_for() {
     );
     assert!(follower.follower_barrier().await.is_err());
     group.join(follower.id());
-    let again = answered(&group, async || follower.fresh_within(minute).await).await;
+    let again = answered(async || follower.fresh_within(minute).await).await;
     assert!(again > known);
     assert!(group.store(follower.id()).get(b"after").unwrap().is_some());
     group.stop().await;
@@ -72,13 +73,13 @@ async fn a_state_is_as_old_as_the_question_and_not_as_the_answer() {
     // The answer is on its way for so long, or the follower is paused before it reads it.
     let late = Duration::from_secs(30);
     group.answer_late(late);
-    let known = answered(&group, async || follower.follower_barrier().await).await;
+    let known = answered(async || follower.follower_barrier().await).await;
     group.answer_late(Duration::ZERO);
     assert!(follower.since(known) >= late, "{:?}", follower.since(known));
     let asked = group.asked();
     assert_eq!(follower.fresh_within(HOUR).await.unwrap(), known);
     assert_eq!(group.asked(), asked);
-    let newer = answered(&group, async || follower.fresh_within(Duration::from_secs(10)).await).await;
+    let newer = answered(async || follower.fresh_within(Duration::from_secs(10)).await).await;
     assert!(newer > known && group.asked() > asked, "what it knew was too old");
     group.stop().await;
 }
@@ -90,7 +91,7 @@ async fn nobody_is_asked_where_nobody_reads_and_one_question_does_for_many() {
         group.put(&format!("key{number:03}")).await;
     }
     assert_eq!(group.asked(), 0);
-    answered(&group, async || follower.fresh_within(HOUR).await).await;
+    answered(async || follower.fresh_within(HOUR).await).await;
     let once = group.asked();
     for _ in 0..100 {
         follower.fresh_within(HOUR).await.unwrap();
@@ -120,7 +121,7 @@ async fn the_leader_and_a_witness_are_asked_too_and_the_one_answers_and_the_othe
     let (group, leader, _) = with_follower().await;
     group.put("key").await;
     let leading = group.replica(leader);
-    answered(&group, async || leading.follower_barrier().await).await;
+    answered(async || leading.follower_barrier().await).await;
     assert!(group.store(leader).get(b"key").unwrap().is_some());
     let witness = group.replica(WITNESS);
     assert!(matches!(witness.fresh_within(HOUR).await, Err(ReadIndexError::NoData { .. })));
@@ -141,7 +142,7 @@ async fn heartbeats_renew_staleness_bounds_only_while_a_quorum_acknowledges_them
         (follower.applied() >= Some(index)).then_some(())
     };
     let renew_all = || [(ONE, TWO), (TWO, ONE)].into_iter().find_map(renew);
-    group.until("the follower has a bound", async || renew_all()).await;
+    eventually("the follower has a bound", async || renew_all()).await;
     group.cut(ONE);
     group.cut(TWO);
     group.pass(minute);

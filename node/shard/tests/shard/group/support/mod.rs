@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use thermocline_engine::log::{BatchFacts, Fault, LogOptions, LogStore};
 use thermocline_engine::{Engine, EngineOptions, Environment, KeyRange, LogicalHash, Medium, Mutation, TierSpec};
+use thermocline_harness::eventually;
 use thermocline_shard::command::{Command, Write, Writes};
 use thermocline_shard::fitness::Fitness;
 use thermocline_shard::machine::{Answer, Applied, ShardStore, Snapshot};
@@ -22,7 +23,6 @@ use self::switchboard::{Line, Switchboard};
 
 /// Nothing here takes as long on the slowest machine.
 const PATIENCE: Duration = Duration::from_secs(120);
-
 /// The device under a replica's log.
 #[derive(Default)]
 struct Disk {
@@ -112,7 +112,7 @@ impl Group {
         first.initialize(all).await.unwrap();
         let shard = ShardDescriptor { shard: ShardId(1), range: KeyRange::all(), epoch: Epoch(1), version_base: 0 };
         let begin = Command::Begin(shard);
-        group.until("the shard begins", async || first.propose(&begin).await.ok()).await;
+        eventually("the shard begins", async || first.propose(&begin).await.ok()).await;
         group
     }
 
@@ -281,7 +281,7 @@ impl Group {
 
     /// Who leads, as those say who can be reached.
     pub async fn leader(&self) -> ReplicaId {
-        self.until("somebody leads", async || {
+        eventually("somebody leads", async || {
             let replicas: Vec<_> = self.board.replicas.lock().unwrap().values().cloned().collect();
             // One that was cut off may still believe that it leads.
             let mut newest = None;
@@ -301,7 +301,7 @@ impl Group {
     pub async fn put(&self, key: &str) {
         let sequence = self.next();
         let mut retry = false;
-        self.until("the write is acknowledged", async || {
+        eventually("the write is acknowledged", async || {
             let leader = self.leader().await;
             // It may have been killed since.
             let replica = self.board.replicas.lock().unwrap().get(&leader).cloned()?;
@@ -342,7 +342,7 @@ impl Group {
 
     /// Waits until these have applied what the leader has.
     pub async fn settled(&self, replicas: &[ReplicaId]) {
-        self.until("they have applied everything", async || {
+        eventually("they have applied everything", async || {
             let leader = self.leader().await;
             let last = self.places[&leader].logs.last_index(leader.0)?;
             replicas.iter().all(|replica| self.replica(*replica).applied() >= Some(last)).then_some(())
@@ -355,7 +355,7 @@ impl Group {
         let last = self.replica(replica).applied().unwrap();
         self.replica(replica).shorten_log().await.unwrap();
         let logs = &self.places[&replica].logs;
-        self.until("the log is shorter", async || {
+        eventually("the log is shorter", async || {
             self.replica(replica).purge_log(last).await.unwrap();
             logs.purged(replica.0).filter(|purged| purged.index >= last)
         })
@@ -367,17 +367,6 @@ impl Group {
         let (vote, meta, mut snapshot) = self.replica(replica).take_snapshot().await.unwrap();
         snapshot.data.gather_in(&folder).unwrap();
         (vote, meta, snapshot)
-    }
-
-    pub async fn until<T>(&self, what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
-        let started = Instant::now();
-        loop {
-            if let Some(found) = condition().await {
-                return found;
-            }
-            assert!(started.elapsed() < PATIENCE, "waited too long until {what}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
     }
 
     pub async fn stop(self) {

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use thermocline_engine::KeyRange;
+use thermocline_harness::eventually;
 use thermocline_shard::command::{Command, Split};
 use thermocline_shard::host::{HostError, Resident};
 use thermocline_shard::job::JobKind;
 use thermocline_shard::machine::ShardStore;
 use thermocline_shard::{Epoch, NodeId, Role, ShardId};
 
-use super::hosts::{ALONE, Disks, FIRST, Running, SECOND, begin, key, shard, until};
+use super::hosts::{ALONE, Disks, FIRST, Running, SECOND, begin, key, shard};
 use super::stopping::{Left, Stopping};
 use crate::hosts::fleet::Wires;
 
@@ -40,7 +41,7 @@ async fn say(shard: &Resident<Stopping>, command: &Command) {
 /// Has the shard split and become one again, from wherever it is, while keys are written; ends early where the node is killed.
 async fn split_and_merge(running: &Running, left: &Left, acknowledged: &mut Vec<u64>) {
     let (mut next, mut job) = (acknowledged.len() as u64, acknowledged.len() as u64);
-    until("the shard has split and is one again", async || {
+    eventually("the shard has split and is one again", async || {
         for number in [next, MIDDLE + next] {
             if left.is_over() {
                 return Some(());

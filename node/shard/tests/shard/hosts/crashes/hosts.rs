@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_engine::log::{LogOptions, LogStore};
 use thermocline_engine::{KeyRange, Mutation};
+use thermocline_harness::eventually;
 use thermocline_shard::command::{Command, Write};
 use thermocline_shard::host::{Host, HostPlace, LogBounds, Resident, SendRates};
 use thermocline_shard::job::{Job, JobChange, JobKind, JobOutcome};
@@ -113,23 +114,12 @@ impl Running {
 
     /// Writes until it is acknowledged.
     pub async fn must_put(&self, number: u64) {
-        until("a write is acknowledged", async || self.put(number).await.then_some(())).await;
+        eventually("a write is acknowledged", async || self.put(number).await.then_some(())).await;
     }
 }
 
 pub fn key(number: u64) -> Bytes {
     format!("key{number:03}").into()
-}
-
-pub async fn until<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = condition().await {
-            return found;
-        }
-        assert!(started.elapsed() < PATIENCE, "waited too long until {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 pub fn shard() -> ShardDescriptor {
@@ -138,7 +128,7 @@ pub fn shard() -> ShardDescriptor {
 
 async fn log_is_let_go(resident: &Resident<Stopping>, left: &Left) {
     let gone = async || (resident.replica().purged() >= 4 || left.is_over()).then_some(());
-    until("a part of the log is let go", gone).await;
+    eventually("a part of the log is let go", gone).await;
 }
 
 #[suite::slow]
@@ -163,7 +153,7 @@ async fn a_node_that_is_killed_before_any_write_of_log_or_state_has_all_that_it_
         }
         let killed = left.is_over();
         let again = disks.run(NodeId(1), &wires, &Left::all()).await.unwrap();
-        until("it begins", async || again.host.begin(FIRST, shard()).await.ok()).await;
+        eventually("it begins", async || again.host.begin(FIRST, shard()).await.ok()).await;
         again.must_put(50).await;
         for number in &acknowledged {
             assert!(disks.store.get(&key(*number)).unwrap().is_some(), "killed before write {count}: {number} is lost");
@@ -196,21 +186,21 @@ async fn a_node_that_is_killed_before_any_write_of_a_snapshot_it_gets_ends_with_
         let kind = JobKind::Add { replica, node: NodeId(2), role: Role::Data };
         change(&leader, replica.0, kind).await;
         let ended = async || (left.is_over() || outcome(&leader, replica.0).is_some()).then_some(());
-        until("it joins or is killed", ended).await;
+        eventually("it joins or is killed", ended).await;
         let killed = left.is_over();
         if let Some(running) = running {
             running.kill(&wires).await;
         }
         let again = disks.run(NodeId(2), &wires, &Left::all()).await.unwrap();
         // Killed early it could not be made, and the job has failed: another one is begun.
-        while until("the job ends", async || outcome(&leader, replica.0)).await != JobOutcome::Done {
+        while eventually("the job ends", async || outcome(&leader, replica.0)).await != JobOutcome::Done {
             replica = ReplicaId(replica.0 + 1);
             change(&leader, replica.0, JobKind::Add { replica, node: NodeId(2), role: Role::Data }).await;
         }
         leading.must_put(100 + replica.0).await;
         let held = |disks: &Disks| disks.store.logical_hash(&KeyRange::all()).unwrap();
         let whole = async || (held(&disks) == held(&first)).then_some(());
-        if tokio::time::timeout(PATIENCE / 2, until("it holds what the leader does", whole)).await.is_err() {
+        if tokio::time::timeout(PATIENCE / 2, eventually("it holds what the leader does", whole)).await.is_err() {
             let of = |running: &Running| running.host.all().iter().map(|one| one.replica().group()).collect::<Vec<_>>();
             let groups = (of(&leading), of(&again), again.host.failed());
             panic!("killed before write {count}: {:?} instead of {:?}; {groups:?}", held(&disks), held(&first));
@@ -218,7 +208,7 @@ async fn a_node_that_is_killed_before_any_write_of_a_snapshot_it_gets_ends_with_
         // A number is used once.
         let id = 1000 + replica.0;
         change(&leader, id, JobKind::Remove { leaving: replica, leaving_node: NodeId(2) }).await;
-        until("it has left", async || outcome(&leader, id)).await;
+        eventually("it has left", async || outcome(&leader, id)).await;
         again.kill(&wires).await;
         replica = ReplicaId(replica.0 + 1);
         if !killed {
@@ -243,10 +233,11 @@ async fn a_copy_that_takes_long_to_compare_is_hashed_once() {
     hashing.held.store(true, Ordering::SeqCst);
     change(&leader, 1, JobKind::Add { replica: SECOND, node: NodeId(2), role: Role::Data }).await;
     let asked = || hashing.asked.load(Ordering::SeqCst);
-    until("the copy is hashed", async || (asked() > 0).then_some(())).await;
-    until("the leader has asked for the hash again and again", async || (wires.hashes_asked() > 3).then_some(())).await;
+    eventually("the copy is hashed", async || (asked() > 0).then_some(())).await;
+    eventually("the leader has asked for the hash again and again", async || (wires.hashes_asked() > 3).then_some(()))
+        .await;
     hashing.held.store(false, Ordering::SeqCst);
-    assert_eq!(until("the job ends", async || outcome(&leader, 1)).await, JobOutcome::Done);
+    assert_eq!(eventually("the job ends", async || outcome(&leader, 1)).await, JobOutcome::Done);
     assert_eq!(asked(), 1);
     joining.kill(&wires).await;
     leading.kill(&wires).await;
@@ -268,7 +259,7 @@ pub fn begin(id: u64, kind: JobKind) -> Command {
 
 async fn change(leader: &Resident<Stopping>, id: u64, kind: JobKind) {
     let begin = begin(id, kind);
-    until("a job begins", async || leader.replica().propose(&begin).await.ok()).await;
+    eventually("a job begins", async || leader.replica().propose(&begin).await.ok()).await;
 }
 
 /// How a job ended, if it has.

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
+use thermocline_harness::eventually;
 use thermocline_proto::replica::v1::ShardRecovery;
 use thermocline_shard::command::{Command, Split};
 use thermocline_shard::host::{ForceError, HostError};
 use thermocline_shard::{NodeId, ReplicaId, Role, ShardId};
 use tokio::task::JoinHandle;
 
-use super::hosts::{ALONE, Disks, FIRST, Running, SECOND, key, shard, until};
+use super::hosts::{ALONE, Disks, FIRST, Running, SECOND, key, shard};
 use super::stopping::{Left, Wiping};
 use crate::hosts::fleet::{Wires, range};
 
@@ -32,7 +33,7 @@ async fn split(running: &Running, at: u64, new: ReplicaId) {
     let epoch = parent.descriptor().unwrap().epoch;
     let split = Split { at: key(at), epoch, right: ShardId(new.0), replicas: vec![(FIRST, new)] };
     parent.replica().propose(&Command::Split(split)).await.unwrap();
-    until("the new shard starts", async || running.host.resident(new)).await;
+    eventually("the new shard starts", async || running.host.resident(new)).await;
 }
 
 /// A node that is wiping the keys from `key100` on.
@@ -44,7 +45,7 @@ async fn wiping(disks: &Disks) -> (Running, HeldWipe, JoinHandle<Result<(), Host
     let (host, wipe) = (Arc::clone(&running.host), HeldWipe(Arc::clone(&running.host.store().wiping)));
     wipe.0.held.store(true, Ordering::SeqCst);
     let removal = tokio::spawn(async move { host.remove(SECOND).await });
-    until("the wipe begins", async || wipe.0.begun.load(Ordering::SeqCst).then_some(())).await;
+    eventually("the wipe begins", async || wipe.0.begun.load(Ordering::SeqCst).then_some(())).await;
     (running, wipe, removal)
 }
 

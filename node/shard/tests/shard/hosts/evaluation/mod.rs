@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use thermocline_engine::{Engine, KeyRange};
+use thermocline_harness::eventually;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1;
 use thermocline_shard::evaluation::{Attempt, Group, ReadFailure, RecordReader, Stored};
@@ -59,7 +60,7 @@ async fn lead(fleet: &Fleet, node: NodeId) {
         }
         target.replica().read_barrier().await.ok()
     };
-    fleet.until("leadership has moved", has_moved).await;
+    eventually("leadership has moved", has_moved).await;
 }
 
 impl Leader {

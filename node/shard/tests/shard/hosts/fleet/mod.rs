@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_engine::log::{LogOptions, LogStore};
 use thermocline_engine::{Engine, EngineOptions, Environment, KeyRange, LogicalHash, Medium, TierSpec};
+use thermocline_harness::eventually;
 use thermocline_shard::command::{Command, Split};
 use thermocline_shard::host::{Host, HostPlace, LogBounds, Resident, SendRates};
 use thermocline_shard::job::{Job, JobChange, JobControl, JobKind, JobOutcome};
@@ -26,7 +27,6 @@ pub use wires::{Wire, Wires};
 
 /// Nothing here takes as long on the slowest machine.
 const PATIENCE: Duration = Duration::from_secs(120);
-
 type TestHost = Host<Engine, Wire<Engine>>;
 
 struct Node {
@@ -142,7 +142,7 @@ impl Fleet {
         // The folders are free once the last task of the node is gone.
         let store = Arc::downgrade(host.store());
         drop(host);
-        self.until("the node has ended", async || (store.strong_count() == 0).then_some(())).await;
+        eventually("the node has ended", async || (store.strong_count() == 0).then_some(())).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 
@@ -244,7 +244,7 @@ impl Fleet {
     }
 
     pub async fn leader(&self, shard: ShardId) -> (NodeId, ReplicaId) {
-        let found = self.until("somebody leads", async || self.leading(shard)).await;
+        let found = eventually("somebody leads", async || self.leading(shard)).await;
         (found.0.node(), found.1.replica().id())
     }
 
@@ -270,7 +270,7 @@ impl Fleet {
     }
 
     async fn propose(&self, shard: ShardId, command: &Command) {
-        self.until("the log takes a command", async || {
+        eventually("the log takes a command", async || {
             let (_, resident) = self.leading(shard)?;
             match resident.replica().propose(command).await.ok()? {
                 Applied::Refused(reason) => panic!("{reason}"),
@@ -287,7 +287,7 @@ impl Fleet {
     }
 
     pub async fn ended(&self, shard: ShardId, id: u64, outcome: JobOutcome) {
-        let end = self.until("the job ends", async || {
+        let end = eventually("the job ends", async || {
             let view = self.leading(shard)?.1.view();
             view.jobs.ended().find(|(job, _)| job.id == id).map(|(_, end)| end.clone())
         });
@@ -298,7 +298,7 @@ impl Fleet {
     /// Begins a job that makes the right shard a part of the left one.
     pub async fn begin_merge(&self, id: u64, left: ShardId, right: ShardId) {
         let epoch = async |shard| {
-            self.until("a shard is led and not frozen", async || {
+            eventually("a shard is led and not frozen", async || {
                 let view = self.leading(shard)?.1.view();
                 view.jobs.frozen().is_none().then_some(())?;
                 Some(view.descriptor.clone()?.epoch)
@@ -311,7 +311,7 @@ impl Fleet {
 
     /// How a job ended.
     pub async fn outcome(&self, shard: ShardId, id: u64) -> JobOutcome {
-        self.until("the job ends", async || {
+        eventually("the job ends", async || {
             let view = self.leading(shard)?.1.view();
             view.jobs.ended().find(|(job, _)| job.id == id).map(|(_, end)| end.outcome)
         })
@@ -324,12 +324,12 @@ impl Fleet {
             let resident = self.host(*node).of_shard(shard);
             resident.is_some_and(|resident| resident.view().jobs.frozen().is_some())
         };
-        self.until("the shard is frozen", async || nodes.iter().all(is_frozen).then_some(())).await;
+        eventually("the shard is frozen", async || nodes.iter().all(is_frozen).then_some(())).await;
     }
 
     /// Waits until no node has a replica of a shard any more.
     pub async fn gone(&self, shard: ShardId) {
-        self.until("the shard is gone", async || {
+        eventually("the shard is gone", async || {
             let hosts = self.reachable();
             hosts.iter().all(|host| host.of_shard(shard).is_none()).then_some(())
         })
@@ -337,7 +337,7 @@ impl Fleet {
     }
 
     pub async fn split(&self, shard: ShardId, at: &str, right: ShardId, first: u64) {
-        let (_, resident) = self.until("somebody leads", async || self.leading(shard)).await;
+        let (_, resident) = eventually("somebody leads", async || self.leading(shard)).await;
         let members = resident.replica().group().members;
         let replicas = members.keys().zip(first..).map(|(of, beside)| (*of, ReplicaId(beside))).collect();
         let epoch = resident.descriptor().unwrap().epoch;
@@ -351,7 +351,7 @@ impl Fleet {
         let replica = resident.replica();
         let upto = replica.applied().unwrap();
         replica.shorten_log().await.unwrap();
-        self.until("the log is shorter", async || {
+        eventually("the log is shorter", async || {
             replica.purge_log(upto).await.unwrap();
             (replica.purged() >= upto).then_some(())
         })
@@ -359,7 +359,7 @@ impl Fleet {
     }
 
     pub async fn nodes_of(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        let (_, resident) = self.until("somebody leads", async || self.leading(shard)).await;
+        let (_, resident) = eventually("somebody leads", async || self.leading(shard)).await;
         resident.replica().group().members.values().map(|member| member.node).collect()
     }
 
@@ -369,7 +369,7 @@ impl Fleet {
 
     /// Waits until all members of a shard have applied what the leader has.
     pub async fn settled(&self, shard: ShardId) {
-        self.until("they have applied everything", async || {
+        eventually("they have applied everything", async || {
             let (_, leader) = self.leading(shard)?;
             let group = leader.replica().group();
             let applied = |replica: &ReplicaId| {
@@ -381,17 +381,6 @@ impl Fleet {
             group.members.keys().all(applied).then_some(())
         })
         .await;
-    }
-
-    pub async fn until<T>(&self, what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
-        let started = Instant::now();
-        loop {
-            if let Some(found) = condition().await {
-                return found;
-            }
-            assert!(started.elapsed() < PATIENCE, "waited too long until {what}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
     }
 
     pub async fn stop(self) {

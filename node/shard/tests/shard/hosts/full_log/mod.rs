@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use thermocline_engine::log::StateKey;
+use thermocline_harness::eventually;
 use thermocline_shard::{NodeId, ReplicaId};
 
 use super::fleet::Fleet;
@@ -30,7 +31,7 @@ async fn a_follower_that_refused_committed_entries_catches_up_when_space_returns
             host.resident(replica).is_some_and(|now| !Arc::ptr_eq(&now, &first) && now.replica().group().failed);
         (has_stopped || !host.failed().is_empty()).then_some(())
     };
-    fleet.until("the follower has stopped twice", has_stopped_again).await;
+    eventually("the follower has stopped twice", has_stopped_again).await;
 
     fleet.logs(node).set_reserve(0);
     fleet.put("after").await;

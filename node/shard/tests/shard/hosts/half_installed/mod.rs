@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use thermocline_engine::KeyRange;
+use thermocline_harness::eventually;
 use thermocline_shard::host::{Consistency, LogBounds, ReadError};
 use thermocline_shard::job::JobKind;
 use thermocline_shard::raft::ReadIndexError;
@@ -31,7 +32,7 @@ async fn a_replica_whose_snapshot_was_installed_by_half_gets_another_one_while_w
     assert_eq!(fleet.host(other).failed(), []);
     let writing = fleet.write_until_told("during");
     let whole = async || (!fleet.host(other).resident(replica)?.replica().awaits_snapshot()).then_some(());
-    fleet.until("it has its data again", whole).await;
+    eventually("it has its data again", whole).await;
     assert!(writing.stop().await > 0);
     fleet.settled(SHARD).await;
     assert_eq!(fleet.hash(other), fleet.hash(leader));
@@ -52,7 +53,7 @@ async fn a_replica_without_data_gets_it_from_a_leader_that_began_since() {
     fleet.run(leader).await;
     let writing = fleet.write_until_told("during");
     let whole = async || (!fleet.host(other).resident(replica)?.replica().awaits_snapshot()).then_some(());
-    fleet.until("it has its data again", whole).await;
+    eventually("it has its data again", whole).await;
     assert!(writing.stop().await > 0);
     fleet.settled(SHARD).await;
     assert_eq!(fleet.hash(other), fleet.hash(leader));
@@ -85,7 +86,7 @@ async fn a_replica_whose_snapshot_was_installed_by_half_does_not_lead_even_where
     fleet.run(other).await;
     let resident = fleet.host(other).resident(replica).unwrap();
     let follows = async || resident.replica().group().leader.filter(|leader| *leader != replica);
-    fleet.until("it has heard the leader", follows).await;
+    eventually("it has heard the leader", follows).await;
     // Its log is as long as the leader's, which would do for handing over to it.
     fleet.host(leader).of_shard(SHARD).unwrap().replica().transfer_to(replica).await.unwrap();
     // It counts entries as applied that it drops.

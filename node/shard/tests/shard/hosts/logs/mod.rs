@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use thermocline_harness::eventually;
 use thermocline_shard::host::LogBounds;
 use thermocline_shard::job::{JobKind, JobOutcome};
 use thermocline_shard::{NodeId, ReplicaId, Role, ShardId};
@@ -55,11 +56,11 @@ async fn a_dead_replica_stops_no_write_and_no_log_goes_on_growing_for_it() {
     }
     for node in [leader, THREE] {
         let short = async || (log_bytes(&fleet, node) <= SMALL.kept_bytes).then_some(());
-        fleet.until("the log is short again", short).await;
+        eventually("the log is short again", short).await;
     }
     // Told a moment after the log is short.
     let marked = async || (purged(&fleet, leader) > last(&fleet, other)).then_some(());
-    fleet.until("it was marked: what it lacks is in no log", marked).await;
+    eventually("it was marked: what it lacks is in no log", marked).await;
     fleet.join(other);
     fleet.put("after").await;
     fleet.settled(SHARD).await;
@@ -97,16 +98,15 @@ async fn writes_wait_for_a_live_replica_that_lags_and_go_on_when_it_has_caught_u
     let writing = fleet.write_values("large", value());
     fleet.stick(other, true);
     let mut before = u64::MAX;
-    fleet
-        .until("no write is acknowledged", async || {
-            let unchanged = writing.acknowledged() == before;
-            before = writing.acknowledged();
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            (unchanged && before > 0).then_some(())
-        })
-        .await;
+    eventually("no write is acknowledged", async || {
+        let unchanged = writing.acknowledged() == before;
+        before = writing.acknowledged();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        (unchanged && before > 0).then_some(())
+    })
+    .await;
     fleet.stick(other, false);
-    fleet.until("writes go on", async || (writing.acknowledged() > before + 5).then_some(())).await;
+    eventually("writes go on", async || (writing.acknowledged() > before + 5).then_some(())).await;
     writing.stop().await;
     fleet.settled(SHARD).await;
     assert_eq!(fleet.hash(ONE), fleet.hash(TWO));
@@ -120,20 +120,19 @@ async fn writes_wait_for_a_copy_that_would_be_begun_anew_if_they_went_on() {
     let (before, leader) = (fleet.copies_sent(), fleet.leader(SHARD).await);
     fleet.hold_copies(FOUR, true);
     fleet.begin_job(SHARD, 3, JobKind::Add { replica: ReplicaId(20), node: FOUR, role: Role::Data }).await;
-    fleet.until("a copy is on its way", async || (fleet.copies_sent() > before).then_some(())).await;
+    eventually("a copy is on its way", async || (fleet.copies_sent() > before).then_some(())).await;
     let writing = fleet.write_values("large", value());
     let mut written = u64::MAX;
-    fleet
-        .until("no write is acknowledged", async || {
-            let unchanged = writing.acknowledged() == written;
-            written = writing.acknowledged();
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            (unchanged && written > 0).then_some(())
-        })
-        .await;
+    eventually("no write is acknowledged", async || {
+        let unchanged = writing.acknowledged() == written;
+        written = writing.acknowledged();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        (unchanged && written > 0).then_some(())
+    })
+    .await;
     fleet.hold_copies(FOUR, false);
     fleet.ended(SHARD, 3, JobOutcome::Done).await;
-    fleet.until("writes go on", async || (writing.acknowledged() > written + 5).then_some(())).await;
+    eventually("writes go on", async || (writing.acknowledged() > written + 5).then_some(())).await;
     writing.stop().await;
     // Another leader sends a copy of its own.
     let led_on = fleet.leader(SHARD).await == leader;
@@ -152,7 +151,7 @@ async fn a_replica_that_answers_but_takes_no_entries_is_given_a_snapshot() {
     fleet.stick(other, true);
     fleet.put("unseen").await;
     let got = async || fleet.host(other).store().get(b"unseen").unwrap();
-    fleet.until("it has what no entry brought", got).await;
+    eventually("it has what no entry brought", got).await;
     fleet.stick(other, false);
     fleet.put("after").await;
     fleet.settled(SHARD).await;
@@ -169,7 +168,7 @@ async fn what_all_replicas_have_goes_from_every_log() {
     }
     for node in [ONE, TWO, THREE] {
         let short = async || (log_bytes(&fleet, node) <= 4 * SMALL.step_bytes).then_some(());
-        fleet.until("the log is short again", short).await;
+        eventually("the log is short again", short).await;
     }
     fleet.stop().await;
 }
@@ -187,7 +186,7 @@ async fn a_replica_that_missed_a_split_and_got_a_snapshot_has_its_neighbour_made
         fleet.put_value(&format!("key001-{number:03}"), value()).await;
     }
     let gone = async || (purged(&fleet, leader) > last(&fleet, other)).then_some(());
-    fleet.until("no log has what it lacks", gone).await;
+    eventually("no log has what it lacks", gone).await;
     fleet.join(other);
     fleet.settled(SHARD).await;
     fleet.settled(ShardId(2)).await;

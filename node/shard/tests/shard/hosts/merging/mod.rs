@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::Mutation;
+use thermocline_harness::eventually;
 use thermocline_shard::command::Write;
 use thermocline_shard::host::{Consistency, Index, Indexed};
 use thermocline_shard::job::{JobControl, JobKind, JobOutcome};
@@ -124,20 +125,19 @@ async fn two_neighbours_become_one_while_writes_go_on_and_after_a_restart_there_
 async fn a_write_to_the_right_shard_that_is_sent_again_to_the_merged_one_is_applied_once() {
     let fleet = neighbours().await;
     let write = async |value: &'static str, retry| {
-        fleet
-            .until("the write is answered", async || {
-                let (leader, _) = fleet.leader(fleet.host(ONE).owner(b"key040")?.shard()).await;
-                let owner = fleet.host(leader).owner(b"key040")?;
-                let (key, value) = (Bytes::from_static(b"key040"), Bytes::from_static(value.as_bytes()));
-                let request = Some(RequestId { client: ClientId([9; 16]), sequence: 4, retry });
-                let epoch = owner.descriptor()?.epoch;
-                let mutations = vec![Mutation::Put { key, value }];
-                match owner.write(Write { request, epoch, conditions: Vec::new(), mutations }).await {
-                    Ok(Answer::Written { version }) => Some(version),
-                    _ => None,
-                }
-            })
-            .await
+        eventually("the write is answered", async || {
+            let (leader, _) = fleet.leader(fleet.host(ONE).owner(b"key040")?.shard()).await;
+            let owner = fleet.host(leader).owner(b"key040")?;
+            let (key, value) = (Bytes::from_static(b"key040"), Bytes::from_static(value.as_bytes()));
+            let request = Some(RequestId { client: ClientId([9; 16]), sequence: 4, retry });
+            let epoch = owner.descriptor()?.epoch;
+            let mutations = vec![Mutation::Put { key, value }];
+            match owner.write(Write { request, epoch, conditions: Vec::new(), mutations }).await {
+                Ok(Answer::Written { version }) => Some(version),
+                _ => None,
+            }
+        })
+        .await
     };
     let first = write("once", false).await;
     fleet.begin_merge(3, SHARD, RIGHT).await;
@@ -167,7 +167,7 @@ async fn a_merge_whose_leaders_are_lost_at_any_step_is_finished_or_undone_by_the
             "absorbed" => {
                 let absorbed =
                     async || fleet.host(lost).owner(b"key049").filter(|owner| owner.shard() == SHARD).map(drop);
-                fleet.until("the neighbour is absorbed", absorbed).await;
+                eventually("the neighbour is absorbed", absorbed).await;
             }
             _ => {}
         }
@@ -176,7 +176,7 @@ async fn a_merge_whose_leaders_are_lost_at_any_step_is_finished_or_undone_by_the
             fleet.silence(node, false);
         }
         let other = if lost == ONE { TWO } else { ONE };
-        fleet.until("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
+        eventually("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
         fleet.join(lost);
         let outcome = fleet.outcome(SHARD, 3).await;
         println!("{step}: {outcome:?}");
@@ -234,7 +234,7 @@ async fn a_replica_that_was_away_when_its_neighbour_was_absorbed_catches_up_by_l
             // Nobody speaks to the neighbour any more, but its data is what the shard goes on from.
             let beside = fleet.host(away).of_shard(RIGHT).unwrap();
             let alone = async || (beside.replica().heard_ago() > ALONE).then_some(());
-            fleet.until("nobody speaks to it", alone).await;
+            eventually("nobody speaks to it", alone).await;
             fleet.host(away).sweep(&told(&fleet, SHARD).await).await.unwrap();
             assert!(fleet.host(away).of_shard(RIGHT).is_some());
         }
@@ -251,7 +251,7 @@ async fn a_read_that_goes_on_while_the_neighbours_snapshot_replaces_its_keys_fin
     let (leader, away) = (fleet.leader(SHARD).await.0, follower(&fleet, SHARD).await);
     let (keys, hour) = (range("key025", ""), Consistency::Stale(Duration::from_secs(3600)));
     let beside = fleet.host(away).of_shard(RIGHT).unwrap();
-    let reading = fleet.until("it is read", async || beside.begin_read(&keys, hour).await.ok()).await;
+    let reading = eventually("it is read", async || beside.begin_read(&keys, hour).await.ok()).await;
     merged_without(&fleet, away).await;
     let store = fleet.host(away).store().clone();
     let reader = std::thread::spawn(move || {
@@ -281,12 +281,11 @@ async fn a_replica_goes_whose_shard_was_absorbed_and_split_off_again_before_its_
     fleet.stick(away, false);
     // What it installs does not reach to the keys of the shard that was absorbed.
     fleet.settled(SHARD).await;
-    fleet
-        .until("nothing is left of it", async || {
-            fleet.host(away).sweep(&told(&fleet, LATER).await).await.unwrap();
-            fleet.host(away).of_shard(RIGHT).is_none().then_some(())
-        })
-        .await;
+    eventually("nothing is left of it", async || {
+        fleet.host(away).sweep(&told(&fleet, LATER).await).await.unwrap();
+        fleet.host(away).of_shard(RIGHT).is_none().then_some(())
+    })
+    .await;
     for key in ["key000-later", "key049-later"] {
         fleet.put(key).await;
     }
@@ -300,18 +299,17 @@ async fn a_replica_goes_whose_shard_was_absorbed_and_split_off_again_before_its_
 async fn a_replica_that_was_removed_while_it_was_away_and_whose_shard_was_then_absorbed_goes_by_the_index() {
     let fleet = neighbours().await;
     let away = follower(&fleet, SHARD).await;
-    fleet
-        .until("it leads neither", async || {
-            let (node, leading) = fleet.leader(RIGHT).await;
-            let other = if away == ONE { TWO } else { ONE };
-            let to = fleet.host(other).of_shard(RIGHT)?.replica().id();
-            if node == away {
-                fleet.host(away).resident(leading)?.replica().transfer_to(to).await.ok()?;
-                return None;
-            }
-            Some(())
-        })
-        .await;
+    eventually("it leads neither", async || {
+        let (node, leading) = fleet.leader(RIGHT).await;
+        let other = if away == ONE { TWO } else { ONE };
+        let to = fleet.host(other).of_shard(RIGHT)?.replica().id();
+        if node == away {
+            fleet.host(away).resident(leading)?.replica().transfer_to(to).await.ok()?;
+            return None;
+        }
+        Some(())
+    })
+    .await;
     let stale = fleet.host(away).of_shard(RIGHT).unwrap().replica().id();
     fleet.cut(away);
     for shard in BOTH {
@@ -322,18 +320,16 @@ async fn a_replica_that_was_removed_while_it_was_away_and_whose_shard_was_then_a
     fleet.ended(SHARD, 4, JobOutcome::Done).await;
     let told = told(&fleet, SHARD).await;
     fleet.join(away);
-    fleet
-        .until("nothing is left of it", async || {
-            fleet.host(away).sweep(&told).await.unwrap();
-            fleet.host(away).resident(stale).is_none().then_some(())
-        })
-        .await;
-    fleet
-        .until("nor of the other", async || {
-            fleet.host(away).sweep(&told).await.unwrap();
-            fleet.host(away).all().is_empty().then_some(())
-        })
-        .await;
+    eventually("nothing is left of it", async || {
+        fleet.host(away).sweep(&told).await.unwrap();
+        fleet.host(away).resident(stale).is_none().then_some(())
+    })
+    .await;
+    eventually("nor of the other", async || {
+        fleet.host(away).sweep(&told).await.unwrap();
+        fleet.host(away).all().is_empty().then_some(())
+    })
+    .await;
     assert_eq!(fleet.hash(away).records, 0);
     fleet.put("key049x").await;
     fleet.stop().await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{KeyRange, Mutation};
+use thermocline_harness::eventually;
 use thermocline_shard::command::Write;
 use thermocline_shard::host::{Consistency, ReadError, WriteError};
 use thermocline_shard::{Epoch, ReplicaId};
@@ -45,13 +46,12 @@ async fn a_change_of_voters_that_nobody_goes_on_with_is_brought_to_its_end_by_wh
     assert!(asked.is_err(), "{asked:?}");
     assert!(resident.replica().group().is_joint());
     [ONE, TWO, THREE].into_iter().for_each(|node| fleet.stick(node, false));
-    fleet
-        .until("the members are agreed upon", async || {
-            let (node, _) = fleet.leader(SHARD).await;
-            let group = fleet.host(node).of_shard(SHARD)?.replica().group();
-            (group.is_agreed() && group.voters == [voters.clone()]).then_some(())
-        })
-        .await;
+    eventually("the members are agreed upon", async || {
+        let (node, _) = fleet.leader(SHARD).await;
+        let group = fleet.host(node).of_shard(SHARD)?.replica().group();
+        (group.is_agreed() && group.voters == [voters.clone()]).then_some(())
+    })
+    .await;
     fleet.put("after").await;
     fleet.stop().await;
 }
@@ -74,7 +74,7 @@ async fn a_witness_that_leads_because_nobody_else_can_answers_no_client() {
         let group = witness.replica().group();
         (group.leads() && group.acknowledged_ago.is_some()).then_some(())
     };
-    fleet.until("the witness leads, and the other one says so", leads).await;
+    eventually("the witness leads, and the other one says so", leads).await;
     let put = Mutation::Put { key: Bytes::from_static(b"key"), value: Bytes::from_static(b"value") };
     let write = Write { request: None, epoch: Epoch(1), conditions: Vec::new(), mutations: vec![put] };
     let written = tokio::time::timeout(Duration::from_secs(5), witness.write(write)).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use thermocline_engine::KeyRange;
+use thermocline_harness::eventually;
 use thermocline_shard::host::{Consistency, LogBounds};
 use thermocline_shard::job::{JobKind, JobOutcome};
 use thermocline_shard::{NodeId, ReplicaId, ShardId};
@@ -27,14 +28,13 @@ async fn with_reader(log_bounds: LogBounds) -> Fleet {
 async fn answers(fleet: &Fleet, key: &'static str) {
     fleet.put(key).await;
     let host = fleet.host(FOUR);
-    fleet
-        .until("the reader answers", async || {
-            let owner = host.owner(key.as_bytes())?;
-            let reading = owner.begin_read(&KeyRange::single(key.as_bytes()), Consistency::Follower).await.ok()?;
-            assert!(host.store().get(key.as_bytes()).unwrap().is_some(), "{key}");
-            reading.confirm().ok()
-        })
-        .await;
+    eventually("the reader answers", async || {
+        let owner = host.owner(key.as_bytes())?;
+        let reading = owner.begin_read(&KeyRange::single(key.as_bytes()), Consistency::Follower).await.ok()?;
+        assert!(host.store().get(key.as_bytes()).unwrap().is_some(), "{key}");
+        reading.confirm().ok()
+    })
+    .await;
 }
 
 async fn follower(fleet: &Fleet) -> NodeId {
@@ -48,7 +48,7 @@ async fn a_reader_answers_whoever_leads_and_after_a_restart_and_no_write_counts_
     answers(&fleet, "key100").await;
     let (leader, other) = (fleet.leader(SHARD).await.0, follower(&fleet).await);
     fleet.cut(leader);
-    fleet.until("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
+    eventually("another one leads", async || (fleet.leader(SHARD).await.0 == other).then_some(())).await;
     answers(&fleet, "key101").await;
     fleet.join(leader);
     fleet.restart(FOUR).await;
@@ -100,11 +100,11 @@ async fn a_dead_reader_stops_no_write_holds_no_log_for_long_and_goes_by_the_inde
     }
     for node in [ONE, TWO, THREE] {
         let short = async || (replica(node).log_bytes() <= SMALL.kept_bytes).then_some(());
-        fleet.until("the log is short again", short).await;
+        eventually("the log is short again", short).await;
     }
     let leader = fleet.leader(SHARD).await.0;
     let marked = async || (replica(leader).purged() > replica(FOUR).group().last).then_some(());
-    fleet.until("what it lacks is in no log", marked).await;
+    eventually("what it lacks is in no log", marked).await;
     fleet.join(FOUR);
     answers(&fleet, "after").await;
     fleet.cut(FOUR);
@@ -112,7 +112,7 @@ async fn a_dead_reader_stops_no_write_holds_no_log_for_long_and_goes_by_the_inde
     let told = told(&fleet, SHARD).await;
     fleet.join(FOUR);
     let alone = async || (replica(FOUR).heard_ago() > ALONE).then_some(());
-    fleet.until("nobody speaks to it", alone).await;
+    eventually("nobody speaks to it", alone).await;
     fleet.host(FOUR).sweep(&told).await.unwrap();
     assert!(fleet.host(FOUR).all().is_empty());
     assert_eq!(fleet.hash(FOUR).records, 0);

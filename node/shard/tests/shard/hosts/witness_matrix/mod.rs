@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use thermocline_harness::eventually;
 use thermocline_shard::host::LogBounds;
 use thermocline_shard::job::{JobKind, JobOutcome};
 use thermocline_shard::{NodeId, ReplicaId};
@@ -114,7 +115,7 @@ async fn fall_behind(fleet: &Fleet, leader: NodeId, other: NodeId, lag: Lag, wri
             let lacks = log(other).replica().group().last;
             for node in [leader, THREE] {
                 let gone = async || (log(node).replica().purged() > lacks).then_some(());
-                fleet.until("no log has what it lacks", gone).await;
+                eventually("no log has what it lacks", gone).await;
             }
         }
     }
@@ -148,7 +149,7 @@ async fn nothing_is_lost(victim: Victim, fault: Fault, lag: Lag, moving: bool) {
         members = members.map(|node| if node == leaving { FOUR } else { node });
         fleet.keep_joint(Some(FOUR));
         fleet.begin_job(SHARD, 3, replacement(&fleet, leaving)).await;
-        fleet.until("the members are joint", async || fleet.is_kept_joint().then_some(())).await;
+        eventually("the members are joint", async || fleet.is_kept_joint().then_some(())).await;
     }
     let acknowledged = shard.replica().group().applied;
     drop(shard);
@@ -234,7 +235,7 @@ async fn writes_outlast(victim: Victim) {
     fleet.cut(FOUR);
     fleet.begin_job(SHARD, 3, kind).await;
     let before = writing.acknowledged();
-    fleet.until("writes go on", async || (writing.acknowledged() > before + 100).then_some(())).await;
+    eventually("writes go on", async || (writing.acknowledged() > before + 100).then_some(())).await;
     let before = writing.acknowledged();
     fleet.join(FOUR);
     fleet.ended(SHARD, 3, JobOutcome::Done).await;

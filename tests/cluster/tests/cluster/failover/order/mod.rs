@@ -26,10 +26,6 @@ fn start(spec: Spec) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn connect(cluster: &Cluster, node: &str) -> Result<redis::Connection> {
-    Ok(redis::Client::open(format!("redis://{}", cluster.redis(node)?))?.get_connection()?)
-}
-
 /// Sends commands as `nc -N` does. Returns all replies, with spaces for line ends.
 fn half_close(cluster: &Cluster, node: &str, commands: &str) -> Result<String> {
     let (mut stream, mut replies) = (TcpStream::connect(cluster.redis(node)?)?, String::new());
@@ -88,7 +84,7 @@ fn a_half_closed_connection_runs_its_commands_until_one_lacks_a_leader() -> Resu
         assert!(replies.starts_with("+PONG -ERR the input ended") && replies.ends_with("dropped"), "{replies}");
         frozen.iter().try_for_each(|node| cluster.resume(node))?;
         cluster.settled_shards()?;
-        assert!(!until("the shard serves", || Ok(connect(&cluster, node)?.exists::<_, bool>("later")?))?);
+        assert!(!until("the shard serves", || Ok(cluster.connect(node)?.exists::<_, bool>("later")?))?);
     }
     cluster.finish()
 }
@@ -103,7 +99,7 @@ async fn a_cancelled_call_that_waits_for_a_latch_is_never_applied() -> Result<()
     let keys = eventually("the calls are cancelled while a script holds their latches", async || {
         round += 1;
         let keys = ["by-client", "forwarded", "in-transaction", "other-shard"].map(|key| format!("{key}{round}"));
-        let (mut redis, mut script) = (connect(&cluster, &shard.leader)?, redis::cmd("EVAL"));
+        let (mut redis, mut script) = (cluster.connect(&shard.leader)?, redis::cmd("EVAL"));
         script.arg("while true do end").arg(3).arg(&keys[..3]);
         let script = std::thread::spawn(move || script.exec(&mut redis));
         tokio::time::sleep(SECOND / 2).await;
@@ -111,14 +107,14 @@ async fn a_cancelled_call_that_waits_for_a_latch_is_never_applied() -> Result<()
         let put = async { timeout(SECOND / 2, client.put(keys[0].clone(), "late")).await.is_err() };
         let cancelled = tokio::join!(put, write(&keys[1..2]), write(&keys[2..]));
         tokio::time::sleep(SECOND).await;
-        let applied: usize = connect(&cluster, &shard.leader)?.exists(&keys)?;
+        let applied: usize = cluster.connect(&shard.leader)?.exists(&keys)?;
         let were_latched = cancelled == (true, true, true) && applied == 0 && !script.is_finished();
         ensure!(script.join().unwrap().is_err() && were_latched, "the script began too late or ended too soon");
         Ok(keys)
     })
     .await?;
     sleep(SECOND);
-    let values: Vec<Option<String>> = connect(&cluster, &shard.leader)?.mget(&keys)?;
+    let values: Vec<Option<String>> = cluster.connect(&shard.leader)?.mget(&keys)?;
     assert_eq!(values, [None, None, None, None], "{keys:?}");
     cluster.finish()
 }
