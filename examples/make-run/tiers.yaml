@@ -1,5 +1,5 @@
 # `thermoctl demo` loads ten times the size of the hot tier, each record on two of three nodes. A tenth of the records is hot: that
-# fits the hot tier, but not the caches. All tiers are directories on one disk, and `throttle` emulates the slower media.
+# fits the hot tier, and the row caches. All tiers are directories on one disk, and `throttle` emulates the slower media.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:

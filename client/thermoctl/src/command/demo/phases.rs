@@ -14,6 +14,8 @@ pub(super) struct Sample {
     operations: u64,
     /// Reads since a node's start, by the tier's rank and name, and the node's id.
     reads: BTreeMap<(u32, String, u64), u64>,
+    /// Row cache hits since a node's start, by its id.
+    memory_reads: BTreeMap<u64, u64>,
 }
 
 /// A tier's part of the reads of a phase.
@@ -32,6 +34,8 @@ pub(super) struct TierReads {
 pub(super) struct Phase {
     seconds: f64,
     pub(super) operations_per_second: f64,
+    /// The row cache's share of all reads, from 0 to 1.
+    memory_share: f64,
     /// Fastest first.
     tiers: Vec<TierReads>,
 }
@@ -68,7 +72,8 @@ impl Sample {
         let reads = statuses
             .iter()
             .flat_map(|node| node.tiers.iter().map(|tier| ((tier.rank, tier.name.clone(), node.node_id), tier.reads)));
-        Self { at, operations, reads: reads.collect() }
+        let hits = statuses.iter().map(|node| (node.node_id, node.row_cache.unwrap_or_default().hits));
+        Self { at, operations, reads: reads.collect(), memory_reads: hits.collect() }
     }
 
     /// The phase from `earlier` to this sample. A node that only one of the two knows is left out.
@@ -79,6 +84,8 @@ impl Sample {
             *by_tier.entry((*rank, tier)).or_default() += reads.saturating_sub(*before);
         }
         let all = by_tier.values().sum::<u64>().max(1) as f64;
+        let new_hits = |(node, hits): (&u64, &u64)| Some(hits.saturating_sub(*earlier.memory_reads.get(node)?));
+        let hits = self.memory_reads.iter().filter_map(new_hits).sum::<u64>() as f64;
         let tiers = by_tier.into_iter().map(|((_, tier), reads)| TierReads {
             tier: tier.to_owned(),
             reads,
@@ -86,15 +93,22 @@ impl Sample {
         });
         let seconds = self.at.saturating_duration_since(earlier.at).as_secs_f64();
         let operations = self.operations.saturating_sub(earlier.operations);
-        Phase { seconds, operations_per_second: operations as f64 / seconds.max(0.001), tiers: tiers.collect() }
+        let operations_per_second = operations as f64 / seconds.max(0.001);
+        Phase { seconds, operations_per_second, memory_share: hits / (hits + all), tiers: tiers.collect() }
     }
 }
 
 impl Phase {
-    /// The tiers' shares on one line.
+    /// Memory and each tier, with its share of all reads.
+    fn sources(&self) -> impl Iterator<Item = (&str, f64)> {
+        let tiers = self.tiers.iter().map(|of| (of.tier.as_str(), of.share * (1.0 - self.memory_share)));
+        [("memory", self.memory_share)].into_iter().chain(tiers)
+    }
+
+    /// The shares on one line.
     pub(super) fn shares(&self) -> String {
         let shares: Vec<String> =
-            self.tiers.iter().map(|of| format!("{} {:.0} %", of.tier, of.share * 100.0)).collect();
+            self.sources().map(|(name, share)| format!("{name} {:.0} %", share * 100.0)).collect();
         shares.join(", ")
     }
 }
@@ -132,16 +146,16 @@ impl Tiering {
     pub(super) fn text(&self, printer: &Printer) -> String {
         let phases =
             [("before promotion", &self.before), ("after promotion", &self.after), ("after the node loss", &self.last)];
-        let tiers: Vec<String> = self.before.tiers.iter().map(|of| of.tier.to_uppercase()).collect();
+        let tiers: Vec<String> = self.before.sources().map(|(name, _)| name.to_uppercase()).collect();
         let header: Vec<&str> =
             ["PHASE", "THROUGHPUT", "SPEEDUP"].into_iter().chain(tiers.iter().map(String::as_str)).collect();
         let rows = phases.map(|(name, phase)| {
             let speedup = phase.operations_per_second / self.before.operations_per_second.max(1.0);
             let first = [name.to_owned(), rate(phase.operations_per_second), format!("{speedup:.1} x")];
-            first.into_iter().chain(phase.tiers.iter().map(|of| percent(of.share))).collect()
+            first.into_iter().chain(phase.sources().map(|(_, share)| percent(share))).collect()
         });
         format!(
-            "{}{}: shares of the reads that reached a tier.\n{}",
+            "{}{}: shares of all reads.\n{}",
             printer.table(&header, rows.into()),
             tiers.join(", "),
             self.sizes.text()
@@ -159,7 +173,9 @@ mod tests {
 
     fn node(node_id: u64, hot: u64, cold: u64) -> NodeStatus {
         let tier = |name: &str, rank, reads| TierStatus { name: name.into(), rank, reads, ..TierStatus::default() };
-        NodeStatus { node_id, tiers: vec![tier("hot", 0, hot), tier("cold", 20, cold)], ..NodeStatus::default() }
+        let row_cache = Some(CacheStatus { hits: hot + cold, ..CacheStatus::default() });
+        let tiers = vec![tier("hot", 0, hot), tier("cold", 20, cold)];
+        NodeStatus { node_id, row_cache, tiers, ..NodeStatus::default() }
     }
 
     #[test]
@@ -168,6 +184,7 @@ mod tests {
         let earlier = Sample::of(&[node(1, 10, 9000), node(2, 5, 5)], 100, start);
         let later = Sample::of(&[node(1, 100, 9010), node(3, 0, 700)], 500, start + Duration::from_secs(2));
         let phase = later.since(&earlier);
-        assert_eq!((phase.shares().as_str(), phase.operations_per_second), ("hot 90 %, cold 10 %", 200.0));
+        assert_eq!((phase.shares().as_str(), phase.operations_per_second), ("memory 50 %, hot 45 %, cold 5 %", 200.0));
+        assert_eq!(phase.tiers[0].share, 0.9, "in JSON, a share is of the tier reads");
     }
 }
