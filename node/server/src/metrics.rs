@@ -17,6 +17,9 @@ pub mod snapshot;
 mod storage;
 mod traffic;
 
+use prometheus::Registry;
+use prometheus::core::Collector;
+
 pub use replicas::ReplicaFigures;
 pub use requests::{NodeMetrics, RequestTimer, Rpc};
 pub(crate) use resources::ListenerMetrics;
@@ -51,6 +54,10 @@ pub struct Definition {
     pub kind: Kind,
     /// Its labels.
     pub labels: &'static [&'static str],
+}
+
+fn registered<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> prometheus::Result<C> {
+    registry.register(Box::new(collector.clone())).map(|()| collector)
 }
 
 macro_rules! definitions {

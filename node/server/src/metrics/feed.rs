@@ -6,8 +6,7 @@ use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, Opts, PullingGauge,
 use thermocline_changes::{ArchiveMetrics, WatchMetrics};
 use thermocline_shard::feed::Journal;
 
-use super::maintenance::registered;
-use super::{ARCHIVE_VALUES, Definition, WATCH_STREAMS};
+use super::{ARCHIVE_VALUES, Definition, WATCH_STREAMS, registered};
 
 pub(super) fn register(registry: &Registry) -> prometheus::Result<(WatchMetrics, ArchiveMetrics)> {
     let counter = |definition: Definition| registered(registry, IntCounter::new(definition.name, definition.help)?);

@@ -1,11 +1,10 @@
 //! Metrics of the expiry sweeper, the scrub, and the repair of damaged replicas.
 
-use prometheus::core::Collector;
 use prometheus::{IntCounter, IntGauge, Registry};
 use thermocline_maintenance::expiry::ExpiryMetrics;
 use thermocline_maintenance::scrub::ScrubMetrics;
 
-use super::Definition;
+use super::{Definition, registered};
 
 pub(super) fn register(registry: &Registry) -> prometheus::Result<(ExpiryMetrics, ScrubMetrics)> {
     let counter = |definition: Definition| registered(registry, IntCounter::new(definition.name, definition.help)?);
@@ -25,8 +24,4 @@ pub(super) fn register(registry: &Registry) -> prometheus::Result<(ExpiryMetrics
         rebuilds: counter(super::REPLICA_REBUILDS)?,
     };
     Ok((expiry, scrub))
-}
-
-pub(super) fn registered<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> prometheus::Result<C> {
-    registry.register(Box::new(collector.clone())).map(|()| collector)
 }

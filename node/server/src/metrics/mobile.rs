@@ -1,11 +1,9 @@
 //! Counts the calls of mobile stores, which name their purpose in the request metadata.
 
-use prometheus::core::Collector;
-use prometheus::proto::MetricFamily;
-use prometheus::{IntCounterVec, Opts};
+use prometheus::{IntCounterVec, Opts, Registry};
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
-use super::MOBILE_REQUESTS;
+use super::{MOBILE_REQUESTS, registered};
 
 static OPERATION_METADATA: HeaderName = HeaderName::from_static("thermocline-mobile");
 /// Other values are ignored, so that a client cannot create series.
@@ -15,13 +13,13 @@ const OPERATIONS: [&str; 5] = ["pull", "push", "conflict", "fetch", "marker"];
 pub(super) struct MobileMetrics(IntCounterVec);
 
 impl MobileMetrics {
-    pub(super) fn new() -> Result<Self, prometheus::Error> {
+    pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let requests =
             IntCounterVec::new(Opts::new(MOBILE_REQUESTS.name, MOBILE_REQUESTS.help), MOBILE_REQUESTS.labels)?;
         for operation in OPERATIONS {
             requests.with_label_values(&[operation]);
         }
-        Ok(Self(requests))
+        registered(registry, requests).map(Self)
     }
 
     pub(super) fn count(&self, headers: &HeaderMap) {
@@ -30,9 +28,5 @@ impl MobileMetrics {
         {
             self.0.with_label_values(&[operation]).inc();
         }
-    }
-
-    pub(super) fn collect(&self) -> Vec<MetricFamily> {
-        self.0.collect()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts};
+use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry};
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -57,15 +57,17 @@ pub struct NodeMetrics {
     duration: HistogramVec,
     in_flight: IntGauge,
     traffic: Traffic,
+    registry: Registry,
 }
 
 impl NodeMetrics {
     /// Instruments at zero, for every call: a rate can be taken from the first scrape on.
     pub fn new() -> Result<Arc<Self>, prometheus::Error> {
+        let registry = Registry::new();
         let metrics = Self {
-            resources: ResourceMetrics::new()?,
+            resources: ResourceMetrics::new(&registry)?,
             storage: crate::last_known::LastKnown::default(),
-            mobile: MobileMetrics::new()?,
+            mobile: MobileMetrics::new(&registry)?,
             ended: IntCounterVec::new(options(&REQUESTS), REQUESTS.labels)?,
             duration: HistogramVec::new(
                 HistogramOpts::from(options(&REQUEST_DURATION)).buckets(BUCKETS.to_vec()),
@@ -73,6 +75,7 @@ impl NodeMetrics {
             )?,
             in_flight: IntGauge::with_opts(options(&REQUESTS_IN_FLIGHT))?,
             traffic: Traffic::default(),
+            registry,
         };
         for rpc in Rpc::ALL {
             metrics.ended.with_label_values(&[rpc.label(), code_label(Code::Ok)]);
@@ -106,8 +109,8 @@ impl NodeMetrics {
     /// What was counted so far.
     pub fn collect(&self) -> Vec<MetricFamily> {
         let mut families = self.ended.collect();
-        families.extend(self.resources.collect());
-        families.extend(self.mobile.collect());
+        families.extend(self.resources.redis.collect());
+        families.extend(self.registry.gather());
         families.extend(self.duration.collect());
         families.extend(self.in_flight.collect());
         families

@@ -1,7 +1,5 @@
 //! Metrics of the node's connections and of its devices' saturation.
 
-use prometheus::core::Collector;
-use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use thermocline_changes::{ArchiveMetrics, WatchMetrics};
 use thermocline_maintenance::expiry::ExpiryMetrics;
@@ -10,7 +8,7 @@ use thermocline_maintenance::scrub::ScrubMetrics;
 use super::redis::RedisMetrics;
 use super::{
     ACCEPT_ERRORS, BUCKETS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CUT_PAUSE, Definition, IO_SATURATION,
-    LAST_BACKUP, SecurityMetrics,
+    LAST_BACKUP, SecurityMetrics, registered,
 };
 
 /// The instruments of all listeners and devices.
@@ -26,7 +24,6 @@ pub(crate) struct ResourceMetrics {
     pub(crate) scrub: ScrubMetrics,
     pub(crate) last_backup: IntGauge,
     pub(crate) cut_pause: Histogram,
-    registry: Registry,
     open: IntGaugeVec,
     limit: IntGaugeVec,
     dropped: IntCounterVec,
@@ -46,26 +43,28 @@ pub(crate) struct ListenerMetrics {
 }
 
 impl ResourceMetrics {
-    pub(super) fn new() -> Result<Self, prometheus::Error> {
+    pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let options = |definition: &Definition| Opts::new(definition.name, definition.help);
-        let registry = Registry::new();
-        let (watch, archive) = super::feed::register(&registry)?;
-        let (expiry, scrub) = super::maintenance::register(&registry)?;
+        let pauses = HistogramOpts::from(options(&CUT_PAUSE)).buckets(BUCKETS.to_vec());
+        let (watch, archive) = super::feed::register(registry)?;
+        let (expiry, scrub) = super::maintenance::register(registry)?;
         Ok(Self {
-            io_saturation: Gauge::with_opts(options(&IO_SATURATION))?,
-            security: SecurityMetrics::new()?,
+            io_saturation: registered(registry, Gauge::with_opts(options(&IO_SATURATION))?)?,
+            security: SecurityMetrics::new(registry)?,
             redis: RedisMetrics::new()?,
             watch,
             archive,
             expiry,
             scrub,
-            registry,
-            last_backup: IntGauge::with_opts(options(&LAST_BACKUP))?,
-            cut_pause: Histogram::with_opts(HistogramOpts::from(options(&CUT_PAUSE)).buckets(BUCKETS.to_vec()))?,
-            open: IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?,
-            limit: IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?,
-            dropped: IntCounterVec::new(options(&CONNECTIONS_DROPPED), CONNECTIONS_DROPPED.labels)?,
-            accept_errors: IntCounterVec::new(options(&ACCEPT_ERRORS), ACCEPT_ERRORS.labels)?,
+            last_backup: registered(registry, IntGauge::with_opts(options(&LAST_BACKUP))?)?,
+            cut_pause: registered(registry, Histogram::with_opts(pauses)?)?,
+            open: registered(registry, IntGaugeVec::new(options(&CONNECTIONS), CONNECTIONS.labels)?)?,
+            limit: registered(registry, IntGaugeVec::new(options(&CONNECTIONS_LIMIT), CONNECTIONS_LIMIT.labels)?)?,
+            dropped: registered(
+                registry,
+                IntCounterVec::new(options(&CONNECTIONS_DROPPED), CONNECTIONS_DROPPED.labels)?,
+            )?,
+            accept_errors: registered(registry, IntCounterVec::new(options(&ACCEPT_ERRORS), ACCEPT_ERRORS.labels)?)?,
         })
     }
 
@@ -81,18 +80,5 @@ impl ResourceMetrics {
             handshake_timeouts: dropped("handshake_timeout"),
             accept_errors: self.accept_errors.with_label_values(&[listener]),
         }
-    }
-
-    pub(super) fn collect(&self) -> Vec<MetricFamily> {
-        let collectors: [&dyn Collector; 6] =
-            [&self.io_saturation, &self.open, &self.limit, &self.dropped, &self.accept_errors, &self.last_backup];
-        collectors
-            .into_iter()
-            .flat_map(|collector| collector.collect())
-            .chain(self.cut_pause.collect())
-            .chain(self.security.collect())
-            .chain(self.redis.collect())
-            .chain(self.registry.gather())
-            .collect()
     }
 }

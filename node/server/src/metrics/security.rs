@@ -1,11 +1,9 @@
 //! Metrics of TLS and authentication.
 
-use prometheus::core::Collector;
-use prometheus::proto::MetricFamily;
-use prometheus::{Gauge, GaugeVec, IntCounterVec, Opts};
+use prometheus::{Gauge, GaugeVec, IntCounterVec, Opts, Registry};
 use thermocline_security::Validity;
 
-use super::{AUTHENTICATION_FAILURES, CA_EXPIRY, CERTIFICATE_EXPIRY};
+use super::{AUTHENTICATION_FAILURES, CA_EXPIRY, CERTIFICATE_EXPIRY, registered};
 
 const REASONS: [&str; 6] = ["handshake", "certificate", "plaintext", "anonymous", "password", "throttled"];
 const CAS: [&str; 2] = ["intermediate", "root"];
@@ -19,7 +17,7 @@ pub(crate) struct SecurityMetrics {
 }
 
 impl SecurityMetrics {
-    pub(super) fn new() -> Result<Self, prometheus::Error> {
+    pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let options = Opts::new(AUTHENTICATION_FAILURES.name, AUTHENTICATION_FAILURES.help);
         let failures = IntCounterVec::new(options, AUTHENTICATION_FAILURES.labels)?;
         for reason in REASONS {
@@ -29,7 +27,8 @@ impl SecurityMetrics {
         for ca in CAS {
             ca_expiry.with_label_values(&[ca]);
         }
-        Ok(Self { expiry: Gauge::new(CERTIFICATE_EXPIRY.name, CERTIFICATE_EXPIRY.help)?, ca_expiry, failures })
+        let expiry = registered(registry, Gauge::new(CERTIFICATE_EXPIRY.name, CERTIFICATE_EXPIRY.help)?)?;
+        Ok(Self { expiry, ca_expiry: registered(registry, ca_expiry)?, failures: registered(registry, failures)? })
     }
 
     pub(crate) fn set_expiry(&self, validity: &Validity) {
@@ -41,9 +40,5 @@ impl SecurityMetrics {
 
     pub(crate) fn count_refusal(&self, reason: &'static str) {
         self.failures.with_label_values(&[reason]).inc();
-    }
-
-    pub(super) fn collect(&self) -> Vec<MetricFamily> {
-        [self.expiry.collect(), self.ca_expiry.collect(), self.failures.collect()].concat()
     }
 }
