@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
@@ -20,7 +21,7 @@ use tempfile::TempDir;
 
 pub use self::shards::Shard;
 pub use self::users::{ADMIN, password};
-use crate::{CLUSTER, NODES, Programs, Site, Spec, stdout_of, until};
+use crate::{CLUSTER, NODES, Process, Programs, Site, Spec, stdout_of, until};
 
 const NODE_BINARY: &str = "THERMOCLINE_NODE_BINARY";
 /// The lines that a failed test prints of all logs together. Its error follows them, and CI shows only the start of the output.
@@ -43,6 +44,7 @@ pub struct Cluster {
     /// After [`Self::open`]: the build that each node must run, and its process.
     tracked: BTreeMap<String, (Programs, u32)>,
     on_drop: OnDrop,
+    _watchdog: Option<Process>,
     temporary: Option<TempDir>,
 }
 
@@ -112,6 +114,7 @@ impl Cluster {
     #[must_use]
     pub fn at(site: Site, programs: Programs) -> Self {
         Self {
+            _watchdog: watchdog(&site, &programs).inspect_err(|error| eprintln!("no watchdog: {error:#}")).ok(),
             name: CLUSTER.to_owned(),
             site,
             programs,
@@ -291,4 +294,13 @@ impl Drop for Cluster {
             eprintln!("the cluster did not stop: {error:#}");
         }
     }
+}
+
+/// Stops the cluster if this process dies without dropping it, which closes the shell's input. The supervisor is detached, so
+/// Ctrl-C and the test runner's timeout miss it. The shell has its own process group, so that they miss the shell too.
+fn watchdog(site: &Site, programs: &Programs) -> Result<Process> {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#"read -r line; exec "$0" local down"#]).arg(programs.command("thermoctl").get_program());
+    shell.env_clear().env("THERMOCLINE_HOME", site.state()).process_group(0);
+    Process::spawn(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
