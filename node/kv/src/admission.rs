@@ -252,14 +252,16 @@ impl AdmissionPool {
     }
 
     /// Runs a step of a bulk read within its [share](BulkShare) of a tier. It is never refused or shed, so callers bound their number.
+    /// At `start_by` it runs without a turn.
     pub(crate) async fn run_bulk<T: Send + 'static>(
         &self,
         tier: usize,
+        start_by: Option<Instant>,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, AdmissionError> {
         let queue = self.queue(tier);
+        let turn = if queue.speed.is_quick() { None } else { until(start_by, queue.bulk_share.turn()).await };
         let slot = Arc::clone(&queue.bulk_slots).acquire_owned().await.map_err(lost)?;
-        let turn = if queue.speed.is_quick() { None } else { queue.bulk_share.turn().await };
         let permit = Arc::clone(&queue.permits).acquire_owned().await.map_err(lost)?;
         let task = queue.workers.spawn(move || {
             let _held = (slot, turn, permit);

@@ -109,3 +109,16 @@ async fn a_slow_read_lowers_the_depth_of_a_slower_tier_and_the_pool_still_drains
     assert_eq!(pool.state().running, 0);
     assert!(pool.drained(Duration::from_secs(5)).await);
 }
+
+#[tokio::test]
+async fn a_bulk_step_that_is_due_overtakes_those_that_wait_for_a_turn() {
+    let pool = AdmissionPool::new(SMALL);
+    let share = &pool.queue(1).bulk_share;
+    let (_client, _turn) = (share.client_read(), share.turn().await);
+    let overtook = tokio::select! {
+        biased;
+        _ = pool.run_bulk(1, None, || ()) => false,
+        due = pool.run_bulk(1, Some(Instant::now()), || ()) => due.is_ok(),
+    };
+    assert!(overtook);
+}

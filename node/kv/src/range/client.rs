@@ -10,14 +10,16 @@ use thermocline_shard::operation::{detailed, is_expired};
 use thermocline_structures::keys::PREFIX as MAPPED_KEYS;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::RangeReader;
-use crate::Result;
 use crate::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
+use crate::{ErrorKind, Result};
 
 /// An eviction waits for a younger snapshot to end, which costs less than a spill.
 const SPILL_AFTER: Duration = Duration::from_millis(100);
+/// A scan that has waited this long for its client is stalled. An eviction under full write load waits longer for it.
+const STALLED_AFTER: Duration = Duration::from_millis(250);
 /// A longer seek has probably waited for the slowest device.
 const SLOW_SEEK: Duration = Duration::from_millis(4);
 /// Records of one chunk, at most.
@@ -123,8 +125,9 @@ impl ClientScan {
     }
 
     /// Awaits `ready` between two steps. Meanwhile a snapshot that lasts gives up all but `rest`, and stops pinning the fastest tier.
-    pub async fn pause<T>(&mut self, rest: &KeyRange, ready: impl Future<Output = T>) -> T {
-        let Some(ScanSnapshot::Pinning { taken, .. }) = self.snapshot else { return ready.await };
+    /// A stalled scan that gets no slot to spill fails at the next eviction.
+    pub async fn pause<T>(&mut self, rest: &KeyRange, ready: impl Future<Output = T>) -> Result<T> {
+        let Some(ScanSnapshot::Pinning { taken, .. }) = self.snapshot else { return Ok(ready.await) };
         let (slots, mut ready) = (self.view.ranges.pool.spilling_scans(), Box::pin(ready));
         let slot = async move {
             // A new timer may not be ready at once, and would lose against a client that keeps up.
@@ -133,15 +136,24 @@ impl ClientScan {
             }
             slots.acquire_owned().await
         };
-        let slot = tokio::select! {
-            biased;
-            Ok(slot) = slot => slot,
-            outcome = &mut ready => return outcome,
+        let mut slot = Box::pin(slot);
+        let slot = loop {
+            tokio::select! {
+                biased;
+                slot = &mut slot => break slot.map_err(|_| EngineError::Cancelled)?,
+                outcome = &mut ready => return Ok(outcome),
+                () = sleep(STALLED_AFTER) => {}
+            }
+            if matches!(&self.snapshot, Some(ScanSnapshot::Pinning { snapshot, .. }) if snapshot.blocks_eviction()) {
+                let message =
+                    "too many stalled scans hold space in the fastest tier; resume the scan from the last key";
+                return Err(ErrorKind::Unavailable.error(message));
+            }
         };
         if let Some(ScanSnapshot::Pinning { snapshot, .. }) = self.snapshot.take() {
             self.snapshot = Some(ScanSnapshot::Spilling { snapshot: snapshot.confine(rest.clone()), _slot: slot });
         }
-        ready.await
+        Ok(ready.await)
     }
 }
 

@@ -47,7 +47,7 @@ impl RangeReader {
         step: impl FnOnce(&Engine) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T> {
         let engine = self.engine.clone();
-        Ok(self.pool.run_bulk(self.slowest_tier(), move || step(&engine)).await??)
+        Ok(self.pool.run_bulk(self.slowest_tier(), None, move || step(&engine)).await??)
     }
 }
 

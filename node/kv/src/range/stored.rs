@@ -7,9 +7,13 @@ use thermocline_engine::{Engine, KeyRange, RangeSnapshot, Record, ScanOptions, T
 use thermocline_shard::feed::{Span, Tail};
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::is_expired;
+use tokio::time::{Duration, Instant};
 
 use super::{RangeReader, confirmed};
 use crate::{ErrorKind, Result};
+
+/// The first page waits at most this long for its turn: a feed poll reads only that one, and loses its place when it times out.
+const FIRST_TURN_WAIT: Duration = Duration::from_secs(3);
 
 /// A range at one feed position. Later splits, moves and leader changes do not affect it.
 pub struct StoredPages {
@@ -17,6 +21,7 @@ pub struct StoredPages {
     snapshot: Arc<RangeSnapshot>,
     position: u64,
     next: Option<Vec<u8>>,
+    start_by: Option<Instant>,
     now_ms: u64,
 }
 
@@ -38,7 +43,8 @@ impl RangeReader {
                 .map_err(|error| ErrorKind::Unavailable.error(chain(&error)))?
                 .ok_or_else(|| ErrorKind::Unavailable.error("the shard has changed or its replica is stalled"))?;
             let (next, snapshot) = (Some(range.start().to_vec()), Arc::new(snapshot?.confine(range)));
-            Ok(StoredPages { ranges: self.clone(), snapshot, position, next, now_ms: now_ms.max(clock_ms) })
+            let start_by = Some(Instant::now() + FIRST_TURN_WAIT);
+            Ok(StoredPages { ranges: self.clone(), snapshot, position, next, start_by, now_ms: now_ms.max(clock_ms) })
         };
         confirmed(resident, &keys, consistency, open).await
     }
@@ -70,7 +76,8 @@ impl StoredPages {
         let Some(from) = self.next.clone() else { return Ok(TieredPage::default()) };
         self.snapshot.release_before(&from);
         let snapshot = Arc::clone(&self.snapshot);
-        let mut page = self.ranges.bulk(move |_| snapshot.page(&from, bytes)).await?;
+        let read = move || snapshot.page(&from, bytes);
+        let mut page = self.ranges.pool.run_bulk(self.ranges.slowest_tier(), self.start_by.take(), read).await??;
         page.records.retain(|record| !is_expired(record.attributes.expires_at_ms, self.now_ms));
         self.next.clone_from(&page.next);
         Ok(page)

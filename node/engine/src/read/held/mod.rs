@@ -34,6 +34,7 @@ use crate::range::KeyRange;
 /// The store as it was at one moment, until it is known which range is to be read.
 pub struct HeldSnapshot {
     view: View,
+    detaches: u64,
     taken: Duration,
 }
 
@@ -74,7 +75,8 @@ struct Declared<'a> {
 
 impl HeldSnapshot {
     pub(crate) fn take(reader: Arc<Reader>) -> Result<Self> {
-        Ok(Self { taken: reader.storage.environment.clock.monotonic(), view: View::take(reader)? })
+        let detaches = reader.held_snapshots.detaches.load(Ordering::Relaxed);
+        Ok(Self { detaches, taken: reader.storage.environment.clock.monotonic(), view: View::take(reader)? })
     }
 
     /// As [`Snapshot::caller_records`].
@@ -91,10 +93,17 @@ impl HeldSnapshot {
         self.view.snapshot()
     }
 
+    /// Whether it keeps records that an eviction should drop. Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn blocks_eviction(&self) -> bool {
+        self.view.reader().held_snapshots.detaches.load(Ordering::Relaxed) != self.detaches
+    }
+
     /// Gives up all but a range.
     #[must_use]
     pub fn confine(self, range: KeyRange) -> RangeSnapshot {
-        let Self { mut view, taken } = self;
+        let Self { mut view, taken, .. } = self;
         view.declare(range.clone());
         let reader = Arc::clone(view.reader());
         let held = Arc::new(Held {

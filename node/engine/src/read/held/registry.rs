@@ -1,6 +1,6 @@
 //! The held snapshots of a store, and when each is spilled (ADR 0041).
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(crate) struct HeldSnapshots {
     snapshots: Mutex<Vec<Weak<Held>>>,
     /// The spiller deletes them, so that dropping a snapshot does not wait for the slowest device.
     files: Mutex<Vec<Arc<TableFile>>>,
+    /// How often an eviction has asked them to detach.
+    pub(super) detaches: AtomicU64,
 }
 
 impl HeldSnapshots {
@@ -39,6 +41,7 @@ impl HeldSnapshots {
 
     /// Has each release its RocksDB snapshot, which keeps evicted records in their tier. Large ones do so in the background.
     pub(crate) fn detach(&self) {
+        self.detaches.fetch_add(1, Ordering::Relaxed);
         let mut budget = AWAITED_BYTES;
         for held in self.all().filter(|held| held.is_attached() && !held.is_queued.load(Ordering::Relaxed)) {
             if let Some(left) = budget.checked_sub(held.spill_bytes()[0]) {

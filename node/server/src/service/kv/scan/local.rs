@@ -56,7 +56,7 @@ pub async fn scan(
     // Every scan lowers the prediction, or one large value would limit the scans of a load without point reads for ever.
     plane.requests.value_sizes().read(0);
     loop {
-        records.pause(reader.position.keys(), sink.ready(until)).await?;
+        records.pause(reader.position.keys(), sink.ready(until)).await??;
         let mut working = plane.scans.request_bytes();
         let expected = VALUES_HELD * plane.requests.value_sizes().expected();
         plane.scans.grow_soon(&mut working, expected, Some(until)).await.map_err(|_| too_many_large_values())?;

@@ -157,7 +157,7 @@ async fn unread_large_values_are_bounded_and_do_not_block_scans_of_small_ones() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_scan_spills_at_an_eviction_and_keeps_its_records() {
+async fn at_an_eviction_sixteen_stalled_scans_spill_and_a_further_one_ends() {
     let folder = tempfile::tempdir().unwrap();
     let mut options = options(folder.path());
     options.tiers[0].settings.size_bytes = 16 << 20;
@@ -168,12 +168,25 @@ async fn a_stalled_scan_spills_at_an_eviction_and_keeps_its_records() {
         plane.engine.put(number.to_string().as_bytes(), &noise.collect::<Vec<_>>(), Durability::Wal).unwrap();
     };
     (0..1000).for_each(put);
-    let stalled = scan_from(&plane, "").await.unwrap();
+    let stalled = futures::future::try_join_all((0..17).map(|_| scan_from(&plane, ""))).await.unwrap();
+    let open_bytes = 16 * (64 << 10);
     let has_spilled = |number| {
         put(number);
         let mut files = folder.path().join("cold/incoming").read_dir().into_iter().flatten().flatten();
         files.any(|file| file.path().extension() == Some("spill".as_ref()))
     };
     assert!((0..50_000).any(has_spilled));
-    assert_eq!(count(stalled).await, 1000);
+    let one_has_ended = async {
+        while plane.scans.open_stream((1 << 30) - open_bytes).is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), one_has_ended).await.unwrap();
+    let mut outcomes = Vec::new();
+    for stream in stalled {
+        let chunks = stream.map(|chunk| chunk.map(|chunk| chunk.records.len()).map_err(|status| status.code()));
+        outcomes.push(chunks.collect::<Vec<_>>().await.into_iter().sum::<Result<usize, tonic::Code>>());
+    }
+    outcomes.retain(|outcome| *outcome != Ok(1000));
+    assert_eq!(outcomes, [Err(tonic::Code::Unavailable)]);
 }
