@@ -35,6 +35,8 @@ impl Scale {
         let resize = |spec: Spec, (tier, mib)| spec.object("StorageTier", tier, json!({"size": format!("{mib}Mi")}));
         let cluster = Cluster::start(sizes.into_iter().fold(Spec::default().paused(), resize))?;
         SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
+        // The witness gets a shard, so that its tier fills too.
+        cluster.move_shard(SHARDS[3])?;
         Ok(cluster)
     }
 }
@@ -81,8 +83,10 @@ impl Load {
         Ok((load, tasks))
     }
 
-    pub async fn finish(&self, scale: &Scale, tasks: JoinSet<()>) -> Result<()> {
-        self.until(scale, "all records are written", || Ok(self.records() >= scale.records)).await?;
+    /// Stops when every record is written, and then overwritten `overwrites` times.
+    pub async fn finish(&self, scale: &Scale, overwrites: u64, tasks: JoinSet<()>) -> Result<()> {
+        let total = scale.records * (1 + overwrites);
+        self.until(scale, "all records are written", || Ok(self.records() >= total)).await?;
         self.is_stopped.store(true, Ordering::Relaxed);
         tokio::time::timeout(TIMEOUT, tasks.join_all()).await?;
         ensure!(self.peaks_mib().iter().all(|peak| *peak > scale.hot_mib / 4), "a hot tier was hardly used");
@@ -146,8 +150,6 @@ fn has_completed(cluster: &Cluster, name: &str) -> Result<bool> {
 
 async fn move_under_load(scale: Scale) -> Result<()> {
     let cluster = scale.start()?;
-    // The receiver gets a shard beforehand, so that its tier is full too.
-    cluster.move_shard(SHARDS[3])?;
     let moved = [("first", cluster.shard_of(SHARDS[0])?), ("second", cluster.shard_of(SHARDS[1])?)];
 
     let (load, tasks) = Load::start(&cluster, &scale).await?;
@@ -161,7 +163,7 @@ async fn move_under_load(scale: Scale) -> Result<()> {
     for (name, _) in &moved {
         load.until(&scale, &format!("the {name} move has completed"), || has_completed(&cluster, name)).await?;
     }
-    load.finish(&scale, tasks).await?;
+    load.finish(&scale, 0, tasks).await?;
 
     for (prefix, (_, before)) in SHARDS.iter().zip(&moved) {
         cluster.transfer_leadership(prefix, before.witness()?)?;

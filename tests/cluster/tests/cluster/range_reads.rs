@@ -23,6 +23,7 @@ const TTL: Duration = Duration::from_secs(60);
 const JOB_LIMIT: Duration = Duration::from_secs(180);
 /// The second half of the records replaces the hot tier's contents twice.
 const SCALE: Scale = Scale { hot_mib: 64, records: 260_000 };
+const OVERWRITES: u64 = 2;
 
 struct ColdReads {
     client: Client,
@@ -100,7 +101,8 @@ async fn the_hot_tier_keeps_its_size_during_a_throttled_backup() -> Result<()> {
     let cluster = SCALE.start()?;
     let (load, tasks) = Load::start(&cluster, &SCALE).await?;
     let mut backup = Process::spawn(&mut cluster.thermoctl(&["backup", &cluster.repository(), "--rate", "256Ki"]))?;
-    load.finish(&SCALE, tasks).await?;
+    until("the backup has stored records", || cluster.directory().join("repository/objects").exists());
+    load.finish(&SCALE, OVERWRITES, tasks).await?;
     ensure!(backup.try_wait()?.is_none(), "the backup ended before the load");
     drop(backup);
     cluster.finish()
@@ -116,7 +118,7 @@ async fn the_hot_tier_keeps_its_size_during_stalled_scans() -> Result<()> {
         let mut scan = cluster.client().await?.with_timeout(JOB_LIMIT).scan(ScanOptions::prefix(shard));
         scans.push((scan.next().await?.context("the shard is empty")?.key, scan));
     }
-    load.finish(&SCALE, tasks).await?;
+    load.finish(&SCALE, OVERWRITES, tasks).await?;
     let mut records = 0;
     for (mut last, mut scan) in scans {
         while let Some(record) = scan.next().await? {
