@@ -141,8 +141,8 @@ fn the_demonstration_ends_well_and_leaves_nothing() {
         let smaller =
             [("size: 48Mi", "size: 8Mi"), ("size: 64Mi", "size: 12Mi"), ("shardSize: 16Mi", "shardSize: 4Mi")];
         let text = std::fs::read_to_string(&path).unwrap().replace("writeBuffer: 4Mi", "writeBuffer: 1Mi");
-        // Below the minimum, the row cache does not grow over the hot set, so reads reach the hot tier.
-        let text = text.replace("memory: 256Mi", "memory: 255Mi");
+        // The row caches together must be smaller than the hot set, so that its reads reach the hot tier.
+        let text = text.replace("memory: 256Mi", "memory: 80Mi");
         let text = smaller.iter().fold(text, |text, (from, to)| text.replace(from, to));
         std::fs::write(manifests.join(path.file_name().unwrap()), text).unwrap();
     }
