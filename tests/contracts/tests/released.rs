@@ -61,7 +61,7 @@ fn metrics_that_no_run_provokes_are_in_the_reference() -> Result<()> {
     check(Contract::MetricsReference)
 }
 
-#[suite::long]
+#[suite::timed]
 #[test]
 fn demo_json_is_kept() -> Result<()> {
     check(Contract::Demo)

@@ -124,7 +124,7 @@ fn the_log_of_the_supervisor_is_bounded() {
     assert!(!fleet.site.state().exists(), "what was cut off is removed too");
 }
 
-#[suite::long]
+#[suite::timed]
 #[test]
 fn the_demonstration_ends_well_and_leaves_nothing() {
     let fleet = Fleet::new();
