@@ -95,7 +95,7 @@ async fn cold_reads_keep_half_their_rate_beside_a_sweep_a_backup_and_an_export()
     cluster.finish()
 }
 
-#[suite::long]
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_hot_tier_keeps_its_size_during_a_throttled_backup() -> Result<()> {
     let cluster = SCALE.start()?;
@@ -108,7 +108,7 @@ async fn the_hot_tier_keeps_its_size_during_a_throttled_backup() -> Result<()> {
     cluster.finish()
 }
 
-#[suite::long]
+#[suite::timed]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_hot_tier_keeps_its_size_during_stalled_scans() -> Result<()> {
     let cluster = SCALE.start()?;
