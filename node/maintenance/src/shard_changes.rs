@@ -41,7 +41,7 @@ pub async fn initialize(
     if has_joined || cluster.book.meta_nodes().iter().any(|meta| meta.0 != node) {
         return Err(Status::failed_precondition("the cluster was already bootstrapped on another node"));
     }
-    cluster.initialize(awaits_restore).await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
+    cluster.initialize_with(awaits_restore).await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
     Ok(v1::InitializeResponse { node })
 }
 

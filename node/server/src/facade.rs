@@ -1,6 +1,5 @@
 //! What the control plane, the probes and the metrics read of a running node, in one place.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -52,16 +51,12 @@ pub struct Facade {
     pub scans: AdmissionPool,
     /// The folders of the tiers, fastest first.
     pub tier_folders: Vec<PathBuf>,
-    /// When the controller's notice of a drain expires.
-    pub(crate) leaving_until: Mutex<Option<Instant>>,
     /// The load, as last sampled.
     pub load: watch::Receiver<Load>,
     /// Since when it serves.
     pub started: Instant,
     /// The generation of the tiers' settings in force; 0: those of the configuration.
     pub tiers_generation: AtomicU64,
-    /// The monthly price of a GiB by tier name, as the controller last set it.
-    pub(crate) tier_prices: Mutex<BTreeMap<String, f64>>,
     /// The policy in force, as stated; held while it is replaced, so that an older one cannot overtake a newer.
     pub policy: Mutex<Policy>,
     /// Counts changes that a Status stream should tell at once.
@@ -154,7 +149,7 @@ impl Facade {
         let mut status = convert::status(&storage.stats, self.policy.lock().paused);
         for (index, (tier, forecast)) in status.tiers.iter_mut().zip(&storage.forecasts).enumerate() {
             tier.forecast = Some(convert::forecast(forecast, index + 1 == storage.forecasts.len()));
-            tier.cost_per_gib_month = self.tier_prices.lock().get(&tier.name).copied();
+            tier.cost_per_gib_month = self.metrics.tier_prices.lock().get(&tier.name).copied();
         }
         status
     }
@@ -175,7 +170,7 @@ impl Facade {
             node_id: cluster.map_or(0, |cluster| cluster.book.me().0),
             cluster_id: cluster.map(|cluster| cluster.id.clone()).unwrap_or_default(),
             state_damage: cluster.and_then(Cluster::state_damage).unwrap_or_default().to_owned(),
-            leaving: self.leaving_until.lock().is_some_and(|until| Instant::now() < until),
+            leaving: self.health.leaving_until.borrow().is_some_and(|until| Instant::now() < until),
             restores: cluster.and_then(|cluster| cluster.book.restores()).map(Into::into),
             fenced_nodes: cluster.map(|cluster| cluster.book.fenced_nodes()).unwrap_or_default(),
             converts_replicas: cluster.is_some(),

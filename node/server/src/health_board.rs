@@ -10,6 +10,7 @@ use thermocline_engine::log::StorageFailure;
 use thermocline_proto::{UNDER_RESERVE, v1};
 use thermocline_shard::fitness::{Cause, Fitness};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -122,12 +123,15 @@ pub struct HealthBoard {
     state: watch::Sender<NodeHealth>,
     fitness: Fitness,
     disk_latency_micros: Arc<AtomicU64>,
+    /// When the controller's notice of a drain expires.
+    pub(crate) leaving_until: watch::Sender<Option<Instant>>,
 }
 
 impl HealthBoard {
     /// A board that begins with this health.
     pub fn new(health: NodeHealth) -> Self {
-        Self { state: watch::Sender::new(health), fitness: Fitness::default(), disk_latency_micros: Arc::default() }
+        let (state, leaving_until) = (watch::Sender::new(health), watch::Sender::new(None));
+        Self { state, leaving_until, fitness: Fitness::default(), disk_latency_micros: Arc::default() }
     }
 
     /// Shares the fitness that the node's replicas act on.

@@ -213,8 +213,6 @@ impl Node {
             load,
             started: Instant::now(),
             tiers_generation: AtomicU64::new(0),
-            leaving_until: Mutex::default(),
-            tier_prices: Mutex::default(),
             policy: Mutex::new(settings.engine_options(budget.engine).policy),
             changes: watch::Sender::new(0),
         });

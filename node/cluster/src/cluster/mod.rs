@@ -245,11 +245,16 @@ impl Cluster {
 
     /// Begins the cluster with this node: the meta group and a first shard of all other keys, each with one replica here.
     /// Whoever asks has made sure that no other node is asked. Done twice it changes nothing.
-    /// With `awaits_restore`, clients are fenced before the first shard exists.
     ///
     /// # Errors
     /// When the disks do not take it.
-    pub async fn initialize(&self, awaits_restore: bool) -> Result<(), ClusterError> {
+    pub async fn initialize(&self) -> Result<(), ClusterError> {
+        self.initialize_with(false).await
+    }
+
+    /// With `awaits_restore`, clients are fenced before the first shard exists.
+    #[doc(hidden)]
+    pub async fn initialize_with(&self, awaits_restore: bool) -> Result<(), ClusterError> {
         // In the middle of a recovery, the cluster can look half initialized.
         if self.book.fence().is_some() {
             return Ok(());

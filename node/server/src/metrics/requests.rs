@@ -1,7 +1,9 @@
 //! Counts and times the calls of the data plane.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry};
@@ -52,6 +54,8 @@ impl Rpc {
 pub struct NodeMetrics {
     pub(crate) resources: ResourceMetrics,
     pub(crate) storage: crate::last_known::LastKnown<super::storage::StorageFigures>,
+    /// The monthly price of a GiB by tier name, as the controller last set it.
+    pub(crate) tier_prices: Mutex<BTreeMap<String, f64>>,
     pub(super) mobile: MobileMetrics,
     ended: IntCounterVec,
     duration: HistogramVec,
@@ -67,6 +71,7 @@ impl NodeMetrics {
         let metrics = Self {
             resources: ResourceMetrics::new(&registry)?,
             storage: crate::last_known::LastKnown::default(),
+            tier_prices: Mutex::default(),
             mobile: MobileMetrics::new(&registry)?,
             ended: IntCounterVec::new(options(&REQUESTS), REQUESTS.labels)?,
             duration: HistogramVec::new(

@@ -99,7 +99,7 @@ impl Node {
         });
         let shards = facade.cluster.clone().map(|cluster| {
             let chains = Chains::new(facade.load.borrow().memory_limit_bytes, seed("prefetch"));
-            Arc::new(ShardPlane::new(cluster, Arc::clone(&plane), chains))
+            Arc::new(ShardPlane::with_chains(cluster, Arc::clone(&plane), chains))
         });
         let plane = shards.clone().map_or(Plane::Alone(plane), Plane::Shards);
         let store = shards.as_ref().map(|plane| Arc::clone(&plane.store));
@@ -109,8 +109,9 @@ impl Node {
         let transfer = TransferService::new(plane.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let transfer = Counted::new(transfer, facade.requests.clone(), ARRIVAL);
-        let kv = KvServer::new(KvService::new(plane, Arc::clone(&facade.metrics), self.protocols.batch_get_limit))
-            .max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let mut kv = KvService::new(plane, Arc::clone(&facade.metrics));
+        kv.batch_get_limit = self.protocols.batch_get_limit;
+        let kv = KvServer::new(kv).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let kv = Counted::new(kv, facade.requests.clone(), ARRIVAL);
         let kv = Metered::new(kv, Arc::clone(&facade.metrics));
         let statistics = StatisticsServer::new(StatisticsService::new(Arc::clone(&facade)));

@@ -26,7 +26,7 @@ impl Capacity for CapacityService {
             return Err(Status::invalid_argument(format!("remedy is longer than {MAX_REMEDY_BYTES} bytes")));
         }
         self.0.engine.advise_capacity(relief(relief_ms), &remedy);
-        *self.0.leaving_until.lock() = Some(Instant::now() + relief(leaving_ms));
+        self.0.health.leaving_until.send_replace(Some(Instant::now() + relief(leaving_ms)));
         if let Some(cluster) = &self.0.cluster {
             cluster.isolation.set_outage(Instant::now() + relief(outage_ms));
         }

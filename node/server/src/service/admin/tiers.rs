@@ -40,7 +40,8 @@ pub(super) async fn set(
         cluster.host.limit_logs(service.call(deadline, |engine| Ok(thermocline_cluster::log_room(engine))).await?);
     }
     for setting in request.tiers.iter().filter(|setting| tiers.iter().any(|open| open.name == setting.name)) {
-        service.facade.tier_prices.lock().extend(setting.cost_per_gib_month.map(|price| (setting.name.clone(), price)));
+        let price = setting.cost_per_gib_month.map(|price| (setting.name.clone(), price));
+        service.facade.metrics.tier_prices.lock().extend(price);
     }
     service.facade.tiers_generation.fetch_max(generation, Ordering::Relaxed);
     service.facade.changed();

@@ -47,7 +47,7 @@ const COUNTED_VALUE_BYTES: usize = 16 << 10;
 #[derive(Clone)]
 pub struct KvService {
     backend: Arc<dyn Backend>,
-    batch_get_limit: Option<ByteSize>,
+    pub(crate) batch_get_limit: Option<ByteSize>,
     metrics: Arc<NodeMetrics>,
 }
 
@@ -89,8 +89,8 @@ pub struct DataPlane {
 
 impl KvService {
     /// The service over these parts.
-    pub fn new(plane: Plane, metrics: Arc<NodeMetrics>, batch_get_limit: Option<ByteSize>) -> Self {
-        Self { backend: plane.backend(), batch_get_limit, metrics }
+    pub fn new(plane: Plane, metrics: Arc<NodeMetrics>) -> Self {
+        Self { backend: plane.backend(), batch_get_limit: None, metrics }
     }
 
     /// A Get, and the memory that its answer holds if the value is large.

@@ -60,7 +60,11 @@ fn check_key(context: &Context, field: &str, key: &[u8]) -> Result<(), Rejection
 
 impl ShardPlane {
     /// The data plane over a node's replicas.
-    pub(crate) fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>, chains: Chains) -> Self {
+    pub fn new(cluster: Arc<Cluster>, local: Arc<DataPlane>) -> Self {
+        Self::with_chains(cluster, local, Chains::new(thermocline_system::enforced_limit(), 0))
+    }
+
+    pub(crate) fn with_chains(cluster: Arc<Cluster>, local: Arc<DataPlane>, chains: Chains) -> Self {
         let node = Arc::new(LocalNode::new(Arc::clone(&cluster), thermocline_system::enforced_limit()));
         let peers = Arc::new(PeerLinks::new(Arc::clone(&cluster)));
         let store = Arc::new(Store::new(node, Arc::<Cluster>::clone(&cluster), peers, local.reader()));
