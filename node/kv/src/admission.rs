@@ -86,10 +86,10 @@ pub enum AdmissionError {
         /// What the runtime says.
         reason: String,
     },
-    /// Callers time out in the queue of the tier that the call needs.
-    #[error("the node is overloaded: reads are timing out in the queue of a slow tier; retry later")]
-    Shed,
 }
+
+/// The refusal while callers time out in a slower tier's queue. The released enum cannot grow, and no queue fills at this length.
+pub(crate) const SHED: AdmissionError = AdmissionError::QueueFull { waiting: usize::MAX };
 
 /// A bounded pool of blocking calls. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -376,7 +376,7 @@ impl AdmissionPool {
         let Some(shedding) = &queue.shedding else {
             return Arc::clone(&queue.permits).acquire_owned().await.map_err(lost);
         };
-        let mut waiter = shedding.join(&queue.permits).ok_or_else(|| self.refuse(AdmissionError::Shed))?;
+        let mut waiter = shedding.join(&queue.permits).ok_or_else(|| self.refuse(SHED))?;
         (&mut waiter.permit).await.map_err(lost)
     }
 

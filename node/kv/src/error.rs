@@ -9,7 +9,7 @@ use thermocline_engine::{EngineError, KeyRange, chain};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::transaction::Failure;
 
-use crate::admission::AdmissionError;
+use crate::admission::{AdmissionError, SHED};
 
 pub type Result<T, E = KvError> = std::result::Result<T, E>;
 
@@ -203,9 +203,12 @@ impl From<EngineError> for KvError {
 
 impl From<AdmissionError> for KvError {
     fn from(error: AdmissionError) -> Self {
+        if error == SHED {
+            return ErrorKind::Shed
+                .error("the node is overloaded: reads are timing out in the queue of a slow tier; retry later");
+        }
         let kind = match error {
             AdmissionError::QueueFull { .. } | AdmissionError::BytesFull { .. } => ErrorKind::Overloaded,
-            AdmissionError::Shed => ErrorKind::Shed,
             AdmissionError::ExpiredWaiting | AdmissionError::ExpiredRunning => ErrorKind::DeadlineExceeded,
             AdmissionError::Lost { .. } => {
                 tracing::error!(%error, "a request failed with an internal error");

@@ -143,6 +143,9 @@ pub struct Book {
     pub links: Links,
 }
 
+// Part of the released API. The watch channel would take it away.
+impl std::panic::UnwindSafe for Book {}
+
 /// What is kept there, if anything, and if it is this cluster's.
 fn read(path: PathBuf, cluster: &str) -> Result<Option<Kept>, BookError> {
     let bytes = match std::fs::read(&path) {

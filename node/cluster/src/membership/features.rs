@@ -15,8 +15,6 @@ pub enum Feature {
     PlacementHints,
     /// The log command that loads restored records.
     Restore,
-    /// Nodes refuse requests for the keys of unfinished restores, and restore key ranges.
-    RestoreFence,
     /// The log command for expiry, range deletes, transactions, Redis commands and archive stubs.
     Operations,
     /// The log command that sets a shard's clock back.
@@ -29,6 +27,8 @@ pub enum Feature {
     RedisProgramsV2,
     /// Nodes take part in consistent cuts.
     Cuts,
+    /// Nodes refuse requests for the keys of unfinished restores, and restore key ranges.
+    RestoreFence,
     /// Shards keep the outcomes of the nodes' writes, so that a node can ask for one after a failover.
     NodeSessions,
     /// Nodes write their Raft logs to segment files, which older builds cannot read.

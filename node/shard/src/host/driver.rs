@@ -3,7 +3,7 @@
 
 mod merge;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -52,10 +52,10 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
 ) {
     // What was done for the job of a replica's shard. Lost with the lead, and done again.
     let mut progress: BTreeMap<ReplicaId, (u64, Progress)> = BTreeMap::new();
-    // Since when this one looks after a job; as long as it leads.
-    let mut since: BTreeMap<ReplicaId, (u64, Instant)> = BTreeMap::new();
+    // Since when this one looks after a job, and which replicas had a fault meanwhile; as long as it leads.
+    let mut since: BTreeMap<ReplicaId, (u64, Instant, BTreeSet<ReplicaId>)> = BTreeMap::new();
     let mut under_way: JoinSet<(ReplicaId, u64, Progress)> = JoinSet::new();
-    let mut busy: std::collections::BTreeSet<ReplicaId> = std::collections::BTreeSet::new();
+    let mut busy: BTreeSet<ReplicaId> = BTreeSet::new();
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -104,19 +104,20 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
             }
             let known = progress.get(&replica).filter(|(id, _)| *id == job.id);
             let mut done = known.map(|(_, done)| done.clone()).unwrap_or_default();
-            let begun = since.entry(replica).or_insert_with(|| (job.id, Instant::now()));
+            let begun = since.entry(replica).or_insert_with(|| (job.id, Instant::now(), BTreeSet::new()));
             if begun.0 != job.id {
-                *begun = (job.id, Instant::now());
+                *begun = (job.id, Instant::now(), BTreeSet::new());
             }
             done.waited = begun.1.elapsed();
-            done.faulty.extend(resident.faults().into_keys());
             let step = next_step(job, &group, &done);
             if matches!(step, Step::Wait(_)) {
                 continue;
             }
             busy.insert(replica);
             let (now, members_changed_at) = (host.now_millis(), group.members_changed_at);
-            let taking = Taking { now, members_changed_at, asks: Arc::clone(&asks), resident, job: *job, done };
+            begun.2.extend(resident.faults().into_keys());
+            let (asks, faulty) = (Arc::clone(&asks), begun.2.clone());
+            let taking = Taking { now, members_changed_at, asks, resident, job: *job, done, faulty };
             under_way.spawn(taking.take(step));
         }
         if busy.is_empty() && since.is_empty() {
@@ -145,6 +146,8 @@ struct Taking<S: ShardStore, R: Replica, A> {
     asks: Arc<A>,
     job: Job,
     done: Progress,
+    /// Replicas that had a fault during the job. Their wipe is not awaited.
+    faulty: BTreeSet<ReplicaId>,
     /// The members that it was decided by.
     members_changed_at: u64,
     now: u64,
@@ -237,7 +240,7 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
 
     /// Asks a node once to wipe a replica that is no member. If that fails, the node retries by itself (`revival`, `sweeping`).
     async fn clear(&mut self, replica: ReplicaId, node: NodeId) {
-        let limit = if self.done.faulty.contains(&replica) { FAULTY_WIPE } else { STEP };
+        let limit = if self.faulty.contains(&replica) { FAULTY_WIPE } else { STEP };
         self.done.cleared.insert(replica);
         if let Ok(Err(error)) = tokio::time::timeout(limit, self.asks.remove(node, replica)).await {
             tracing::warn!(job = self.job.id, replica = replica.0, %error, "a removed replica is left for its node to wipe");

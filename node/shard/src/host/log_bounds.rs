@@ -107,10 +107,6 @@ pub struct Follower {
     pub votes: bool,
     /// Whether it is waited for: it votes, or a job is to give it a copy.
     pub awaited: bool,
-    /// Whether it is a data voter, and no other follower is a working one.
-    pub is_second_copy: bool,
-    /// Whether it has the fault [`Slow`](super::FaultKind::Slow).
-    pub is_slow: bool,
     /// Whether it is being sent a snapshot.
     pub copied: bool,
     /// Up to where its log is the leader's, or will be with the snapshot that it is being sent; `None`: not known.
@@ -125,6 +121,15 @@ pub struct Follower {
     pub silent: Duration,
     /// For how long writes were slowed down for it since it last lacked no more than a live voter may.
     pub slowed: Duration,
+}
+
+/// Further facts about a [`Follower`], which is released and cannot grow.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Standing {
+    /// Whether it is a data voter, and no other follower is a working one.
+    pub(super) is_second_copy: bool,
+    /// Whether it has the fault [`Slow`](super::FaultKind::Slow).
+    pub(super) is_slow: bool,
 }
 
 /// What the leader does.
@@ -156,10 +161,20 @@ enum Claim {
 /// What the leader does about its log.
 #[must_use]
 pub fn decide(bounds: &LogBounds, log: LogFacts, followers: &[Follower], behind: impl Fn(u64) -> u64) -> LogDecision {
-    let rate = followers.iter().filter_map(|follower| rate_for(bounds, log, follower)).min();
+    let followers: Vec<_> = followers.iter().map(|follower| (*follower, Standing::default())).collect();
+    decide_with(bounds, log, &followers, behind)
+}
+
+pub(super) fn decide_with(
+    bounds: &LogBounds,
+    log: LogFacts,
+    followers: &[(Follower, Standing)],
+    behind: impl Fn(u64) -> u64,
+) -> LogDecision {
+    let rate = followers.iter().filter_map(|(follower, standing)| rate_for(bounds, log, follower, *standing)).min();
     let (mut upto, mut holds, mut marked, mut lets_go) = (log.applied, false, false, false);
-    for follower in followers {
-        match claim(bounds, log, follower) {
+    for (follower, standing) in followers {
+        match claim(bounds, log, follower, *standing) {
             Claim::Has(matched) => upto = upto.min(matched),
             Claim::Holds => holds = true,
             Claim::None => {}
@@ -176,23 +191,24 @@ pub fn decide(bounds: &LogBounds, log: LogFacts, followers: &[Follower], behind:
         return LogDecision { rate, release: None, lets_go };
     }
     let lacks = |follower: &&Follower| follower.matched.is_none_or(|matched| matched < upto);
-    let lacking = followers.iter().filter(lacks).map(|follower| follower.replica).collect();
+    let lacking =
+        followers.iter().map(|(follower, _)| follower).filter(lacks).map(|follower| follower.replica).collect();
     LogDecision { rate, release: Some(Release { upto, lacking }), lets_go }
 }
 
 /// How many bytes a second may be written for the sake of a replica; `None`: as many as come.
-pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> Option<u64> {
+pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower, standing: Standing) -> Option<u64> {
     let advances = !follower.copied && follower.stalled < bounds.patience;
     if follower.matched.is_none_or(|matched| matched < log.released) {
         return None;
     }
-    if follower.is_slow && !follower.is_second_copy {
+    if standing.is_slow && !standing.is_second_copy {
         return None;
     }
     if follower.votes && advances {
         return (follower.lacks_bytes > bounds.lag_bytes).then_some(0);
     }
-    if follower.is_second_copy && !follower.copied && (follower.is_slow || follower.silent < bounds.patience) {
+    if standing.is_second_copy && !follower.copied && (standing.is_slow || follower.silent < bounds.patience) {
         return (follower.lacks_bytes > bounds.kept_bytes).then_some(0);
     }
     let (free, is_there) = if follower.copied {
@@ -207,22 +223,21 @@ pub(super) fn rate_for(bounds: &LogBounds, log: LogFacts, follower: &Follower) -
 /// Whether a follower is down, and has used half of the log that is kept for it. A repair that starts now can end before the purge.
 pub(super) fn is_outrun(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> bool {
     let is_purged = follower.matched.is_some_and(|matched| matched < log.released);
-    !follower.is_slow
-        && follower.silent >= bounds.patience
-        && (is_purged || follower.lacks_bytes > bounds.kept_bytes / 2)
+    follower.silent >= bounds.patience && (is_purged || follower.lacks_bytes > bounds.kept_bytes / 2)
 }
 
-fn claim(bounds: &LogBounds, log: LogFacts, follower: &Follower) -> Claim {
+fn claim(bounds: &LogBounds, log: LogFacts, follower: &Follower, standing: Standing) -> Claim {
     let answers = follower.silent < bounds.patience;
     let advances = !follower.copied && follower.stalled < bounds.patience;
     // A snapshot gives up the second copy, so its replacement gets a head start.
-    let keeps_copy = follower.is_slow && follower.is_second_copy && follower.matched.is_some();
+    let keeps_copy = standing.is_slow && standing.is_second_copy && follower.matched.is_some();
     let stuck = if keeps_copy { bounds.stuck * 2 } else { bounds.stuck };
     let is_stuck = answers && follower.lacks_bytes > 0 && follower.neglected >= stuck;
     match follower.matched {
         Some(matched) if matched >= log.released => {
             // Where the leader slows down for it instead, nothing is written over the bound.
-            let is_over = follower.lacks_bytes > bounds.kept_bytes && rate_for(bounds, log, follower).is_none();
+            let is_over =
+                follower.lacks_bytes > bounds.kept_bytes && rate_for(bounds, log, follower, standing).is_none();
             match (is_stuck, is_over) {
                 (true, _) => Claim::Stuck,
                 (false, true) => Claim::Marked,

@@ -27,8 +27,6 @@ fn alive(replica: ReplicaId, matched: u64) -> Follower {
         replica,
         votes: true,
         awaited: true,
-        is_second_copy: false,
-        is_slow: false,
         copied: false,
         matched: Some(matched),
         lacks_bytes: behind(matched),
@@ -139,17 +137,22 @@ fn a_voter_that_advances_is_waited_for_even_over_the_bound_and_a_learner_is_not(
 
 #[test]
 fn writes_wait_at_the_bound_for_a_second_copy_that_runs_but_not_for_a_dead_one() {
-    let decision = |follower| decided(890, &[Follower { is_second_copy: true, ..follower }, alive(WITNESS, 1000)]);
+    let decision = |follower, is_slow| {
+        let followers =
+            [(follower, Standing { is_second_copy: true, is_slow }), (alive(WITNESS, 1000), Standing::default())];
+        decide_with(&BOUNDS, log(890), &followers, behind)
+    };
     let waits = LogDecision { rate: Some(0), ..LogDecision::default() };
-    assert_eq!(decision(Follower { silent: Duration::ZERO, ..dead(TWO, 890) }), waits);
-    assert_eq!(decision(Follower { is_slow: true, ..dead(TWO, 890) }), waits, "it is in a long sync");
-    assert_eq!(decision(Follower { is_slow: true, ..dead(TWO, 900) }).rate, None, "the log still has room");
-    assert_eq!(decision(dead(TWO, 890)).release.unwrap().lacking, [TWO]);
+    assert_eq!(decision(Follower { silent: Duration::ZERO, ..dead(TWO, 890) }, false), waits);
+    assert_eq!(decision(dead(TWO, 890), true), waits, "it is in a long sync");
+    assert_eq!(decision(dead(TWO, 900), true).rate, None, "the log still has room");
+    assert_eq!(decision(dead(TWO, 890), false).release.unwrap().lacking, [TWO]);
 }
 
 #[test]
 fn writes_do_not_wait_for_a_slow_voter_that_is_not_the_second_copy() {
-    let decision = decided(890, &[alive(TWO, 1000), Follower { is_slow: true, ..alive(WITNESS, 890) }]);
+    let slow = (alive(WITNESS, 890), Standing { is_slow: true, is_second_copy: false });
+    let decision = decide_with(&BOUNDS, log(890), &[(alive(TWO, 1000), Standing::default()), slow], behind);
     assert_eq!((decision.rate, decision.release.unwrap().lacking), (None, vec![WITNESS]));
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, decide, is_outrun, rate_for};
+use super::log_bounds::{Follower, LogBounds, LogFacts, SharedRoom, Standing, decide_with, is_outrun, rate_for};
 use super::member_health::{MemberFault, MemberHealth, Sample};
 use super::{Host, Resident};
 use crate::command::{Command, Release};
@@ -107,7 +107,7 @@ pub(super) async fn keep<S: ShardStore, C: Consensus<S>>(host: Weak<Host<S, C>>)
             let bounds = &host.place.log_bounds.within(room, is_copied);
             let followers = watch.look(&resident, &group, &host.fitness, log, bounds);
             resident.set_faults(watch.faults());
-            let decision = decide(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
+            let decision = decide_with(bounds, log, &followers, |index| resident.replica().log_bytes_behind(index));
             resident.slow_down(decision.rate);
             watch.is_throttled = decision.rate.is_some();
             watch.note_outrun(&followers, log, bounds);
@@ -136,11 +136,10 @@ async fn let_go<S: ShardStore, R: Replica>(resident: &Resident<S, R>, upto: u64)
 }
 
 impl Watch {
-    fn note_outrun(&mut self, followers: &[Follower], log: LogFacts, bounds: &LogBounds) {
-        let stays = |follower: &Follower| {
-            !follower.is_slow && follower.silent >= bounds.patience && self.outrun.contains(&follower.replica)
-        };
-        let outrun = followers.iter().filter(|follower| stays(follower) || is_outrun(bounds, log, follower));
+    fn note_outrun(&mut self, followers: &[(Follower, Standing)], log: LogFacts, bounds: &LogBounds) {
+        let stays = |follower: &Follower| follower.silent >= bounds.patience && self.outrun.contains(&follower.replica);
+        let not_slow = followers.iter().filter(|(_, standing)| !standing.is_slow).map(|(follower, _)| follower);
+        let outrun = not_slow.filter(|follower| stays(follower) || is_outrun(bounds, log, follower));
         self.outrun = outrun.map(|follower| follower.replica).collect();
     }
 
@@ -199,7 +198,7 @@ impl Watch {
         fitness: &Fitness,
         log: LogFacts,
         bounds: &LogBounds,
-    ) -> Vec<Follower> {
+    ) -> Vec<(Follower, Standing)> {
         let now = Instant::now();
         if self.term != group.term {
             *self = Self { term: group.term, ..Self::default() };
@@ -236,8 +235,6 @@ impl Watch {
                 replica: *replica,
                 votes,
                 awaited: votes || view.jobs.running().is_some_and(|job| job.fills(*replica)),
-                is_second_copy: second_copies.contains(replica),
-                is_slow,
                 copied: copied_from.is_some(),
                 matched,
                 lacks_bytes,
@@ -251,10 +248,11 @@ impl Watch {
             if node.and_then(|node| fitness.of_peer(node, *replica)) >= Some(Cause::DiskFull) {
                 (follower.stalled, follower.silent) = (Duration::MAX, Duration::MAX);
             }
-            if rate_for(bounds, log, &follower).is_some() {
+            let standing = Standing { is_second_copy: second_copies.contains(replica), is_slow };
+            if rate_for(bounds, log, &follower, standing).is_some() {
                 seen.slowed += passed;
             }
-            follower
+            (follower, standing)
         };
         others.map(look).collect()
     }

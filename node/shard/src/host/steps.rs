@@ -31,8 +31,6 @@ pub struct Progress {
     pub verified: bool,
     /// Replicas whose copy was removed from their nodes.
     pub cleared: BTreeSet<ReplicaId>,
-    /// Replicas that had a fault during the job. Their wipe is not awaited.
-    pub faulty: BTreeSet<ReplicaId>,
     /// Why this leader takes back what was begun.
     pub undone_for: Option<String>,
     /// New replicas that are not waited for any more.
