@@ -17,6 +17,7 @@ use super::block_caches::BlockCaches;
 use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
 use super::families::OpenDatabase;
+use super::file_compaction::LAST_LEVEL;
 use super::file_options::FileOptions;
 use super::files::{Memo, Memos};
 use super::listener::{BackgroundEvents, Listener, is_out_of_space};
@@ -289,7 +290,10 @@ impl Database {
     /// compaction. `leaving` bytes are being evicted and will not be part of that output.
     pub(crate) fn transient_bytes(&self, leaving: u64) -> u64 {
         let measure = || {
-            Ok::<_, Infallible>(self.level_bytes(0, 0) + self.level_bytes(0, self.property(0, "rocksdb.base-level")))
+            let base = self.property(0, "rocksdb.base-level");
+            // A purge merges all levels above the last one.
+            let lowest = if self.is_manual(0) { base.max(LAST_LEVEL as u64 - 1) } else { base };
+            Ok::<_, Infallible>((base..=lowest).chain([0]).map(|level| self.level_bytes(0, level)).sum())
         };
         let Ok(unsorted) = self.memoized(0, &self.unsorted_bytes, measure);
         // The WAL passes its bound while a flush runs, by the write buffers, which the tier's bytes include.

@@ -251,8 +251,9 @@ impl Evictor {
         // An automatic compaction rewrites the records that are leaving too, and one may outlast the switch to manual ones.
         let is_manual = mover.storage.database.is_manual(0);
         let is_alone = std::mem::replace(&mut self.was_manual, is_manual) && is_manual;
-        let leaving = if is_alone && !self.found_little { plan.eviction.bytes.min(LARGEST_SEGMENT) } else { 0 };
-        mover.capacity.backpressure.set_leaving(leaving);
+        let frees_space = is_alone && !self.found_little && self.pinned.is_none();
+        let planned = plan.eviction.bytes.min(plan.enough).min(LARGEST_SEGMENT);
+        mover.capacity.backpressure.set_leaving(if frees_space { planned } else { 0 });
         let moved = self.evict(mover, plan);
         mover.capacity.backpressure.set_leaving(0);
         let now = mover.storage.environment.clock.monotonic();
