@@ -125,7 +125,7 @@ impl ClientScan {
     }
 
     /// Awaits `ready` between two steps. Meanwhile a snapshot that lasts gives up all but `rest`, and stops pinning the fastest tier.
-    /// A stalled scan that gets no slot to spill fails at the next eviction.
+    /// A scan that gets no slot to spill fails if it blocks an eviction while its client or the writers are stalled.
     pub async fn pause<T>(&mut self, rest: &KeyRange, ready: impl Future<Output = T>) -> Result<T> {
         let Some(ScanSnapshot::Pinning { taken, .. }) = self.snapshot else { return Ok(ready.await) };
         let (slots, mut ready) = (self.view.ranges.pool.spilling_scans(), Box::pin(ready));
@@ -138,15 +138,17 @@ impl ClientScan {
         };
         let mut slot = Box::pin(slot);
         let slot = loop {
+            let stalls_writers = taken.elapsed() > STALLED_AFTER && self.view.ranges.engine.is_write_stalled();
+            let must_end = stalls_writers && self.blocks_eviction();
             tokio::select! {
                 biased;
                 slot = &mut slot => break slot.map_err(|_| EngineError::Cancelled)?,
+                () = async {}, if must_end => {}
                 outcome = &mut ready => return Ok(outcome),
                 () = sleep(STALLED_AFTER) => {}
             }
-            if matches!(&self.snapshot, Some(ScanSnapshot::Pinning { snapshot, .. }) if snapshot.blocks_eviction()) {
-                let message =
-                    "too many stalled scans hold space in the fastest tier; resume the scan from the last key";
+            if self.blocks_eviction() {
+                let message = "too many slow scans hold space in the fastest tier; resume the scan from the last key";
                 return Err(ErrorKind::Unavailable.error(message));
             }
         };
@@ -154,6 +156,10 @@ impl ClientScan {
             self.snapshot = Some(ScanSnapshot::Spilling { snapshot: snapshot.confine(rest.clone()), _slot: slot });
         }
         Ok(ready.await)
+    }
+
+    fn blocks_eviction(&self) -> bool {
+        matches!(&self.snapshot, Some(ScanSnapshot::Pinning { snapshot, .. }) if snapshot.blocks_eviction())
     }
 }
 

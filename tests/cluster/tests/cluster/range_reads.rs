@@ -130,3 +130,29 @@ async fn the_hot_tier_keeps_its_size_during_stalled_scans() -> Result<()> {
     ensure!(records >= SCALE.records / 2 - 2000, "the scans returned only {records} records");
     cluster.finish()
 }
+
+/// Scans the first shard again and again, with pauses too short to count as a stall.
+async fn scan_slowly(client: Client) -> Result<()> {
+    loop {
+        let (mut scan, mut records) = (client.scan(ScanOptions::prefix(SHARDS[0])), 0);
+        while scan.next().await?.is_some() {
+            records += 1;
+            if records % 100 == 0 {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
+
+#[suite::timed]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hot_tier_keeps_its_size_during_more_slow_scans_than_can_spill() -> Result<()> {
+    let cluster = SCALE.start()?;
+    let (load, tasks) = Load::start(&cluster, &SCALE).await?;
+    let scans = (0..24).map(|_| async { scan_slowly(cluster.client().await?.with_timeout(JOB_LIMIT)).await });
+    tokio::select! {
+        failed = try_join_all(scans) => drop(failed?),
+        finished = tokio::time::timeout(JOB_LIMIT, load.finish(&SCALE, OVERWRITES, tasks)) => finished.context("writers starve")??,
+    }
+    cluster.finish()
+}
