@@ -9,7 +9,7 @@ use thermocline_engine::{EngineError, KeyRange, chain};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::transaction::Failure;
 
-use crate::admission::{AdmissionError, SHED};
+use crate::admission::{AdmissionError, TierError};
 
 pub type Result<T, E = KvError> = std::result::Result<T, E>;
 
@@ -201,12 +201,17 @@ impl From<EngineError> for KvError {
     }
 }
 
+impl From<TierError> for KvError {
+    fn from(error: TierError) -> Self {
+        match error {
+            TierError::Shed => ErrorKind::Shed.error(error.to_string()),
+            TierError::Admission(error) => error.into(),
+        }
+    }
+}
+
 impl From<AdmissionError> for KvError {
     fn from(error: AdmissionError) -> Self {
-        if error == SHED {
-            return ErrorKind::Shed
-                .error("the node is overloaded: reads are timing out in the queue of a slow tier; retry later");
-        }
         let kind = match error {
             AdmissionError::QueueFull { .. } | AdmissionError::BytesFull { .. } => ErrorKind::Overloaded,
             AdmissionError::ExpiredWaiting | AdmissionError::ExpiredRunning => ErrorKind::DeadlineExceeded,

@@ -53,7 +53,7 @@ impl Reader {
         let (start, mut probes, mut bytes) = (Instant::now(), Vec::with_capacity(keys.len()), 0);
         let mut kept = Some(permit);
         for key in keys {
-            let Some(permit) = kept.take().or_else(|| self.pool.try_permit(0)) else { break };
+            let Some(permit) = kept.take().or_else(|| self.pool.queue(0).try_permit()) else { break };
             let probed;
             (probed, kept) = self.look_up(key, plan.heats, plan.descends, permit);
             if let Ok(Probe::Ready(record)) = &probed {
@@ -80,7 +80,7 @@ impl Reader {
             if descends
                 && self.pool.speed(slower).is_quick()
                 && !self.is_prefetching(key)
-                && let Some(next) = self.pool.try_permit(slower)
+                && let Some(next) = self.pool.queue(slower).try_permit()
             {
                 drop(std::mem::replace(&mut permit, next));
                 (tier, start) = (slower, Instant::now());

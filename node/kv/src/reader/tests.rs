@@ -43,7 +43,7 @@ async fn a_full_queue_refuses_only_the_reads_of_its_tier() {
     let (pool, (release, held)) = (AdmissionPool::new(Limits { running: 1, waiting: 0, bytes: 1 }), mpsc::channel());
     let mut stuck = Box::pin(pool.run_on(1, 0, None, move || held.recv()));
     assert!((&mut stuck).now_or_never().is_none());
-    assert_eq!(pool.run_on(1, 0, None, || ()).await, Err(AdmissionError::QueueFull { waiting: 0 }));
+    assert_eq!(pool.run_on(1, 0, None, || ()).await, Err(AdmissionError::QueueFull { waiting: 0 }.into()));
     assert_eq!(pool.run_on(0, 0, None, || ()).await, Ok(()));
     release.send(()).unwrap();
     assert_eq!(stuck.await, Ok(Ok(())));
@@ -120,7 +120,7 @@ fn tiered(running: usize, repeats: usize) -> (Reader, Vec<Bytes>, tempfile::Temp
 async fn a_run_descends_only_to_a_quick_tier_with_a_free_permit() {
     let (reader, keys, _directory) = tiered(1, 1000);
     let read = |index: usize| reader.read_single(keys[index].clone(), true, None);
-    let held = reader.pool().try_permit(1).unwrap();
+    let held = reader.pool().queue(1).try_permit().unwrap();
     assert_eq!(read(0).await.unwrap(), Probe::Needs(1));
     drop(held);
     assert!(matches!(read(0).await, Ok(Probe::Ready(Some(_)))));
@@ -153,7 +153,7 @@ async fn memtables_answer_in_place_while_the_fastest_tier_has_no_permit() {
         assert!(matches!(reader.get_in_place(key, true), Ok(Probe::Needs(_))));
     }
     assert_eq!(reader.get_in_place(b"new", true).unwrap(), Probe::Needs(0), "the lookup is skipped");
-    let _held = reader.pool().try_permit(0).unwrap();
+    let _held = reader.pool().queue(0).try_permit().unwrap();
     assert!(matches!(reader.get_in_place(b"new", true), Ok(Probe::Ready(Some(_)))));
 }
 
