@@ -22,9 +22,8 @@ mod statistics;
 mod tasks;
 mod transport;
 
-pub use cluster::journal::open_journal;
 pub use cluster::restores::{RestoreRecords, Slot};
-pub use cluster::{Cluster, ClusterError, ClusterSettings, log_room};
+pub use cluster::{Cluster, ClusterError, ClusterSettings, Startup, log_room};
 pub use environment::LocalNode;
 pub use membership::{Book, BookError, Feature, Fence, NodeEntry, NotEnabled, RoundTrips};
 pub use meta::{Directory, DirectoryError, Router};

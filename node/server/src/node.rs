@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
-use thermocline_cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry};
+use thermocline_cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntry, Startup};
 use thermocline_engine::log::StorageFailure;
 use thermocline_engine::{Engine, Environment, OpenError, Tuning, is_in_use};
 use thermocline_maintenance::disks::DiskWatch;
@@ -176,20 +176,11 @@ impl Node {
             Some(shards) => {
                 let me = entry(&settings, shards, &addresses);
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
-                let journal =
-                    thermocline_cluster::open_journal(budget.limit, &engine, &settings.root, archive.is_some());
-                Some(
-                    Box::pin(Cluster::open_within(
-                        (budget, dialer, journal),
-                        shards,
-                        &engine,
-                        &settings.root,
-                        seed("node number"),
-                        me,
-                        clock,
-                    ))
-                    .await?,
-                )
+                let (engine, root, number, has_archive) =
+                    (&engine, &settings.root, seed("node number"), archive.is_some());
+                let startup =
+                    Startup { settings: shards, engine, root, number, me, clock, budget, dialer, has_archive };
+                Some(Box::pin(Cluster::open_with(startup)).await?)
             }
         };
         // After the store was opened, for the folders exist from then on.

@@ -15,7 +15,7 @@ const SPOOL_DIRECTORY: &str = "archive-spool";
 const RETENTION_DIRECTORY: &str = "backup-spool";
 
 /// A node with an archive also spools its changes under `root`. If it cannot, it serves anyway: the archive then resyncs after a gap.
-pub fn open_journal(memory_limit: u64, engine: &Engine, root: &Path, has_archive: bool) -> Arc<Journal> {
+pub(super) fn open_journal(memory_limit: u64, engine: &Engine, root: &Path, has_archive: bool) -> Arc<Journal> {
     let in_memory = || Journal::new((memory_limit / 64).clamp(4 << 20, 64 << 20) as usize);
     let directory = root.join(SPOOL_DIRECTORY);
     let opened = offload::blocking(|| {

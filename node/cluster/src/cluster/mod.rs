@@ -57,6 +57,20 @@ pub struct ClusterSettings {
     pub source: Option<IpAddr>,
 }
 
+/// The inputs of [`Cluster::open_with`].
+#[doc(hidden)]
+pub struct Startup<'a> {
+    pub settings: &'a ClusterSettings,
+    pub engine: &'a Engine,
+    pub root: &'a Path,
+    pub number: u64,
+    pub me: NodeEntry,
+    pub clock: Arc<dyn Clock>,
+    pub budget: MemoryBudget,
+    pub dialer: Dialer,
+    pub has_archive: bool,
+}
+
 /// A node that does not take part in its cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
@@ -131,21 +145,15 @@ impl Cluster {
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, ClusterError> {
         let budget = MemoryBudget::replicated(thermocline_system::enforced_limit());
-        let journal = journal::open_journal(budget.limit, engine, root, false);
-        Self::open_within((budget, Dialer::default(), journal), settings, engine, root, number, me, clock).await
+        let dialer = Dialer::default();
+        Self::open_with(Startup { settings, engine, root, number, me, clock, budget, dialer, has_archive: false }).await
     }
 
     /// As [`open`](Self::open), with the Raft log and snapshots held to their shares of a memory budget.
     #[doc(hidden)]
-    pub async fn open_within(
-        (budget, dialer, journal): (MemoryBudget, Dialer, Arc<Journal>),
-        settings: &ClusterSettings,
-        engine: &Engine,
-        root: &Path,
-        number: u64,
-        me: NodeEntry,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Arc<Self>, ClusterError> {
+    pub async fn open_with(startup: Startup<'_>) -> Result<Arc<Self>, ClusterError> {
+        let Startup { settings, engine, root, number, me, clock, budget, dialer, has_archive } = startup;
+        let journal = journal::open_journal(budget.limit, engine, root, has_archive);
         let integrity = integrity::Integrity::check(root, engine)?;
         let log_room = log_room(engine);
         let book = Arc::new(Book::open(root, &settings.id, number)?);
