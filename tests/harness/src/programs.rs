@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{Process, stdout_of};
+use crate::stdout_of;
 
 const CURRENT: &str = "THERMOCLINE_PROGRAMS";
 const RELEASED: &str = "THERMOCLINE_RELEASED_PROGRAMS";
@@ -97,15 +97,6 @@ impl Programs {
         }
         command.stdin(Stdio::null());
         command
-    }
-
-    /// Starts this build's node in the directory of a stopped one, and returns the message with which it fails.
-    pub fn refusal_to_start(&self, node: &Path) -> Result<String> {
-        let (log, mut command) = (node.join("refusal.log"), self.command(NODE));
-        command.current_dir(node).args(["--config", "node.yaml"]).stdout(Stdio::null());
-        let status = Process::spawn(command.stderr(fs::File::create(&log)?))?.exit_status()?;
-        ensure!(!status.success(), "the node has ended without an error");
-        Ok(fs::read_to_string(log)?)
     }
 
     /// Checks that a process runs the program `name` of this build.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use thermocline_harness::{NODES, Programs, Site};
+use thermocline_harness::{NODES, Node, Programs, Site};
 use thermocline_upgrade::Load;
 use thermocline_upgrade::data_set::{self, PREFIXES};
 
@@ -112,7 +112,7 @@ fn a_loaded_cluster_rolls_from_the_release_to_this_build() -> Result<()> {
     } else {
         let node = cluster.site.node(&witness);
         cluster.finish()?;
-        let refused = released.refusal_to_start(&node)?;
+        let (_, refused) = Node::refusal(&released, &node, &[])?;
         // A release that predates the negotiation stops at the format of the Raft log.
         let has_reason =
             if released_features.is_empty() { refused.contains("format version 2") } else { names_a_feature(&refused) };

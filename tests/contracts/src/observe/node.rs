@@ -5,12 +5,11 @@ use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
     path::Path,
-    process::Stdio,
 };
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use thermocline_harness::{Node, Process, READY_FILE, Signal, until};
+use thermocline_harness::{Node, Programs, READY_FILE, Signal, until};
 
 use super::{
     files::{find, read},
@@ -39,11 +38,8 @@ pub fn process(build: &Build) -> Result<Outline> {
     let directory = directory.path();
     fs::copy(input("node/minimal.yaml"), directory.join("node.yaml"))?;
     let mut outline = Outline::default();
-    let refused = |case: &str, flags: &[&str]| -> Result<Outline> {
-        let mut command = build.command(PROGRAM)?;
-        command.current_dir(directory).stdout(Stdio::null()).args(["--config", "node.yaml", "--log", "error"]);
-        Ok(exit(case, Process::spawn(command.args(flags))?.exit_status()?))
-    };
+    let programs = Programs::at(&build.programs)?;
+    let refused = |case: &str, flags: &[&str]| anyhow::Ok(exit(case, Node::refusal(&programs, directory, flags)?.0));
 
     let (mut node, ready) = start(build, directory)?;
     outline.merge(extract::json::outline("ready file", &ready));

@@ -64,6 +64,15 @@ impl Node {
         Ok(Self { process, ready, log, own_directory: None })
     }
 
+    /// Runs a build's node with the `node.yaml` of a directory. It must fail. Returns its exit status and its output.
+    pub fn refusal(programs: &Programs, directory: &Path, flags: &[&str]) -> Result<(ExitStatus, String)> {
+        let (log, mut command) = (tempfile::NamedTempFile::new()?, programs.command("thermocline-node"));
+        command.current_dir(directory).args(["--config", CONFIG_FILE]).args(flags).stdout(log.as_file().try_clone()?);
+        let status = Process::spawn(command.stderr(log.as_file().try_clone()?))?.exit_status()?;
+        ensure!(!status.success(), "the node has ended without an error");
+        Ok((status, fs::read_to_string(log.path())?))
+    }
+
     /// A client of the data plane.
     pub async fn kv(&self) -> KvClient<Channel> {
         KvClient::new(connect(self.ready.kv).await.unwrap()).max_decoding_message_size(80 << 20)

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use thermocline_client::{Client, Error, KeyRange, WatchOptions};
-use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, eventually, until};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Node, Spec, eventually, until};
 use thermocline_proto::CLUSTER_METADATA;
 use thermocline_proto::replica::v1::{self as wire, shard_calls_client::ShardCallsClient};
 use thermocline_proto::v1::{self, cuts_client::CutsClient, recovery_client::RecoveryClient};
@@ -80,10 +80,8 @@ fn recover(cluster: &Cluster, lost: &[&str]) -> Result<Value> {
 
 fn wait_for_replacement(cluster: &Cluster, lost: &[&str]) -> Result<()> {
     cluster.settled_shards()?;
-    until("the lost nodes are forgotten", || {
-        ensure!(lost.iter().all(|node| cluster.run(&["get", "tcn", node]).is_err()));
-        Ok(())
-    })
+    until("the lost nodes are forgotten", || lost.iter().all(|node| cluster.run(&["get", "tcn", node]).is_err()));
+    Ok(())
 }
 
 #[suite::slow]
@@ -272,25 +270,17 @@ async fn lost_nodes_that_return_with_a_quorum_of_their_own_are_fenced() -> Resul
     write(&client, "new").await?;
 
     lost.iter().try_for_each(|node| cluster.resume(node))?;
-    until("the lost nodes have stopped", || {
-        ensure!(lost.iter().all(|node| cluster.pid(node).is_err()));
-        Ok(())
-    })?;
+    until("the lost nodes have stopped", || lost.iter().all(|node| cluster.pid(node).is_err()));
     // A node that was down all the time learns of its fence before it listens.
     until("a returning node refuses to start", || {
         fs::write(directory.join("root/cluster.json"), &unfenced)?;
-        let mut node = cluster.programs.command("thermocline-node");
-        let output = node.arg("--config").arg(directory.join("node.yaml")).output()?;
-        let log = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let (_, log) = Node::refusal(&cluster.programs, &directory, &[])?;
         ensure!(log.contains("the node is fenced") && !log.contains("ready"), "{log}");
         Ok(())
     })?;
 
     cluster.apply("StorageCluster", CLUSTER, json!({"pause": false}))?;
-    until("the lost volumes are deleted", || {
-        ensure!(lost.iter().all(|node| !cluster.node_directory(node).exists()));
-        Ok(())
-    })?;
+    until("the lost volumes are deleted", || lost.iter().all(|node| !cluster.node_directory(node).exists()));
     let shards: Vec<thermocline_harness::Shard> = serde_json::from_value(cluster.run(&["shards"])?["shards"].take())?;
     ensure!(shards.iter().all(|shard| shard.witness().is_ok()), "deleted before re-replication: {shards:?}");
     check(&client, ALL, "new")?;
