@@ -54,29 +54,29 @@ pub mod defaults {
 pub struct NodeConfig {
     /// The node's name, unique in its cluster.
     pub node: String,
-    /// The cluster it belongs to; a data folder of another cluster is refused.
+    /// The cluster's name. A data directory of another cluster is refused.
     pub cluster: String,
-    /// Where it listens.
+    /// The listen addresses, each as `IP:port`.
     pub listen: Listen,
-    /// The keys it owns; all of them by default.
+    /// The key range of a standalone node. Default: all keys.
     #[serde(default)]
     pub range: OwnedRange,
-    /// Where the WAL and the database's own files are; by default a folder `root` on the fastest tier.
+    /// The directory of the WAL and of RocksDB's metadata. Default: `root` under the fastest tier's path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<PathBuf>,
-    /// That the node is one of a cluster with shards; without it the node stands alone and owns `range`.
+    /// Makes the node a member of a replicated cluster. Without it, the node is standalone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardsConfig>,
     /// Default durability of writes on a standalone node: `sync`, `wal` (default) or `buffered`. It has no effect with
     /// `shards`, because a replicated cluster syncs every write on a majority of the shard's voters.
     #[serde(default)]
     pub durability: DefaultDurability,
-    /// What the process may use, e.g. `512Mi`; by default the smaller of its cgroup's limit and the machine's memory.
+    /// The memory limit of the process, such as `512Mi`. Default: the smaller of the cgroup's limit and the host's memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_limit: Option<String>,
     /// One to four tiers, fastest first.
     pub tiers: Vec<TierConfig>,
-    /// The policy it starts with; the default temperatures when absent.
+    /// The initial tiering policy. Optional.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<PolicyConfig>,
 }
@@ -94,7 +94,7 @@ pub struct Listen {
     /// HTTP: `/metrics`, `/healthz`, `/readyz`.
     #[serde(deserialize_with = "address")]
     pub http: SocketAddr,
-    /// gRPC of the replicas, for the other nodes; with `shards` alone.
+    /// Raft and other traffic between nodes. A standalone node has none.
     #[serde(default, deserialize_with = "optional_address", skip_serializing_if = "Option::is_none")]
     pub peer: Option<SocketAddr>,
 }
@@ -128,19 +128,18 @@ fn optional_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ShardsConfig {
-    /// The cluster's id, given once: a node with data of another one is refused.
+    /// The cluster's permanent id. A node with data of another cluster is refused.
     pub cluster_id: String,
-    /// `host:port` of `listen.peer` of other nodes; one that answers is enough.
+    /// `host:port` of the peer ports of other nodes. One reachable seed is enough.
     #[serde(default)]
     pub seeds: Vec<String>,
-    /// Where the node is; copies of a shard are put into different zones where there are some.
+    /// The node's zone. The replicas of a shard are spread across zones.
     #[serde(default)]
     pub zone: String,
-    /// The host that others reach the node by, where it listens on an address that they cannot use.
+    /// The host at which others reach the node, if they cannot use its listen address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
-    /// The address that the node's connections to others leave from, where rules between nodes go by it; by default the
-    /// system chooses.
+    /// The source IP address of connections to other nodes. Default: chosen by the operating system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<IpAddr>,
 }
@@ -149,10 +148,10 @@ pub struct ShardsConfig {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct OwnedRange {
-    /// The first key, inclusive.
+    /// The first key, inclusive. Default: unbounded.
     #[serde(default)]
     pub start: String,
-    /// The end, exclusive.
+    /// The end key, exclusive. Default: unbounded.
     #[serde(default)]
     pub end: String,
 }
@@ -174,29 +173,29 @@ pub enum DefaultDurability {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TierConfig {
-    /// The tier's name, a label: its identity is in a file on its device.
+    /// The tier's name. It is only a label: a file on the device identifies the tier.
     pub name: String,
-    /// Its place in the order: smaller is faster. Sparse and fixed.
+    /// The tier's fixed position: lower is faster. Ranks may have gaps.
     pub rank: u32,
     /// `NVMe`, `SSD` or `HDD`.
     pub medium: String,
-    /// The folder on its device.
+    /// The tier's directory.
     pub path: PathBuf,
-    /// What it may hold, e.g. `1Gi`.
+    /// The tier's capacity, such as `1Gi`.
     pub size: String,
-    /// Kept free on the device, e.g. `256Mi`; by default the smaller of 5 % of the size and 1 GiB.
+    /// The space to keep free on the device. Default: the smaller of 5 % of `size` and 1 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve: Option<String>,
-    /// Over this percentage of its capacity data moves down; [`defaults::HIGH_WATERMARK_PERCENT`] by default.
+    /// The fill level at which eviction starts. Default: [`defaults::HIGH_WATERMARK_PERCENT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub high_watermark_percent: Option<u32>,
-    /// Down to this percentage; [`defaults::LOW_WATERMARK_PERCENT`] by default.
+    /// The fill level at which eviction stops. Default: [`defaults::LOW_WATERMARK_PERCENT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub low_watermark_percent: Option<u32>,
-    /// Emulates a slower medium: reads and writes of this tier are held to so many bytes a second, e.g. `50Mi`.
+    /// Emulates a slower medium by limiting reads and writes to these bytes per second, such as `50Mi`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle: Option<String>,
-    /// Fields of the engine profile that differ from the medium's default.
+    /// Overrides of the medium's RocksDB profile.
     #[serde(default, skip_serializing_if = "ProfileConfig::is_default")]
     pub profile: ProfileConfig,
 }
@@ -226,7 +225,7 @@ pub struct ProfileConfig {
     /// Size of the zstd dictionary, e.g. `16Ki`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression_dictionary: Option<String>,
-    /// Compression of single levels (`"0": none`), over `compression`.
+    /// Overrides `compression` for single levels, such as `"0": none`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub compression_per_level: BTreeMap<String, String>,
     /// Size of a data block, e.g. `16Ki`.
@@ -247,25 +246,25 @@ impl ProfileConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PolicyConfig {
-    /// Grows with every change; the node reports the one in force.
+    /// The policy's version, which the node reports. Increase it with every change.
     #[serde(default)]
     pub generation: u64,
-    /// No moves between media while set.
+    /// Pauses tier moves.
     #[serde(default)]
     pub paused: bool,
     /// One entry per tier but the slowest, fastest first.
     #[serde(default)]
     pub temperatures: Vec<TemperatureConfig>,
-    /// How often data is classified, e.g. `1h`.
+    /// The interval at which data is classified. Default: `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evaluation_interval: Option<String>,
-    /// A key moves up at so many times the rate at which it moves down. Default 2.
+    /// The ratio of the read rate that promotes a key to the rate that demotes it. Default: 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hysteresis: Option<f64>,
-    /// Data stays at least so long where it was moved to, e.g. `10m`.
+    /// The minimum time that moved data stays in its new tier. Default: `10m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_residency: Option<String>,
-    /// Budget of moves between media, e.g. `64Mi` (a second).
+    /// The rate limit of tier moves, such as `64Mi`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<String>,
 }
@@ -274,12 +273,12 @@ pub struct PolicyConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TemperatureConfig {
-    /// The tier.
+    /// The tier's name.
     pub tier: String,
-    /// More reads than this ...
+    /// The number of reads in `per` above which a key qualifies for the tier.
     pub reads: f64,
-    /// ... in this long, e.g. `24h` ...
+    /// The period of `reads`, such as `24h`.
     pub per: String,
-    /// ... and read within this long, e.g. `1h`.
+    /// The maximum age of the key's last read, such as `1h`.
     pub read_within: String,
 }
