@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use thermocline_crds::v1alpha1::MigrationPhase;
-use tokio::sync::mpsc;
 
 use super::shards::Spread;
 use super::stage::Stage;
@@ -45,8 +44,8 @@ impl Evening {
         self.uncounted = stage.balancing_moves(MigrationPhase::Completed).saturating_sub(self.moves);
     }
 
-    /// Waits until the nodes are as even as the planner makes them, or it has had its time; `say` is told what happens.
-    pub(super) async fn play(&mut self, stage: Stage<'_>, patience: Duration, say: &mpsc::UnboundedSender<String>) {
+    /// Waits until the nodes are as even as the planner makes them, or it has had its time.
+    pub(super) async fn play(&mut self, stage: Stage<'_>, patience: Duration) {
         let begun = Instant::now();
         let mut uneven = begun;
         while uneven.elapsed() < SETTLED && begun.elapsed() < patience {
@@ -61,7 +60,7 @@ impl Evening {
                 uneven = Instant::now();
             }
             if moves > self.moves {
-                drop(say.send(format!("rebalancing moves: {moves}; imbalance is now {now:.0} %")));
+                stage.progress.event(&format!("rebalancing moves: {moves}; imbalance is now {now:.0} %"));
             }
             (self.imbalance_percent, self.moves) = (now, moves);
         }

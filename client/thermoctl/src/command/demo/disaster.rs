@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use thermocline_fleet::local::{Layout, NodeProcess, process};
-use tokio::sync::mpsc;
 
 use super::shards::{Copies, Spread};
 use super::stage::Stage;
@@ -29,17 +28,20 @@ pub(super) struct Recovery {
     pub(super) whole_after_seconds: f64,
 }
 
-/// Destroys the node that holds most, and waits until all shards have all copies again; `say` is told what happens.
-pub(super) async fn play(stage: Stage<'_>, say: &mpsc::UnboundedSender<String>) -> Result<Recovery, CommandError> {
-    let tell = |text: String| drop(say.send(text));
+/// Destroys the node that holds most, and waits until all shards have all copies again.
+pub(super) async fn play(stage: Stage<'_>) -> Result<Recovery, CommandError> {
     let before = Spread::of(&stage.statuses().await);
     let Some(victim) = before.fullest() else {
         return Err(failed("no node responds".to_owned()));
     };
-    tell(format!("shard placement after {} migrations:\n{}", stage.moves(), before.text(&stage.context.printer)));
+    stage.progress.log(&format!(
+        "shard placement after {} migrations:\n{}",
+        stage.moves(),
+        before.text(&stage.context.printer)
+    ));
     let begun = Instant::now();
     destroy(stage.layout, &victim.node).map_err(|error| failed(error.to_string()))?;
-    tell(format!(
+    stage.progress.event(&format!(
         "killed {} and destroyed its disks: {} data replicas and {} leaders were lost",
         victim.node, victim.data, victim.leads
     ));
@@ -55,10 +57,10 @@ pub(super) async fn play(stage: Stage<'_>, say: &mpsc::UnboundedSender<String>) 
         let Some(replacement) = told.iter().map(|status| &status.node).find(|node| is_new(node)) else { continue };
         let copies = Copies::of(&told, stage.voters);
         if last.is_none() {
-            tell(format!("{replacement} replaces the lost node"));
+            stage.progress.event(&format!("{replacement} replaces the lost node"));
         }
         if last != Some(copies) {
-            tell(format!("{} of {} shards are fully replicated", copies.whole, copies.shards));
+            stage.progress.event(&format!("{} of {} shards are fully replicated", copies.whole, copies.shards));
         }
         last = Some(copies);
         if copies.all() {

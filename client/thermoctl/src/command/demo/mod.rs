@@ -12,7 +12,9 @@ mod load;
 mod manifests;
 mod phases;
 mod play;
+mod progress;
 mod proof;
+mod results;
 mod shards;
 mod stage;
 mod summary;
@@ -20,10 +22,7 @@ mod written;
 
 use std::{
     io::IsTerminal,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
@@ -37,23 +36,29 @@ use thermocline_fleet::local::{HomeSettings, Layout, Purpose, SupervisorError, s
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use self::{
-    balance::Evening, data_set::DataSet, disaster::Recovery, play::Played, proof::Proof, shards::Spread, stage::Stage,
-    summary::Summary, written::Written,
+    balance::Evening,
+    data_set::DataSet,
+    play::Played,
+    progress::{Progress, Step},
+    proof::Proof,
+    results::Results,
+    shards::Spread,
+    stage::Stage,
+    summary::Summary,
+    written::Written,
 };
-use super::{Ended, fleet, local, progress};
+use super::{Ended, fleet, local};
 use crate::{
     CommandError, ExitCode,
     args::{DemoArguments, added::DemoOptions},
     context::Context,
     home,
-    output::{bytes, count, rate},
+    output::{bytes, count},
     workload::Report,
 };
 
 /// Nodes of a fresh fleet are ready within a second or two; a busy machine takes longer.
 const READY: Duration = Duration::from_secs(60);
-/// Between two lines of progress where there is no terminal.
-const LINE: Duration = Duration::from_secs(5);
 /// The data set is this many times the fastest tier of a node ...
 const DATA_PER_FAST_BYTE: u64 = 10;
 /// ... up to this size.
@@ -169,7 +174,9 @@ async fn show(
     seed: u64,
 ) -> Ended {
     local::wait_until_ready(context, layout, READY, || None).await?;
-    let stage = Stage { context, layout, voters: voters(objects)?, uneven_over: uneven_over(objects) };
+    let progress = Progress::new(context.printer);
+    let stage =
+        Stage { context, layout, progress: &progress, voters: voters(objects)?, uneven_over: uneven_over(objects) };
     let client = stage.connect().await?;
     let evening = Evening::from(&fill(stage, &client, &data).await?);
     let key = data.records.first().map(|(key, _)| String::from_utf8_lossy(key).into_owned()).unwrap_or_default();
@@ -179,22 +186,18 @@ async fn show(
         Box::pin(play::play(stage, &client, Arc::clone(&written), evening, warm_up, seed)).await?;
     // Before everything is read again: the table tells what the load met.
     let statuses = stage.statuses().await;
-    let proof = prove(context, &client, &written).await?;
+    progress.start(Step::Verify);
+    let done = AtomicU64::new(0);
+    let proof =
+        progress.count(&done, written.records().len(), Box::pin(proof::read_all(&client, &written, &done))).await?;
+    drop(progress);
     let (summary, shards) = (Summary::of(&statuses, &declared(objects)), Spread::of(&statuses));
-    let answer = serde_json::json!({
-        "balance": evening, "load": load, "summary": summary, "shards": shards, "recovery": recovery, "proof": proof,
-        "tiering": tiering,
-    });
-    context.printer.print(&answer, |_| {
-        let (summary, shards) = (summary.text(&context.printer), shards.text(&context.printer));
-        let end = end_text(&recovery, &evening, proof);
-        format!("{}\n{shards}\n{end}\n{summary}\n{}", load_text(&load), tiering.text(&context.printer))
-    })?;
-    judge(&load, proof)?;
+    let source = format!("{}, repeated {} times", data.source, data.copies);
+    let results = Results { source, balance: evening, load, summary, shards, recovery, proof, tiering };
+    context.printer.print(&results, |results| results.text(&context.printer))?;
+    judge(&results.load, proof)?;
     let home = layout.root().display();
-    let commands = format!(
-        "\n  thermoctl top --home {home}\n  thermoctl heat --home {home}\n  thermoctl scan --home {home} --prefix {key} --limit 3\n  thermoctl explain --home {home} {key}\n  thermoctl get --home {home} all\n  thermoctl policy pause --home {home}"
-    );
+    let commands = format!("\n  thermoctl top --home {home}\n  thermoctl explain --home {home} {key}");
     linger(context, arguments, &commands).await
 }
 
@@ -205,7 +208,7 @@ async fn linger(context: &Context, arguments: &DemoArguments, commands: &str) ->
         return Ok(ExitCode::Success);
     }
     let program = std::env::args().next().unwrap_or_default();
-    let hint = format!("\nThe cluster keeps running until Ctrl-C. Try in another terminal ({program}):{commands}");
+    let hint = format!("\nCtrl-C stops the cluster. Try in another terminal ({program}):{commands}");
     context.printer.remark(&hint);
     // Until Ctrl-C, which the caller hears.
     std::future::pending().await
@@ -213,8 +216,9 @@ async fn linger(context: &Context, arguments: &DemoArguments, commands: &str) ->
 
 /// Loads the data, and tells how it lies over the nodes then.
 async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Spread, CommandError> {
-    let Stage { context, .. } = stage;
-    context.printer.remark(&format!(
+    let Stage { context, progress, .. } = stage;
+    progress.start(Step::Import);
+    progress.log(&format!(
         "{} nodes are ready. Loading {} records, {} ({}: {} records, repeated {} times)",
         client.nodes().len(),
         count(data.records.len() as u64),
@@ -224,9 +228,11 @@ async fn fill(stage: Stage<'_>, client: &Client, data: &DataSet) -> Result<Sprea
         data.copies
     ));
     stage.until_whole().await?;
-    let loaded = load(context, client, data).await?;
+    let (start, done) = (Instant::now(), AtomicU64::new(0));
+    progress.count(&done, data.records.len(), Box::pin(load::import(client, &data.records, &done))).await?;
+    let loaded = start.elapsed();
     let spread = Spread::of(&stage.statuses().await);
-    context.printer.remark(&format!(
+    progress.log(&format!(
         "loaded in {:.1} s ({}/s); shard placement:\n{}",
         loaded.as_secs_f64(),
         bytes((data.bytes as f64 / loaded.as_secs_f64().max(0.001)) as u64),
@@ -250,50 +256,6 @@ fn judge(load: &Report, proof: Proof) -> Result<(), CommandError> {
             failed("the load", format!("{} operations failed; first error: {error}", load.errors))
         }
         _ => Ok(()),
-    }
-}
-
-async fn load(context: &Context, client: &Client, data: &DataSet) -> Result<Duration, CommandError> {
-    let done = AtomicU64::new(0);
-    let total = data.records.len() as u64;
-    let bar = progress::bar(&context.printer, Some(total), false);
-    let begun = Instant::now();
-    let import = load::import(client, &data.records, &done);
-    tokio::pin!(import);
-    let mut ticks = tokio::time::interval(Duration::from_millis(200));
-    let mut lines = Lines::new(context);
-    loop {
-        tokio::select! {
-            ended = &mut import => {
-                ended?;
-                bar.finish_and_clear();
-                return Ok(begun.elapsed());
-            }
-            _ = ticks.tick() => {
-                let now = done.load(Ordering::Relaxed);
-                bar.set_position(now);
-                lines.say(|| format!("loaded {} of {} records", count(now), count(total)));
-            }
-        }
-    }
-}
-
-/// Lines of progress where there is no terminal to draw on.
-struct Lines<'a> {
-    context: &'a Context,
-    last: Instant,
-}
-
-impl<'a> Lines<'a> {
-    fn new(context: &'a Context) -> Self {
-        Self { context, last: Instant::now() }
-    }
-
-    fn say(&mut self, text: impl FnOnce() -> String) {
-        if !self.context.printer.draws_progress() && self.last.elapsed() >= LINE {
-            self.last = Instant::now();
-            self.context.printer.remark(&text());
-        }
     }
 }
 
@@ -328,56 +290,4 @@ fn uneven_over(objects: &[Object]) -> f64 {
     });
     let default = || Triggers::default().imbalance_percent.unsigned_abs();
     f64::from(policies.min().unwrap_or_else(default))
-}
-
-async fn prove(context: &Context, client: &Client, written: &Written) -> Result<Proof, CommandError> {
-    let done = AtomicU64::new(0);
-    let bar = progress::bar(&context.printer, Some(written.records().len() as u64), false);
-    let reading = proof::read_all(client, written, &done);
-    tokio::pin!(reading);
-    let mut ticks = tokio::time::interval(Duration::from_millis(200));
-    loop {
-        tokio::select! {
-            proof = &mut reading => {
-                bar.finish_and_clear();
-                return Ok(proof?);
-            }
-            _ = ticks.tick() => bar.set_position(done.load(Ordering::Relaxed)),
-        }
-    }
-}
-
-/// What was lost and what was not.
-fn end_text(recovery: &Recovery, evening: &Evening, proof: Proof) -> String {
-    let Recovery { node, replacement, copies_lost, whole_after_seconds } = recovery;
-    let Evening { imbalance_percent_before, imbalance_percent, moves, .. } = evening;
-    let Proof { read, missing, different } = proof;
-    format!(
-        "Rebalancing moves: {moves}; imbalance {imbalance_percent_before:.0} % after loading, {imbalance_percent:.0} % at the end.\n\
-         {node} was killed under load and its disks destroyed: {copies_lost} data replicas were lost, {replacement} replaced it, and all \
-         shards were fully replicated again after {whole_after_seconds:.0} s.\n\
-         Read back and verified: {} records, {missing} missing, {different} different.\n",
-        count(read)
-    )
-}
-
-fn load_text(report: &Report) -> String {
-    let kinds = report.kinds.iter().map(|kind| {
-        format!(
-            "{}s {} (p50 {} us, p99 {} us)",
-            kind.operation.name(),
-            count(kind.operations),
-            kind.p50_micros,
-            kind.p99_micros
-        )
-    });
-    let kinds: Vec<String> = kinds.collect();
-    format!(
-        "{} operations in {:.0} s, {}: {}; {} failed\n",
-        count(report.operations),
-        report.elapsed_seconds,
-        rate(report.operations_per_second),
-        kinds.join(", "),
-        report.errors
-    )
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 use serde::Serialize;
 use thermocline_proto::v1::{CacheStatus, NodeStatus};
 
-use crate::output::{Printer, bytes, count, percent, rate};
+use crate::output::{Printer, bytes, percent, rate};
 
 /// The counters of the load and of the nodes at one moment.
 #[derive(Debug, Clone)]
@@ -130,22 +130,17 @@ impl Sizes {
 
     pub(super) fn text(&self) -> String {
         format!(
-            "The hot set is {} records, {} of the {} loaded: {:.1} times the row and block caches of all nodes combined ({}).\n\
-             Each node's memory limit is {}, which covers these caches, write buffers, the Raft log and connections.\n",
-            count(self.hot_records),
+            "{} of {}; the caches of all nodes hold {}",
             bytes(self.hot_bytes),
             bytes(self.data_bytes),
-            self.hot_bytes as f64 / self.cache_bytes.max(1) as f64,
             bytes(self.cache_bytes),
-            bytes(self.memory_limit_bytes),
         )
     }
 }
 
 impl Tiering {
     pub(super) fn text(&self, printer: &Printer) -> String {
-        let phases =
-            [("before promotion", &self.before), ("after promotion", &self.after), ("after the node loss", &self.last)];
+        let phases = [("cold start", &self.before), ("warmed up", &self.after), ("after the node loss", &self.last)];
         let tiers: Vec<String> = self.before.sources().map(|(name, _)| name.to_uppercase()).collect();
         let header: Vec<&str> =
             ["PHASE", "THROUGHPUT", "SPEEDUP"].into_iter().chain(tiers.iter().map(String::as_str)).collect();
@@ -155,10 +150,8 @@ impl Tiering {
             first.into_iter().chain(phase.sources().map(|(_, share)| percent(share))).collect()
         });
         format!(
-            "{}{}: shares of all reads.\n{}",
-            printer.table(&header, rows.into()),
-            tiers.join(", "),
-            self.sizes.text()
+            "Throughput, and the share of reads that memory and each tier served:\n{}",
+            printer.table(&header, rows.into())
         )
     }
 }

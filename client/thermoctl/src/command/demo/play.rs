@@ -7,21 +7,19 @@ use std::{
 
 use thermocline_client::Client;
 use thermocline_proto::v1::NodeStatus;
-use tokio::sync::mpsc;
 
 use super::{
-    Lines,
     balance::Evening,
     disaster::{self, Recovery},
     load::DemoTarget,
     phases::{Phase, Sample, Sizes, Tiering},
+    progress::Step,
     stage::Stage,
     summary::Summary,
     written::Written,
 };
 use crate::{
     CommandError,
-    command::progress,
     output::{percent, rate},
     workload::{self, KeyDistribution, Live, Mix, Pace, Plan, Report, Stop},
 };
@@ -61,22 +59,18 @@ pub(super) async fn play(
     seed: u64,
 ) -> Result<Played, CommandError> {
     // Shard moves that ran during the first phase would slow it, and their end would look like a gain of tiering.
-    stage.context.printer.remark("rebalancing the nodes ...");
-    let (say, told) = mpsc::unbounded_channel();
-    evening.play(stage, BALANCING, &say).await;
+    stage.progress.start(Step::Rebalance);
+    evening.play(stage, BALANCING).await;
     let plan = plan(written.records().len(), seed);
-    let sizes = sizes(&written, &stage.statuses().await);
-    stage.context.printer.remark(&format!(
-        "{}Running the load for {} s, then killing a node. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
-        sizes.text(),
+    stage.progress.start(Step::WarmUp);
+    stage.progress.log(&format!(
+        "Running the load for {} s, then killing a node. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
         warm_up.as_secs(),
         percent(READS),
         plan.distribution,
     ));
     let live = Arc::new(Live::default());
     let script = async {
-        // Dropped with the script, which ends the display.
-        let say = say;
         let window = PHASE.min(warm_up / 2);
         let promotion = async {
             let end = tokio::time::Instant::now() + warm_up;
@@ -84,16 +78,20 @@ pub(super) async fn play(
             tokio::time::sleep_until(end - window).await;
             (before, measure(stage, &live, window).await)
         };
-        let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, warm_up, &say));
-        let recovery = disaster::play(stage, &say).await?;
-        drop(say.send(format!("shard placement after recovery:\n{}", stage.spread().await)));
+        let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, warm_up));
+        // Only now, because the row caches can grow under load.
+        let sizes = sizes(&written, &stage.statuses().await);
+        stage.progress.start(Step::NodeLoss);
+        let recovery = disaster::play(stage).await?;
+        stage.progress.log(&format!("shard placement after recovery:\n{}", stage.spread().await));
         evening.skip_repairs(stage);
-        evening.play(stage, AFTER_LOSS, &say).await;
+        evening.play(stage, AFTER_LOSS).await;
         let last = measure(stage, &live, window).await;
         live.cancel();
         Ok((Tiering { sizes, before, after, last }, recovery))
     };
-    let (load, (tiering, recovery)) = tokio::try_join!(replay(stage, client, written, &plan, &live, told), script)?;
+    let (load, (tiering, recovery)) =
+        tokio::try_join!(replay(stage, client, Arc::clone(&written), &plan, &live), script)?;
     Ok(Played { load, tiering, recovery, evening })
 }
 
@@ -128,47 +126,32 @@ async fn measure(stage: Stage<'_>, live: &Live, time: Duration) -> Phase {
     sample(stage, live).await.0.since(&start)
 }
 
-/// Runs the load, and shows its progress and what it is `told`.
+/// Runs the load, and shows its progress.
 async fn replay(
     stage: Stage<'_>,
     client: &Client,
     written: Arc<Written>,
     plan: &Plan,
     live: &Arc<Live>,
-    mut told: mpsc::UnboundedReceiver<String>,
 ) -> Result<Report, CommandError> {
-    let Stage { context, .. } = stage;
     let target = DemoTarget::new(client.clone(), written)
         .ok_or_else(|| CommandError::Usage("latencies cannot be measured".to_owned()))?;
     let target = Arc::new(target);
-    let bar = progress::bar(&context.printer, None, false);
-    if let Ok(style) = indicatif::ProgressStyle::with_template("{elapsed_precise}  {wide_msg}") {
-        bar.set_style(style);
-    }
     let display = async {
         let (mut earlier, _) = sample(stage, live).await;
         let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut lines = Lines::new(context);
         loop {
-            tokio::select! {
-                news = told.recv() => match news {
-                    Some(text) => bar.suspend(|| context.printer.remark(&text)),
-                    None => return,
-                },
-                _ = ticks.tick() => {
-                    let (now, statuses) = sample(stage, live).await;
-                    let text = line(&now.since(&earlier), target.recent(), &statuses);
-                    earlier = now;
-                    bar.set_message(text.clone());
-                    lines.say(|| text);
-                }
-            }
+            ticks.tick().await;
+            let (now, statuses) = sample(stage, live).await;
+            stage.progress.status(&line(&now.since(&earlier), target.recent(), &statuses));
+            earlier = now;
         }
     };
-    let (report, ()) = tokio::join!(workload::run(Arc::clone(&target), plan, Arc::clone(live)), display);
-    bar.finish_and_clear();
-    Ok(report)
+    tokio::select! {
+        report = workload::run(Arc::clone(&target), plan, Arc::clone(live)) => Ok(report),
+        never = display => never,
+    }
 }
 
 /// The line of progress: the last second of the load, and how full the tiers are.
@@ -178,7 +161,7 @@ fn line(phase: &Phase, (p50, p99): (u64, u64), statuses: &[NodeStatus]) -> Strin
         format!("{} {:.0} %", tier.tier, 100.0 * tier.used_bytes as f64 / tier.capacity_bytes.max(1) as f64)
     });
     format!(
-        "{}  reads: {}  p50 {p50} us  p99 {p99} us  full: {}",
+        "{}  {}  p50 {p50} us  p99 {p99} us  full: {}",
         rate(phase.operations_per_second),
         phase.shares(),
         fill.collect::<Vec<_>>().join(", ")

@@ -10,6 +10,7 @@ use thermocline_fleet::local::Layout;
 use thermocline_proto::v1::NodeStatus;
 
 use super::READY;
+use super::progress::Progress;
 use super::shards::{Copies, Spread};
 use crate::{CommandError, ExitCode, command::fleet, context::Context};
 
@@ -20,6 +21,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(super) struct Stage<'a> {
     pub(super) context: &'a Context,
     pub(super) layout: &'a Layout,
+    pub(super) progress: &'a Progress,
     /// The nodes that each shard is on.
     pub(super) voters: usize,
     /// The imbalance from which on nodes are evened out, in percent.

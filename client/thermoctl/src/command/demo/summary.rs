@@ -6,7 +6,7 @@ use serde::Serialize;
 use thermocline_crds::v1alpha1::ValidatedTier;
 use thermocline_proto::v1::{CacheStatus, NodeStatus};
 
-use crate::output::{Printer, bytes, count, estimate, nanos, percent};
+use crate::output::{Printer, bytes, nanos, percent};
 
 const GIB: f64 = (1_u64 << 30) as f64;
 /// The reason of moves that leave the copy below where it is.
@@ -114,73 +114,39 @@ impl Summary {
         }
     }
 
-    /// For people.
+    /// The table of the tiers.
     pub(super) fn text(&self, printer: &Printer) -> String {
-        let reads: u64 = self.tiers.iter().map(|tier| tier.reads).sum();
         let rows = self.tiers.iter().map(|tier| {
             let medium = if tier.throttle_bytes_per_second == 0 {
                 tier.medium.clone()
             } else {
-                format!("{} (emulated, {}/s per node)", tier.medium, bytes(tier.throttle_bytes_per_second))
+                format!("{} at {}/s", tier.medium, bytes(tier.throttle_bytes_per_second))
             };
+            let promoted = self.moves.iter().filter(|line| line.to == tier.tier && line.reason == COPIED_UP);
             vec![
                 tier.tier.clone(),
                 medium,
                 bytes(tier.used_bytes),
                 share(tier.used_bytes, self.stored_bytes),
-                estimate(tier.keys),
-                share(tier.reads, reads),
+                bytes(promoted.map(|line| line.bytes).sum()),
                 latency(tier.read_p50_nanos),
                 latency(tier.read_p99_nanos),
-                format!("{:.4}", tier.used_bytes as f64 / GIB * tier.cost_per_gib_month),
             ]
         });
-        let header = ["TIER", "MEDIUM", "BYTES", "SHARE", "KEYS", "READS", "P50", "P99", "COST/MONTH"];
-        let mut text = printer.table(&header, rows.collect());
-        text.push_str(
-            "READS: share of the reads that reached a tier, which excludes row cache hits. P50, P99: recent read latency on the slowest node.\n\
-             The lost node's counters are not included. KEYS are estimates, and a clean copy counts in both of its tiers.\n\
-             Media are emulated: all tiers are directories on one physical disk, and the slower ones are throttled.\n\n",
-        );
-        let cache = |ratio: Option<f64>| ratio.map_or_else(|| "not used".to_owned(), percent);
-        text.push_str(&format!(
-            "Hit ratio   row cache {}, block cache {}\n\n",
-            cache(self.row_cache_hit_ratio),
-            cache(self.block_cache_hit_ratio)
-        ));
-        if self.moves.is_empty() {
-            text.push_str("No records moved between tiers.\n");
-        } else {
-            let rows = self.moves.iter().map(|line| {
-                vec![
-                    line.from.clone(),
-                    line.to.clone(),
-                    line.reason.clone(),
-                    count(line.moves),
-                    count(line.records),
-                    bytes(line.bytes),
-                ]
-            });
-            text.push_str(&printer.table(&["FROM", "TO", "REASON", "MOVES", "RECORDS", "BYTES"], rows.collect()));
+        let header = ["TIER", "MEDIUM", "STORED", "SHARE", "PROMOTED", "READ P50", "READ P99"];
+        format!("The tiers of all nodes, emulated on one disk:\n{}", printer.table(&header, rows.collect()))
+    }
+
+    /// Compares the cost with that of the same data, without promoted copies, on the fastest medium.
+    pub(super) fn cost_text(&self) -> String {
+        match self.tiers.first() {
+            Some(fastest) if self.cost_on_fastest_per_month > 0.0 => format!(
+                "{} of {} alone, at the tiers' costPerGiBMonth",
+                percent(self.cost_per_month / self.cost_on_fastest_per_month),
+                fastest.medium
+            ),
+            _ => "unknown: the fastest tier has no price".to_owned(),
         }
-        let saved = if self.cost_on_fastest_per_month > 0.0 {
-            1.0 - self.cost_per_month / self.cost_on_fastest_per_month
-        } else {
-            0.0
-        };
-        let fastest = self.tiers.first().map_or("the fastest medium", |tier| tier.medium.as_str());
-        let per_tib =
-            |cost: f64| if self.stored_bytes == 0 { 0.0 } else { cost / (self.stored_bytes as f64 / GIB) * 1024.0 };
-        text.push_str(&format!(
-            "\nMonthly cost of the {} stored (from the tiers' costPerGiBMonth): {:.4} on {fastest} alone, without promoted copies, and {:.4} with tiering: {} less.\nPer TiB stored: {:.2} on {fastest} alone, {:.2} with tiering.\n",
-            bytes(self.stored_bytes),
-            self.cost_on_fastest_per_month,
-            self.cost_per_month,
-            percent(saved),
-            per_tib(self.cost_on_fastest_per_month),
-            per_tib(self.cost_per_month),
-        ));
-        text
     }
 }
 
@@ -269,7 +235,8 @@ mod tests {
         assert_eq!(summary.block_cache_hit_ratio, None);
         assert!((summary.cost_per_month - 2.6).abs() < 1e-9, "{}", summary.cost_per_month);
         assert!((summary.cost_on_fastest_per_month - 8.0).abs() < 1e-9);
-        let text = summary.text(&Printer { format: Format::Table, styled: false });
-        assert!(text.contains("67.5 % less") && text.contains("emulated"), "{text}");
+        assert!(summary.cost_text().starts_with("32.5 % of NVMe"), "{}", summary.cost_text());
+        let text = with_copies.text(&Printer { format: Format::Table, styled: false });
+        assert!(text.contains("512.0 MiB") && text.contains("emulated"), "{text}");
     }
 }
