@@ -19,6 +19,8 @@ mod tier;
 mod tuning;
 
 #[cfg(test)]
+mod reference_test;
+#[cfg(test)]
 mod tests;
 
 use std::fs::File;
