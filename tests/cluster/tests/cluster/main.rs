@@ -16,6 +16,7 @@ mod edge;
 mod expiry;
 mod failover;
 mod full_tiers;
+mod get_started;
 mod hints;
 mod isolation;
 mod last_copy;
