@@ -33,7 +33,7 @@ pub struct Node {
 
 impl Node {
     /// The client's endpoints, without discovery. A node has an id if a known route names its address.
-    pub(super) fn all_of(client: &Client, timeout: Duration) -> Vec<Self> {
+    pub(crate) fn all_of(client: &Client, timeout: Duration) -> Vec<Self> {
         let routes = client.routes();
         let replicas = routes.iter().flat_map(|route| &route.replicas);
         let ids: BTreeMap<&str, u64> = replicas.map(|replica| (replica.kv.as_str(), replica.node)).collect();

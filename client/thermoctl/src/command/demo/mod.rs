@@ -14,6 +14,7 @@ mod phases;
 mod play;
 mod progress;
 mod proof;
+mod residency;
 mod results;
 mod shards;
 mod stage;

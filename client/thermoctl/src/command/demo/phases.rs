@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 use serde::Serialize;
 use thermocline_proto::v1::{CacheStatus, NodeStatus};
 
+use super::residency::Residency;
 use crate::output::{Printer, bytes, percent, rate};
 
 /// The counters of the load and of the nodes at one moment.
@@ -59,6 +60,7 @@ pub(super) struct Sizes {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Tiering {
     pub(super) sizes: Sizes,
+    pub(super) residency: Residency,
     /// The first seconds: the hot set lies where the import left it.
     pub(super) before: Phase,
     /// The last seconds before a node is lost.
@@ -130,7 +132,7 @@ impl Sizes {
 
     pub(super) fn text(&self) -> String {
         format!(
-            "{} of {}; the caches of all nodes hold {}",
+            "{} of {}; the caches of all nodes can hold {}",
             bytes(self.hot_bytes),
             bytes(self.data_bytes),
             bytes(self.cache_bytes),

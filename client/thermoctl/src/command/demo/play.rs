@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::Bytes;
 use thermocline_client::Client;
 use thermocline_proto::v1::NodeStatus;
 
@@ -14,6 +15,7 @@ use super::{
     load::DemoTarget,
     phases::{Phase, Sample, Sizes, Tiering},
     progress::Step,
+    residency::{self, Residency},
     stage::Stage,
     summary::Summary,
     written::Written,
@@ -61,7 +63,10 @@ pub(super) async fn play(
     // Shard moves that ran during the first phase would slow it, and their end would look like a gain of tiering.
     stage.progress.start(Step::Rebalance);
     evening.play(stage, BALANCING).await;
-    let plan = plan(written.records().len(), seed);
+    let records = written.records();
+    let hot: Vec<_> = records.iter().step_by(HOT_ONE_IN).take(records.len() / HOT_ONE_IN).collect();
+    let resident_before = Box::pin(residency::sample(stage, &hot)).await;
+    let plan = plan(records.len(), seed);
     stage.progress.start(Step::WarmUp);
     stage.progress.log(&format!(
         "Running the load for {} s, then killing a node. {} reads, the rest writes; {}, scattered over all keys; seed {seed}",
@@ -80,7 +85,9 @@ pub(super) async fn play(
         };
         let ((before, after), ()) = tokio::join!(promotion, evening.play(stage, warm_up));
         // Only now, because the row caches can grow under load.
-        let sizes = sizes(&written, &stage.statuses().await);
+        let statuses = stage.statuses().await;
+        let sizes = Sizes::of(records.iter().map(size).sum(), hot.iter().copied().map(size), &statuses);
+        let residency = Residency { before: resident_before, after: Box::pin(residency::sample(stage, &hot)).await };
         stage.progress.start(Step::NodeLoss);
         let recovery = disaster::play(stage).await?;
         stage.progress.log(&format!("shard placement after recovery:\n{}", stage.spread().await));
@@ -88,7 +95,7 @@ pub(super) async fn play(
         evening.play(stage, AFTER_LOSS).await;
         let last = measure(stage, &live, window).await;
         live.cancel();
-        Ok((Tiering { sizes, before, after, last }, recovery))
+        Ok((Tiering { sizes, residency, before, after, last }, recovery))
     };
     let (load, (tiering, recovery)) =
         tokio::try_join!(replay(stage, client, Arc::clone(&written), &plan, &live), script)?;
@@ -109,10 +116,8 @@ fn plan(records: usize, seed: u64) -> Plan {
     }
 }
 
-fn sizes(written: &Written, statuses: &[NodeStatus]) -> Sizes {
-    let sizes = written.records().iter().map(|(key, value)| (key.len() + value.len()) as u64);
-    let hot = sizes.clone().step_by(HOT_ONE_IN).take(written.records().len() / HOT_ONE_IN);
-    Sizes::of(sizes.sum(), hot, statuses)
+fn size((key, value): &(Bytes, Bytes)) -> u64 {
+    (key.len() + value.len()) as u64
 }
 
 async fn sample(stage: Stage<'_>, live: &Live) -> (Sample, Vec<NodeStatus>) {

@@ -33,6 +33,7 @@ impl Results {
             self.summary.text(printer),
             format!("Data       {}", printable(&self.source)),
             format!("Hot set    {}", self.tiering.sizes.text()),
+            format!("Fast tier  {}", self.tiering.residency.text()),
             format!("Cost       {}", self.summary.cost_text()),
             format!("Balance    {} shards; the imbalance went from {before:.0} % to {after:.0} %", self.shards.shards),
             format!("Node loss  {node} destroyed under load; {replacement} replaced it in {whole_after_seconds:.0} s"),

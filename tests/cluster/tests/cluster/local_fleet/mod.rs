@@ -164,6 +164,8 @@ fn the_demonstration_ends_well_and_leaves_nothing() {
     assert!(moved.sum::<u64>() > 0, "nothing moved between tiers: {answer:#}");
     let hot_share = |phase: &str| answer["tiering"][phase]["tiers"][0]["share"].as_f64().unwrap();
     assert!(hot_share("last") > hot_share("before"), "reads did not move to the hot tier: {answer:#}");
+    let resident = |time: &str| answer["tiering"]["residency"][time].as_f64().unwrap();
+    assert!(resident("after") > resident("before"), "the hot set did not move to the hot tier: {answer:#}");
     assert_eq!((&answer["proof"]["missing"], &answer["proof"]["different"]), (&0.into(), &0.into()));
     // So little data is even: `make balance` shows that uneven nodes are balanced.
     assert!(answer["balance"]["imbalancePercent"].as_f64().unwrap() <= 20.0, "{answer:#}");
