@@ -22,6 +22,7 @@ fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
         let said = run(line);
         match line.as_str() {
             get if get.ends_with("get greeting") => assert_eq!(said.trim(), "hello"),
+            "kubectl get thermocline" => assert!(said.contains("main-2") && !said.contains("Failed"), "{said}"),
             explain if explain.starts_with("kubectl explain") => assert!(said.contains("witness"), "{said}"),
             short if short.starts_with("kubectl get tc,") => {
                 assert!(said.contains("storagenode.thermocline.dev/main-0"))

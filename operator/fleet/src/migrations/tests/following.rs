@@ -25,6 +25,43 @@ fn a_move_that_no_leader_knows_is_begun_under_its_own_number() {
     assert_eq!(refused.next(&known(shard())).phase, MigrationPhase::Failed);
 }
 
+/// A move whose leader has not known the target for 45 seconds.
+fn to_unknown_member(desired: Desired) -> Following<'static> {
+    static CHANGE: Change = MOVE;
+    let asking = AskState::Refused("node 3 is not a known member of the cluster".to_owned());
+    Following { asking, age: Duration::from_secs(45), ..following(&CHANGE, desired) }
+}
+
+#[test]
+fn a_move_waits_until_its_target_is_a_known_member() {
+    let nodes = known(shard());
+    let step = to_unknown_member(Desired::Run).next(&nodes);
+    assert_eq!(step.phase, MigrationPhase::Running, "{}", step.words);
+    assert_eq!(step.ask, following(&MOVE, Desired::Run).next(&nodes).ask, "the request is repeated");
+    for (desired, phase) in [(Desired::Pause, MigrationPhase::Paused), (Desired::Cancel, MigrationPhase::Cancelled)] {
+        let step = to_unknown_member(desired).next(&nodes);
+        assert_eq!((step.phase, step.ask), (phase, None));
+    }
+}
+
+#[test]
+fn the_wait_for_a_known_member_ends_on_a_timeout_or_a_lost_node() {
+    let waiting = to_unknown_member(Desired::Run);
+    let late = Following { age: Duration::from_secs(600), ..waiting.clone() }.next(&known(shard()));
+    assert_eq!(late.phase, MigrationPhase::Failed);
+    assert!(late.words.contains("not a known member"), "{}", late.words);
+
+    let without = |node: u64| {
+        let mut nodes = known(shard());
+        nodes.get_mut(&node).unwrap().ago = Duration::from_secs(60);
+        nodes
+    };
+    assert_eq!(waiting.next(&without(3)).phase, MigrationPhase::Failed, "the target is lost");
+    assert_eq!(waiting.next(&without(2)).phase, MigrationPhase::Failed, "the shard needs a repair first");
+    let repair = Following { is_critical: true, ..waiting };
+    assert_eq!(repair.next(&without(2)).phase, MigrationPhase::Running);
+}
+
 #[test]
 fn a_job_is_followed_through_its_stages_and_progress_only_grows() {
     let mut told = shard();
