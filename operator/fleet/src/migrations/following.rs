@@ -24,6 +24,10 @@ const READER: &str = "AddReader";
 const REMEMBERED: usize = 8;
 /// What a leader does at once it has done within so long, or will not do.
 const CALL: Duration = Duration::from_secs(60);
+/// How long a move waits for its target to join. Cluster DNS may cache the absence of a new pod's name for 30 s.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// How a leader refuses a target that has not joined. Only the text tells this from its other failed preconditions.
+const UNKNOWN_MEMBER: &str = "is not a known member";
 
 /// How it went when the leader was last asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,17 +152,25 @@ impl Following<'_> {
         }
         match (&self.asking, self.desired) {
             (AskState::UnderWay, _) => step(MigrationPhase::Running, 0, "waiting for the leader's response".to_owned()),
-            (AskState::Refused(why), _) => {
+            (AskState::Refused(why), _) if !self.awaits_join(known, told, why) => {
                 step(MigrationPhase::Failed, 0, format!("the leader refused the request: {why}"))
             }
             (_, Desired::Cancel) => step(MigrationPhase::Cancelled, 0, "cancelled before anything changed".to_owned()),
             (_, Desired::Pause) => step(MigrationPhase::Paused, 0, "spec.desired is Pause".to_owned()),
-            (AskState::Free, Desired::Run) => match self.begin(told) {
+            (_, Desired::Run) => match self.begin(told) {
                 Some(begin) => step(MigrationPhase::Running, 0, "sending the request to the leader".to_owned())
                     .asks(self, self.epoch, begin),
                 None => step(MigrationPhase::Failed, 0, "the change is not a shard move".to_owned()),
             },
         }
+    }
+
+    /// Whether to retry after a refusal, because the target may still join. The wait occupies the shard, so it yields to a repair.
+    fn awaits_join(&self, known: &Known, told: &v1::ShardStatus, refusal: &str) -> bool {
+        refusal.contains(UNKNOWN_MEMBER)
+            && self.age < JOIN_TIMEOUT
+            && self.change.to().is_some_and(|to| !is_lost(known, to.0, self.lost_after))
+            && (self.is_critical || lost_voter(known, told, self.lost_after).is_none())
     }
 
     /// Whether so many jobs have ended since that the leader does not know it any more. Not by when they began: that is told by
