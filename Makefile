@@ -193,7 +193,10 @@ e2e: ## The tests on Kubernetes, on a cluster made on this host or the one that 
 e2e-full: ### As e2e, plus lost Kubernetes nodes, operator outages and the upgrade (over an hour; ARGS=upgrade:: E2E_SOAK_SECONDS=10)
 	@scripts/e2e --full $(ARGS)
 
-cluster-up: ## A real Kubernetes on this machine, NODES=4 in three zones; says how to reach it
+cluster-demo: ## Build the image, start a Kubernetes on this machine, and run the quick start on it (needs root)
+	@scripts/cluster-demo
+
+cluster-up: ## An empty Kubernetes on this machine, NODES=4 in three zones; says how to reach it
 	@scripts/bootstrap --cluster
 	@$(CARGO) build --locked --workspace --bin test-cluster
 	@THERMOCLINE_CLUSTER_PROGRAMS=$$(scripts/cluster-programs) $(TARGET)/debug/test-cluster up --nodes $${NODES:-4}

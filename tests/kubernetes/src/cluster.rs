@@ -49,6 +49,7 @@ impl Cluster {
         for folder in [plan.logs(), plan.processes()] {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
         }
+        self.programs.link(&plan.programs())?;
         if is_new {
             let authority = control_plane::identify(plan)?;
             for node in (1..=MOST_NODES).map(|number| plan.node(number)) {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::{Parser, Subcommand};
@@ -10,9 +11,9 @@ use thermocline_test_cluster::{Cluster, Image, Plan, Programs, forward};
 /// A real Kubernetes of several nodes on this machine. Needs root.
 #[derive(Parser)]
 struct Arguments {
-    /// The folder with the programs of Kubernetes.
-    #[arg(long, env = "THERMOCLINE_CLUSTER_PROGRAMS", default_value = "/usr/local/bin")]
-    programs: PathBuf,
+    /// The folder with the programs of Kubernetes. Default: that of the running cluster, else /usr/local/bin.
+    #[arg(long, env = "THERMOCLINE_CLUSTER_PROGRAMS")]
+    programs: Option<PathBuf>,
     /// Use IPv6 addresses only.
     #[arg(long, env = "THERMOCLINE_CLUSTER_IPV6", value_parser = clap::builder::FalseyValueParser::new())]
     ipv6: bool,
@@ -31,6 +32,8 @@ enum Command {
         #[arg(long, default_value_t = 3)]
         nodes: u8,
     },
+    /// Prints the shell command that makes kubectl and helm available for it.
+    Env,
     /// Ends it and removes all it wrote.
     Down,
     /// Makes an image of a folder.
@@ -45,6 +48,7 @@ enum Command {
     /// Makes images known to all nodes.
     Load {
         /// docker-archives.
+        #[arg(required = true)]
         archives: Vec<PathBuf>,
     },
     /// Offers disks again whose claims are gone.
@@ -81,8 +85,21 @@ enum Change {
     Connect,
 }
 
-fn main() -> Result<()> {
-    let Arguments { programs, ipv6, dns_seconds, command } = Arguments::parse();
+fn main() -> ExitCode {
+    match run(Arguments::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("test-cluster: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn print_exports(plan: &Plan) {
+    println!("export KUBECONFIG={} PATH=\"{}:$PATH\"", plan.kubeconfig().display(), plan.programs().display());
+}
+
+fn run(Arguments { programs, ipv6, dns_seconds, command }: Arguments) -> Result<()> {
     if let Command::Forward { from, to } = command {
         return forward("thermocline-control", from, to);
     }
@@ -94,12 +111,17 @@ fn main() -> Result<()> {
     }
     let mut plan = if ipv6 { Plan::default().on_ipv6() } else { Plan::default() };
     plan.dns_seconds = dns_seconds;
+    if !matches!(command, Command::Up { .. } | Command::Down) && !plan.kubeconfig().exists() {
+        bail!("there is no test cluster; `make cluster-up` starts one");
+    }
+    let programs = programs.or_else(|| plan.programs().read_link().ok()).unwrap_or_else(|| "/usr/local/bin".into());
     let cluster = Cluster::new(plan.clone(), Programs::find(&programs)?);
     match command {
         Command::Up { nodes } => {
             cluster.up(nodes)?;
-            println!("export KUBECONFIG={}", plan.kubeconfig().display());
+            print_exports(&plan);
         }
+        Command::Env => print_exports(&plan),
         Command::Down => cluster.down()?,
         Command::Load { archives } => archives.iter().try_for_each(|archive| cluster.load(archive))?,
         Command::Renew => cluster.renew_disks()?,

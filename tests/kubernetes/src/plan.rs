@@ -100,6 +100,11 @@ impl Plan {
         self.root.join("kubeconfig")
     }
 
+    /// A link to the programs that the cluster was started with, including `kubectl` and `helm`.
+    pub fn programs(&self) -> PathBuf {
+        self.root.join("bin")
+    }
+
     /// What the processes say.
     pub fn logs(&self) -> PathBuf {
         self.root.join("logs")

@@ -1,8 +1,10 @@
 //! Where the programs of Kubernetes are.
 
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 /// What a cluster runs, beside what Debian's packages put on the path.
 const NEEDED: [&str; 7] =
@@ -32,9 +34,18 @@ impl Programs {
             missing.push("the network plugins (containernetworking-plugins)");
         }
         if !missing.is_empty() {
-            bail!("missing for a test cluster: {}; `scripts/cluster-programs` gets them", missing.join(", "));
+            bail!("missing for a test cluster: {}; `make cluster-up` gets them", missing.join(", "));
         }
         Ok(Self { folder: folder.to_owned() })
+    }
+
+    /// Points `link` at their directory.
+    pub(crate) fn link(&self, link: &Path) -> Result<()> {
+        let folder = self.folder.canonicalize().with_context(|| format!("resolve {}", self.folder.display()))?;
+        if link.is_symlink() {
+            fs::remove_file(link).with_context(|| format!("remove {}", link.display()))?;
+        }
+        symlink(folder, link).with_context(|| format!("create {}", link.display()))
     }
 
     /// One of them.

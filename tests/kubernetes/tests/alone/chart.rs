@@ -115,6 +115,19 @@ fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_us
 }
 
 #[test]
+fn the_export_of_the_page_is_all_that_a_new_shell_needs() {
+    let export = commands("get-started/kubernetes.md").into_iter().find(|line| line.starts_with("export "));
+    let export = export.expect("the page sets KUBECONFIG and PATH");
+    let test_cluster = Path::new(env!("CARGO_BIN_EXE_test-cluster"));
+    let script = format!(r#"{export}; "$0" env; "$0" load "$1"; kubectl get nodes; helm list"#);
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", &script]).arg(test_cluster).arg(test_cluster.with_file_name("image.tar"));
+    let output = shell.env_remove("KUBECONFIG").env_remove("THERMOCLINE_CLUSTER_PROGRAMS").output().expect("sh starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(String::from_utf8_lossy(&output.stdout).lines().next(), Some(export.as_str()));
+}
+
+#[test]
 fn an_operator_of_one_namespace_with_everything_switched_on_follows_that_one_alone() {
     let (inside, outside, before) = (Place::new("inside"), Place::new("outside"), revision());
     define_monitors(&inside);

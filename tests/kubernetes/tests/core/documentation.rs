@@ -6,7 +6,8 @@ use crate::page::{ROOT, Shell, blocks, commands};
 use crate::place::Place;
 
 /// What would take the operator away from the other tests: `make e2e-full` makes the image, and runs those of the chart and of another version.
-const LEFT_OUT: [&str; 3] = ["make image", "helm ", "kubectl patch storagecluster/demo"];
+/// The `export` would leave the cluster under test.
+const LEFT_OUT: [&str; 4] = ["make ", "export ", "helm ", "kubectl patch storagecluster/demo"];
 
 #[test]
 fn every_command_of_the_page_on_kubernetes_does_what_it_says() {
