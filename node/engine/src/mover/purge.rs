@@ -25,6 +25,8 @@ const SNAPSHOT_WAIT: Duration = Duration::from_millis(5);
 const LEFT_SHARE: u64 = 8;
 /// ... unless the records that stay above the last level have reached this part of it.
 const SURVIVOR_SHARE: u64 = 8;
+/// A purge of less than this part of level 0 leaves files of records, rather than of deletes.
+const SPARSE_SHARE: u64 = 3;
 /// Records that are deleted at a time.
 const DELETED_AT_ONCE: usize = 1024;
 
@@ -53,14 +55,24 @@ impl Mover {
         // A compaction that meets a damaged block drops nothing.
         let is_intact = || self.storage.database.damage(source.tier).is_none();
         let mut purged = None;
+        self.lower_leaving(source.tier, streamed.bytes);
         if let Some(purge) = is_intact().then(|| self.begin_purge(source.tier, &records)).flatten() {
             self.compact_purged(&purge, source, streamed.bytes, streamed.read_at)?;
             purged = is_intact().then(|| purge.removed().min(records.len() as u64));
         }
+        self.lower_leaving(source.tier, 0);
         let removed = purged.map_or_else(|| self.delete_each(lease, source.tier, &records), Ok)?;
         self.storage.environment.pass(CrashPoint::Dropped)?;
         self.storage.environment.pass(CrashPoint::MoveDone)?;
         Ok((streamed.moved(removed), purged.is_some()))
+    }
+
+    /// Writers take the room of records that the next compaction is expected to drop. It will drop at most `bytes`.
+    fn lower_leaving(&self, tier: usize, bytes: u64) {
+        if tier == 0 {
+            let backpressure = &self.capacity.backpressure;
+            backpressure.set_leaving(backpressure.leaving().min(bytes));
+        }
     }
 
     fn begin_purge(&self, tier: usize, records: &Arc<RecordSet>) -> Option<Purge<'_>> {
@@ -94,8 +106,10 @@ impl Mover {
         let by_files = || {
             let files = purge.by_files();
             let is_done = || bytes > 0 && bytes.saturating_sub(purge.removed_bytes()) <= bytes / LEFT_SHARE;
-            let skipped_level0 =
-                files.compact_upper_levels(source.range, read_at, bytes > 0 && source.takes_all, is_done)?;
+            let is_sparse =
+                source.takes_all && bytes > self.storage.database.level_bytes(source.tier, 0) / SPARSE_SHARE;
+            let skipped_level0 = files.compact_upper_levels(source.range, read_at, is_sparse, is_done)?;
+            self.lower_leaving(source.tier, 0);
             let (survivors, hot) = files.upper_and_last_bytes(source.range);
             if !is_done() || survivors > hot / SURVIVOR_SHARE || self.has_surplus(source.tier)? {
                 files.compact_into_last_level(source.range)?;
@@ -121,6 +135,7 @@ impl Mover {
 
     /// Drops overwritten records only.
     pub(super) fn compact_overwritten(&self, tier: usize, range: &KeyRange) -> Result<()> {
+        self.lower_leaving(tier, 0);
         self.detach_snapshots();
         let now = self.storage.database.raw().latest_sequence_number();
         match self

@@ -124,7 +124,7 @@ fn demote_streamed(
     let mut ended = mover.stream_down(lease, demotion, &mut streamed);
     let (bytes, rest) = (streamed.bytes, streamed.rest.clone());
     let range = rest.as_ref().map_or_else(|| part.clone(), |rest| part.until_key(rest.start()));
-    let source = Source { tier: demotion.from, range: &range, takes_all: scope != Scope::Excess && rest.is_none() };
+    let source = Source { tier: demotion.from, range: &range, takes_all: scope != Scope::Excess };
     let (mut moved, mut is_compacted) = (streamed.moved(0), false);
     if !streamed.records.is_empty() && mover.storage.check_open().is_ok() {
         let _alone = purging.lock();

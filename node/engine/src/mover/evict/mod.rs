@@ -252,7 +252,9 @@ impl Evictor {
         let is_manual = mover.storage.database.is_manual(0);
         let is_alone = std::mem::replace(&mut self.was_manual, is_manual) && is_manual;
         let frees_space = is_alone && !self.found_little && self.pinned.is_none();
-        let planned = plan.eviction.bytes.min(plan.enough).min(LARGEST_SEGMENT);
+        let is_partial = frees_space && plan.segment != KeyRange::all();
+        let in_segment = if is_partial { mover.storage.tier_bytes(&plan.segment)?[0] } else { LARGEST_SEGMENT };
+        let planned = plan.eviction.bytes.min(plan.enough).min(in_segment);
         mover.capacity.backpressure.set_leaving(if frees_space { planned } else { 0 });
         let moved = self.evict(mover, plan);
         mover.capacity.backpressure.set_leaving(0);
