@@ -130,6 +130,9 @@ impl<'a> FileCompactions<'a> {
     pub(crate) fn compact_into_last_level(&self, range: &KeyRange) -> Result<()> {
         let step_bytes = self.database.shape(self.tier).compaction_bytes();
         let (mut start, end) = keys::bounds(range);
+        if self.tier == 0 {
+            self.split_wide_files(&self.files(&start, &end), step_bytes)?;
+        }
         while start < end {
             let files = self.files(&start, &end);
             let upper_bytes = files.iter().filter(|file| file.level < LAST_LEVEL).map(|file| file.bytes).sum();
@@ -137,6 +140,23 @@ impl<'a> FileCompactions<'a> {
             let Some(reached) = step.iter().map(|file| &file.last[..]).max() else { break };
             start = [reached, &[0]].concat();
             self.compact(step.into_iter().map(|file| file.name), LAST_LEVEL, self.dense_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// A small file of deletes can span most of the last level, which has no room for a second copy.
+    fn split_wide_files(&self, files: &[File], step_bytes: u64) -> Result<()> {
+        let upper = files.iter().filter(|file| file.level < LAST_LEVEL);
+        let Some(start) = upper.clone().map(|file| &file.first).min() else { return Ok(()) };
+        let end = upper.clone().map(|file| &file.last).fold(start, Ord::max);
+        let mut last = self.files(start, end);
+        last.retain(|file| file.level == LAST_LEVEL);
+        for file in upper {
+            let overlapped = last.iter().filter(|lower| lower.last >= file.first && lower.first <= file.last);
+            let steps = overlapped.map(|lower| lower.bytes).sum::<u64>() / step_bytes;
+            if steps > 1 {
+                self.compact([file.name.clone()].into_iter(), file.level, file.bytes / (steps + 1))?;
+            }
         }
         Ok(())
     }
