@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use thermocline_fleet::local::{Layout, NodeAddresses};
-use thermocline_harness::{Cluster, exports, stdout_of};
+use thermocline_harness::{Cluster, exports, stdout_of, until};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -55,7 +55,12 @@ fn run(cluster: &Cluster, command: &str) -> Result<String> {
     let nodes = NodeAddresses::read(&Layout::new(cluster.site.state()))?;
     shell.envs(nodes.iter().find_map(|node| node.redis).map(|redis| ("REDIS_PORT", redis.port().to_string())));
     let script = format!("{}{PRELUDE}{command}", exports(&thermoctl));
-    stdout_of(shell.arg("-euc").arg(script).current_dir(ROOT).stdin(Stdio::null()))
+    let printed = stdout_of(shell.arg("-euc").arg(script).current_dir(ROOT).stdin(Stdio::null()))?;
+    if command.starts_with("thermoctl local up") {
+        // A ready cluster may still be negotiating its features.
+        cluster.until_features_are_enabled()?;
+    }
+    Ok(printed)
 }
 
 fn follow(cluster: &Cluster, page: &str) -> Result<()> {
@@ -97,5 +102,7 @@ fn the_local_guide_works_as_written() -> Result<()> {
 fn the_guide_to_records_works_on_the_default_cluster() -> Result<()> {
     let cluster = Cluster::new()?;
     run(&cluster, "thermoctl local up")?;
+    // Without --yes, this only prints a plan.
+    until("every node has a trusted time", || run(&cluster, "thermoctl clocks reset --shift-ttls-up-to 30d"))?;
     follow(&cluster, "docs/get-started/records.md")
 }
