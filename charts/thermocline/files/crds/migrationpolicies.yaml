@@ -136,7 +136,8 @@ spec:
                 description: |-
                   Approval mode of the planner's migrations. `Auto` starts them without approval. `Propose` creates Migrations
                   that wait for `approved: true` and expire after an hour. `Paused` plans none. Repairs of lost replicas (priority
-                  Critical), drains, splits and Migrations that users create run without approval in every mode.
+                  Critical), drains, splits and Migrations that users create run without approval in every mode. Under `Propose`,
+                  so do leadership transfers, merges, the placement of a growing cluster and the relief of a nearly full node.
                 enum:
                 - Auto
                 - Propose
@@ -275,8 +276,8 @@ spec:
                   ioPercent:
                     default: 90
                     description: |-
-                      NodeOverload threshold: the percentage of time that a device of a node is busy. No move may take its target over
-                      this threshold.
+                      NodeOverload threshold: the I/O saturation of a node's most saturated device, in percent. No move may take its
+                      target over this threshold.
                     format: int32
                     maximum: 100.0
                     minimum: 1.0

@@ -54,7 +54,8 @@ pub struct MigrationPolicySpec {
     pub pools: Vec<String>,
     /// Approval mode of the planner's migrations. `Auto` starts them without approval. `Propose` creates Migrations
     /// that wait for `approved: true` and expire after an hour. `Paused` plans none. Repairs of lost replicas (priority
-    /// Critical), drains, splits and Migrations that users create run without approval in every mode.
+    /// Critical), drains, splits and Migrations that users create run without approval in every mode. Under `Propose`,
+    /// so do leadership transfers, merges, the placement of a growing cluster and the relief of a nearly full node.
     #[serde(default)]
     pub mode: Mode,
     /// Mode of tier moves. `Auto` runs them. `Paused` stops promotion, eviction, demotion by age and the planner's tier

@@ -42,8 +42,8 @@ pub struct Triggers {
     /// threshold.
     #[schemars(range(min = 1, max = 100))]
     pub cpu_percent: i32,
-    /// NodeOverload threshold: the percentage of time that a device of a node is busy. No move may take its target over
-    /// this threshold.
+    /// NodeOverload threshold: the I/O saturation of a node's most saturated device, in percent. No move may take its
+    /// target over this threshold.
     #[schemars(range(min = 1, max = 100))]
     pub io_percent: i32,
     /// HotDataReplication threshold: the number of hot keys at which a shard gets read replicas. The shard must also
