@@ -24,6 +24,8 @@ const JOB_LIMIT: Duration = Duration::from_secs(180);
 /// The second half of the records replaces the hot tier's contents twice.
 const SCALE: Scale = Scale { hot_mib: 64, records: 260_000 };
 const OVERWRITES: u64 = 2;
+/// Writers that are this many times slower beside scans than alone are starved.
+const STARVED_SLOWDOWN: u32 = 6;
 
 struct ColdReads {
     client: Client,
@@ -148,11 +150,14 @@ async fn scan_slowly(client: Client) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_hot_tier_keeps_its_size_during_more_slow_scans_than_can_spill() -> Result<()> {
     let cluster = SCALE.start()?;
+    let started = Instant::now();
     let (load, tasks) = Load::start(&cluster, &SCALE).await?;
+    // Half of the records took this long without scans.
+    let limit = started.elapsed() * u32::try_from(1 + 2 * OVERWRITES)? * STARVED_SLOWDOWN;
     let scans = (0..24).map(|_| async { scan_slowly(cluster.client().await?.with_timeout(JOB_LIMIT)).await });
     tokio::select! {
         failed = try_join_all(scans) => drop(failed?),
-        finished = tokio::time::timeout(JOB_LIMIT, load.finish(&SCALE, OVERWRITES, tasks)) => finished.context("writers starve")??,
+        finished = tokio::time::timeout(limit, load.finish(&SCALE, OVERWRITES, tasks)) => finished.context("writers starve")??,
     }
     cluster.finish()
 }
