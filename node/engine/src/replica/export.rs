@@ -74,7 +74,10 @@ impl Export {
     /// # Errors
     /// When a tier cannot be read.
     pub fn next_part(&mut self) -> Result<Option<ExportPart>> {
-        let part = self.packing.next_part(self.snapshot.reader(), || self.cursor.next_record())?;
+        let reader = self.snapshot.reader();
+        let part = self.packing.next_part(reader, |packing| {
+            self.cursor.next_with(|data_key, record, tier| packing.add(reader, data_key, record, tier))?.transpose()
+        })?;
         self.snapshot.release_before(self.cursor.unread().start());
         Ok(part)
     }
@@ -127,7 +130,10 @@ impl Snapshot<'_> {
         let reader = self.reader;
         let (mut packing, mut merge) = (Packing::new(reader, range.clone()), self.merge(range, false, Reach::Whole));
         write_parts(folder, || {
-            packing.next_part(reader, || merge.next(true).map_err(|error| reader.storage.merge_error(error)))
+            packing.next_part(reader, |packing| {
+                let added = merge.next_with(|data_key, record, tier| packing.add(reader, data_key, record, tier));
+                added.map_err(|error| reader.storage.merge_error(error))?.transpose()
+            })
         })
     }
 }

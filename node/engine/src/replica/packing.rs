@@ -9,11 +9,10 @@ use super::hash::RangeHasher;
 use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
 use crate::error::Result;
 use crate::format::keys;
-use crate::format::record::{self, RecordKind};
+use crate::format::record::{self, RecordKind, RecordRef};
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::read::Reader;
-use crate::read::merge::Merged;
 use crate::rocks::{PART_BYTES, TableStream};
 
 /// A file is ended after so many bytes of records, as the largest of a tier's own.
@@ -77,18 +76,22 @@ impl Packing {
         !self.lost.is_empty()
     }
 
-    /// Takes the range's records from `next` until there is a part; `None` after the manifest.
+    /// Calls `feed` until there is a part; `None` after the manifest. `feed` [adds](Self::add) a record, or returns `None` at the end.
     pub(super) fn next_part(
         &mut self,
         reader: &Reader,
-        mut next: impl FnMut() -> Result<Option<Merged>>,
+        mut feed: impl FnMut(&mut Self) -> Result<Option<()>>,
     ) -> Result<Option<ExportPart>> {
         loop {
             if let Some(part) = self.part_of_a_table()? {
                 return Ok(Some(part));
             }
             match &mut self.stage {
-                Stage::Records => self.take_record(reader, next()?)?,
+                Stage::Records => {
+                    if feed(self)?.is_none() {
+                        self.end_tables()?;
+                    }
+                }
                 Stage::Ending => self.stage = Stage::Ended(self.last_parts(reader)?),
                 Stage::Ended(parts) => return Ok(parts.pop_front()),
             }
@@ -106,33 +109,30 @@ impl Packing {
         self.open.iter_mut().flatten().find_map(|table| table.take().transpose()).transpose()
     }
 
-    fn take_record(&mut self, reader: &Reader, next: Option<Merged>) -> Result<()> {
-        let Some(merged) = next else {
-            self.stage = Stage::Ending;
-            return (0..self.open.len()).try_for_each(|tier| self.end_table(tier));
-        };
-        if merged.kind != RecordKind::Tombstone {
-            self.add(reader, &merged)?;
-        }
-        Ok(())
+    fn end_tables(&mut self) -> Result<()> {
+        self.stage = Stage::Ending;
+        (0..self.open.len()).try_for_each(|tier| self.end_table(tier))
     }
 
-    fn add(&mut self, reader: &Reader, merged: &Merged) -> Result<()> {
-        let Merged { data_key, kind: _, version, attributes, payload, tier } = merged;
-        self.hasher.add(keys::decode(data_key).unwrap_or(data_key), *version, *attributes, payload);
-        self.highest_version = self.highest_version.max(*version);
-        record::encode_with(RecordKind::Value, *version, *attributes, payload, &mut self.buffer);
-        let table = match &mut self.open[*tier] {
+    pub(super) fn add(&mut self, reader: &Reader, data_key: &[u8], record: RecordRef<'_>, tier: usize) -> Result<()> {
+        let RecordRef { kind, version, attributes, payload } = record;
+        if kind == RecordKind::Tombstone {
+            return Ok(());
+        }
+        self.hasher.add(keys::decode(data_key).unwrap_or(data_key), version, attributes, payload);
+        self.highest_version = self.highest_version.max(version);
+        record::encode_with(RecordKind::Value, version, attributes, payload, &mut self.buffer);
+        let table = match &mut self.open[tier] {
             Some(table) => table,
             slot => {
                 self.tables_begun += 1;
-                slot.insert(Table::begin(reader, *tier, self.tables_begun)?)
+                slot.insert(Table::begin(reader, tier, self.tables_begun)?)
             }
         };
         table.stream.put(data_key, &self.buffer)?;
         table.file.records += 1;
         table.record_bytes += (data_key.len() + self.buffer.len()) as u64;
-        if table.record_bytes >= FILE_BYTES { self.end_table(*tier) } else { Ok(()) }
+        if table.record_bytes >= FILE_BYTES { self.end_table(tier) } else { Ok(()) }
     }
 
     fn end_table(&mut self, tier: usize) -> Result<()> {
