@@ -5,12 +5,19 @@ use std::io;
 use std::thread;
 
 /// Of a core that is wanted such a thread gets about a tenth: a copy still arrives where a machine is always busy.
-const NICENESS: i32 = 10;
+pub(crate) const NICENESS: i32 = 10;
+/// A repair gets about a quarter. Several run at once, and at full priority they would crowd out the clients.
+pub(crate) const URGENT_NICENESS: i32 = 5;
 
 /// Makes the calling thread one that gives way to all others, for good: to be called on threads of one's own.
 pub fn give_way() {
+    lower_priority(NICENESS);
+}
+
+pub(crate) fn lower_priority(niceness: i32) {
+    let niceness = rustix::process::getpriority_process(None).map_or(niceness, |current| current.max(niceness));
     // Of no process but this thread: so Linux reads it.
-    if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+    if let Err(error) = rustix::process::setpriority_process(None, niceness) {
         tracing::debug!(%error, "a thread in the background runs as any other");
     }
 }
@@ -19,10 +26,10 @@ pub fn give_way() {
 ///
 /// # Errors
 /// When no thread can be started, or the work panicked.
-pub(crate) fn aside<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+pub(crate) fn aside<T: Send>(niceness: i32, work: impl FnOnce() -> T + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let work = || {
-            give_way();
+            lower_priority(niceness);
             work()
         };
         let begun = thread::Builder::new().name("aside".to_owned()).spawn_scoped(scope, work)?;
@@ -42,12 +49,13 @@ mod tests {
     #[test]
     fn what_is_done_aside_gives_way_and_whoever_waits_for_it_does_not() {
         let before = niceness();
-        assert_eq!(aside(niceness).unwrap(), before.max(NICENESS));
+        assert_eq!(aside(NICENESS, niceness).unwrap(), before.max(NICENESS));
+        assert_eq!(crate::Effort::Full.spend(niceness).unwrap(), before.max(URGENT_NICENESS));
         assert_eq!(niceness(), before);
     }
 
     #[test]
     fn a_panic_aside_is_an_error() {
-        assert!(aside(|| assert!(niceness() > 100)).is_err());
+        assert!(aside(NICENESS, || assert!(niceness() > 100)).is_err());
     }
 }

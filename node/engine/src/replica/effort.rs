@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::aside::aside;
+use crate::aside::{NICENESS, URGENT_NICENESS, aside, lower_priority};
 use crate::error::{EngineError, Result};
 use crate::storage::Storage;
 
@@ -18,7 +18,7 @@ const BREAK: Duration = Duration::from_millis(2);
 /// How much of a processor work on a whole range takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
-    /// As much as any other work: a copy is missing until it ends. Giving way, repairs beside writes went at 17 MiB/s.
+    /// No breaks, and a priority between that of requests and that of light work: a copy is missing until it ends.
     Full,
     /// Some, in short steps, and giving way. It ends with [`EngineError::Cancelled`] where the store closes.
     Light,
@@ -31,14 +31,24 @@ impl Effort {
         if bytes_per_second == 0 { Self::Full } else { Self::Light }
     }
 
-    /// Does some work, light work on a thread that gives way, and waits for it.
+    /// Does some work on a thread that gives way, and waits for it.
     ///
     /// # Errors
     /// When no thread can be started, or the work panicked there.
     pub fn spend<T: Send>(self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+        aside(self.niceness(), work)
+    }
+
+    /// Lowers the calling thread's priority to that of this effort, for good.
+    #[doc(hidden)]
+    pub fn give_way(self) {
+        lower_priority(self.niceness());
+    }
+
+    const fn niceness(self) -> i32 {
         match self {
-            Self::Full => Ok(work()),
-            Self::Light => aside(work),
+            Self::Full => URGENT_NICENESS,
+            Self::Light => NICENESS,
         }
     }
 }
