@@ -133,11 +133,12 @@ impl<H: Home> Controller<H> {
         })
     }
 
-    /// Waits until a node says something new.
+    /// Waits until a node says something new, or a repair can take its next step.
     pub async fn node_changed(&self) {
         tokio::select! {
             () = self.watches.changed() => {}
             () = self.layers.watches.changed() => {}
+            () = self.migrations.repair_due.notified() => {}
         }
     }
 

@@ -16,9 +16,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use thermocline_crds::{Kind, Object, v1alpha1::MigrationStatus};
+use thermocline_crds::v1alpha1::{MigrationPhase, MigrationStatus};
+use thermocline_crds::{Kind, Object};
 use thermocline_planner::RefusalKind;
 use thermocline_security::Dialer;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::events::Events;
@@ -41,6 +43,10 @@ pub(super) struct Driver<H> {
     told: BTreeMap<String, MigrationStatus>,
     /// When it was last planned.
     planned: Option<Instant>,
+    /// The last round completed a repair, so the next one plans its successor without a rest.
+    has_repaired: bool,
+    /// Notified when the next round can advance a repair without news from a node.
+    pub(super) repair_due: Notify,
     pub(super) history: History,
     level: rebalance::LevelDisks,
     asking: Asking,
@@ -61,6 +67,8 @@ impl<H: Home> Driver<H> {
             moves: Moves::taken_up(&memory.moves).dialling_with(dialer.clone()),
             told: BTreeMap::new(),
             planned: None,
+            has_repaired: false,
+            repair_due: Notify::new(),
             history: History::default(),
             level: rebalance::LevelDisks::default(),
             asking: Asking::default(),
@@ -92,6 +100,9 @@ impl<H: Home> Driver<H> {
     ) -> (BTreeMap<String, Step>, BTreeMap<String, MigrationStatus>) {
         // The previous round may have been dropped before its end.
         self.told.clear();
+        if std::mem::take(&mut self.has_repaired) {
+            self.planned = None;
+        }
         for heard in known.values_mut() {
             heard.is_gone = roster::is_struck_off(&memory.rosters, &heard.name);
         }
@@ -127,6 +138,12 @@ impl<H: Home> Driver<H> {
             let words = status.conditions.first().map(|condition| condition.message.clone()).unwrap_or_default();
             let reason = format!("{:?}", status.phase);
             self.events.note(Kind::Migration, &item.name, &reason, &words).await;
+            if item.priority().is_repair(item.reason())
+                && matches!(status.phase, MigrationPhase::Running | MigrationPhase::Completed)
+            {
+                self.has_repaired |= status.phase == MigrationPhase::Completed;
+                self.repair_due.notify_one();
+            }
         }
         self.told.insert(item.name.clone(), status);
     }

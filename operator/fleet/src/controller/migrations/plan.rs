@@ -61,6 +61,10 @@ impl<H: Home> Driver<H> {
                 self.keep_told(item, status).await;
             }
         }
+        let repairs = plan.proposals.iter().any(|proposal| proposal.priority.is_repair(proposal.reason));
+        if repairs && !proposed.new.is_empty() {
+            self.repair_due.notify_one();
+        }
         for migration in proposed.new {
             self.make(migration).await;
         }
