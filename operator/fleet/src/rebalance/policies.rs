@@ -1,5 +1,6 @@
 //! What the planner is to keep to, from the objects.
 
+use thermocline_crds::quantity::ByteSize;
 use thermocline_crds::v1alpha1::{self, Trigger, ValidatedBudget, ValidatedPolicy, ValidatedTriggers, ValidatedWindow};
 use thermocline_planner::Reason;
 use thermocline_planner::policy::{
@@ -8,10 +9,15 @@ use thermocline_planner::policy::{
 
 use crate::desired::{Desired, DesiredNode};
 
+/// A full node has at most so many data replicas of the default size. With their witnesses, they stay under its replica limit.
+const MOST_SHARDS_PER_NODE: u64 = 512;
+/// The default size grows only while so many shards fit the smallest node.
+const FEWEST_SHARDS_PER_NODE: u64 = 16;
+
 /// What holds for all shards of the cluster.
 #[must_use]
 pub fn policy(desired: &Desired) -> Policy {
-    desired.nodes.values().next().map(policy_of).unwrap_or_default()
+    desired.nodes.values().next().map(|node| policy_of(node, desired)).unwrap_or_default()
 }
 
 /// The same as the planner takes it, with what nodes can do.
@@ -23,11 +29,22 @@ pub fn policies(desired: &Desired) -> Policies {
     Policies { by_pool: [].into(), fallback: policy(desired), abilities }
 }
 
-fn policy_of(node: &DesiredNode) -> Policy {
-    let mut shard_sizes = ShardSizes::default();
-    if let Some(size) = node.replication.shard_size {
-        shard_sizes.target = size.bytes();
-    }
+/// The shard size of a cluster that declares none, from the capacities of its nodes.
+fn default_shard_size(capacities: impl Iterator<Item = u64>) -> u64 {
+    let (smallest, largest) =
+        capacities.fold((u64::MAX, 0_u64), |(least, most), bytes| (least.min(bytes), most.max(bytes)));
+    (largest / MOST_SHARDS_PER_NODE).min(smallest / FEWEST_SHARDS_PER_NODE).max(defaults::SHARD_TARGET)
+}
+
+fn capacity(node: &DesiredNode) -> u64 {
+    let sizes = node.run.config.tiers.iter().filter_map(|tier| tier.size.parse::<ByteSize>().ok());
+    sizes.map(ByteSize::bytes).fold(0, u64::saturating_add)
+}
+
+fn policy_of(node: &DesiredNode, desired: &Desired) -> Policy {
+    let by_default = || default_shard_size(desired.nodes.values().map(capacity));
+    let target = node.replication.shard_size.map_or_else(by_default, ByteSize::bytes);
+    let shard_sizes = ShardSizes { target, ..ShardSizes::default() };
     let data = u32::try_from(node.replication.data).unwrap_or(u32::MAX);
     let replication = Replication { data, witness: node.replication.witness };
     let declared = node.governed_by.as_ref().map(declared).unwrap_or_default();

@@ -147,3 +147,25 @@ fn a_node_is_lost_when_its_policy_says_so() {
     let waits = planned("mode: Auto, triggers: {nodeLostAfter: 2m}", silent());
     assert!(!goes(&waits) && waits.refusals.count(RefusalKind::NotYetLost) > 0, "{waits:#?}");
 }
+
+#[test]
+fn default_shards_keep_a_full_node_under_its_replica_limit() {
+    for tebibytes in [1_u64, 3, 10, 40] {
+        let mut desired = desired(None);
+        for node in desired.nodes.values_mut() {
+            node.run.config.tiers[0].size = format!("{tebibytes}Ti");
+        }
+        let policy = super::policy(&desired);
+        let with_witnesses = (tebibytes << 40) / policy.shard_sizes.target * 3 / 2;
+        assert!(with_witnesses < u64::from(policy.replicas_per_node), "{tebibytes} TiB: {with_witnesses}");
+        for node in desired.nodes.values_mut() {
+            node.replication.shard_size = Some("1Gi".parse().unwrap());
+        }
+        assert_eq!(super::policy(&desired).shard_sizes.target, 1 << 30);
+    }
+}
+
+#[test]
+fn default_shards_fit_the_smallest_node() {
+    assert_eq!(default_shard_size([10 << 40, 128 << 30].into_iter()), 8 << 30);
+}
