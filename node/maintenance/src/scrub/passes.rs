@@ -35,9 +35,9 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
         let request = *requests.borrow_and_update();
         let (wait, pacer) = if request.number > scrubber.progress.lock().completed_request {
             cursor.remaining = None;
-            (Duration::ZERO, Pacer::new(request.bytes_per_second))
+            (Duration::ZERO, Some(Pacer::new(request.bytes_per_second)))
         } else {
-            (cursor.wait(scrubber.now_seconds()), Pacer::background())
+            (cursor.wait(scrubber.now_seconds()), None)
         };
         let pass = async {
             tokio::time::sleep(wait).await;
@@ -52,9 +52,10 @@ pub(super) async fn run(scrubber: Arc<Scrubber>) {
 
 impl Scrubber {
     /// Verifies the files that the cursor has left, or else all.
-    async fn pass(self: &Arc<Self>, cursor: &mut Cursor, pacer: Pacer) {
+    async fn pass(self: &Arc<Self>, cursor: &mut Cursor, requested: Option<Pacer>) {
         let mut files = self.files().await;
         let store_bytes = files.iter().map(|file| file.bytes).sum();
+        let pacer = requested.unwrap_or_else(|| Pacer::background(store_bytes));
         let (next, last) = cursor.remaining.unwrap_or_else(|| (0, files.last().map_or(0, |file| file.number)));
         files.retain(|file| (next..=last).contains(&file.number));
         {

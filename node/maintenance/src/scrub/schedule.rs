@@ -5,6 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 const BACKGROUND_BYTES_PER_SECOND: u64 = 8 << 20;
+/// A large store is read faster, so that a pass takes no longer than this.
+const LONGEST_PASS_SECONDS: u64 = 5 * 24 * 60 * 60;
 /// The pause between two passes is this many times as long as a pass, within the bounds below.
 const PAUSE_PER_PASS: u64 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(60);
@@ -13,6 +15,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 const AFTER_START: Duration = Duration::from_secs(15);
 /// In the background, reads start this many times their latency apart. The bound keeps a pass going on a saturated device.
 const SPACING_PER_LATENCY: u32 = 8;
+/// The spacing shrinks as the rate grows, but the scrub leaves half of a device's time to others.
+const LEAST_SPACING_PER_LATENCY: u32 = 2;
 const LONGEST_SPACING: Duration = Duration::from_secs(2);
 
 /// Where the scrub is. It is stored after each file.
@@ -52,8 +56,10 @@ impl Pacer {
     }
 
     /// Also yields to clients, whose reads lengthen the device's queue.
-    pub(super) const fn background() -> Self {
-        Self { spacing_per_latency: SPACING_PER_LATENCY, ..Self::new(BACKGROUND_BYTES_PER_SECOND) }
+    pub(super) fn background(store_bytes: u64) -> Self {
+        let rate = store_bytes.div_ceil(LONGEST_PASS_SECONDS).max(BACKGROUND_BYTES_PER_SECOND);
+        let spacing = (u64::from(SPACING_PER_LATENCY) * BACKGROUND_BYTES_PER_SECOND / rate) as u32;
+        Self { spacing_per_latency: spacing.max(LEAST_SPACING_PER_LATENCY), ..Self::new(rate) }
     }
 
     /// When a read may start that is wanted at `now`. The time that the read before it took counts towards the wait.
@@ -81,8 +87,16 @@ mod tests {
     #[test]
     fn only_the_background_scrub_backs_off_on_a_busy_device() {
         let next = |mut pacer: Pacer, latency| pacer.due(Duration::from_millis(latency), 1 << 20).as_millis();
-        assert_eq!([15, 100, 900].map(|latency| next(Pacer::background(), latency)), [125, 800, 2000]);
+        assert_eq!([15, 100, 900].map(|latency| next(Pacer::background(1 << 40), latency)), [125, 800, 2000]);
         assert_eq!(next(Pacer::new(BACKGROUND_BYTES_PER_SECOND), 100), 125);
+    }
+
+    #[test]
+    fn a_pass_over_ten_tebibytes_of_hard_disk_takes_five_days_and_still_backs_off() {
+        let step = |latency| Pacer::background(10 << 40).due(Duration::from_millis(latency), 1 << 20);
+        let pass = step(15) * (10 << 20);
+        assert!(pass.as_secs().abs_diff(LONGEST_PASS_SECONDS) < 60, "{pass:?}");
+        assert_eq!(step(100), Duration::from_millis(200));
     }
 
     #[test]
