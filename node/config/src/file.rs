@@ -17,6 +17,8 @@ pub const SECURITY_DIRECTORY_KEY: &str = "securityDirectory";
 pub const READ_CONFIRMATION_VARIABLE: &str = "THERMOCLINE_READ_CONFIRMATION";
 /// The environment variable that overrides [`NodeFile::batch_get_limit`], for the same reason.
 pub const BATCH_GET_LIMIT_VARIABLE: &str = "THERMOCLINE_BATCH_GET_LIMIT";
+/// The environment variable that overrides [`NodeFile::snapshot_bytes_per_second`].
+pub const SNAPSHOT_RATE_VARIABLE: &str = "THERMOCLINE_SNAPSHOT_BYTES_PER_SECOND";
 /// The environment variable that overrides [`RedisClusterConfig::enabled`].
 pub const REDIS_CLUSTER_VARIABLE: &str = "THERMOCLINE_REDIS_CLUSTER_ENABLED";
 /// The environment variable that overrides [`RedisClusterConfig::announced_host`].
@@ -69,6 +71,8 @@ pub struct NodeFile {
     pub read_confirmation: Option<ReadConfirmation>,
     /// The size limit of a BatchGet response, for a call that states none. Default: the largest response.
     pub batch_get_limit: Option<String>,
+    /// The rate limit of all snapshots that the node sends for repairs and moves, at least `1Mi`. Default: `256Mi`.
+    pub snapshot_bytes_per_second: Option<String>,
     /// The replies to the Redis command `CLUSTER`.
     pub redis_cluster: RedisClusterConfig,
 }
@@ -99,6 +103,7 @@ struct Fields {
     redis: Option<RedisConfig>,
     read_confirmation: Option<ReadConfirmation>,
     batch_get_limit: Option<String>,
+    snapshot_bytes_per_second: Option<String>,
     #[serde(default)]
     redis_cluster: RedisClusterConfig,
 }
@@ -120,6 +125,7 @@ impl From<Fields> for NodeFile {
             redis,
             read_confirmation,
             batch_get_limit,
+            snapshot_bytes_per_second: fields.snapshot_bytes_per_second,
             redis_cluster,
         }
     }

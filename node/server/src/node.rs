@@ -151,6 +151,7 @@ impl Node {
             redis,
             checkpoint_directory,
             read_confirmation,
+            snapshot_rate,
             protocols,
             ..
         } = configuration;
@@ -178,8 +179,18 @@ impl Node {
                 let dialer = security.as_ref().map(|security| security.dialer.clone()).unwrap_or_default();
                 let (engine, root, number, has_archive) =
                     (&engine, &settings.root, seed("node number"), archive.is_some());
-                let startup =
-                    Startup { settings: shards, engine, root, number, me, clock, budget, dialer, has_archive };
+                let startup = Startup {
+                    settings: shards,
+                    engine,
+                    root,
+                    number,
+                    me,
+                    clock,
+                    budget,
+                    dialer,
+                    has_archive,
+                    snapshot_rate,
+                };
                 Some(Box::pin(Cluster::open_with(startup)).await?)
             }
         };

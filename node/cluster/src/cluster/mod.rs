@@ -39,8 +39,8 @@ pub(crate) const FIRST_SHARD: ShardId = ShardId(1);
 const FIRST_FREE: u64 = 16;
 /// Client writes stop this far above the log store's reserve, which leaves room for those in flight.
 const LOG_RESERVE_MARGIN: u64 = 8 << 20;
-/// What snapshots take together, unless a job says less.
-const SNAPSHOT_BYTES_PER_SECOND: u64 = 100 << 20;
+/// The default limit of all snapshots that a node sends.
+const SNAPSHOT_BYTES_PER_SECOND: u64 = 256 << 20;
 
 /// What a node is told of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +69,7 @@ pub struct Startup<'a> {
     pub budget: MemoryBudget,
     pub dialer: Dialer,
     pub has_archive: bool,
+    pub snapshot_rate: Option<u64>,
 }
 
 /// A node that does not take part in its cluster.
@@ -146,13 +147,25 @@ impl Cluster {
     ) -> Result<Arc<Self>, ClusterError> {
         let budget = MemoryBudget::replicated(thermocline_system::enforced_limit());
         let dialer = Dialer::default();
-        Self::open_with(Startup { settings, engine, root, number, me, clock, budget, dialer, has_archive: false }).await
+        Self::open_with(Startup {
+            settings,
+            engine,
+            root,
+            number,
+            me,
+            clock,
+            budget,
+            dialer,
+            has_archive: false,
+            snapshot_rate: None,
+        })
+        .await
     }
 
     /// As [`open`](Self::open), with the Raft log and snapshots held to their shares of a memory budget.
     #[doc(hidden)]
     pub async fn open_with(startup: Startup<'_>) -> Result<Arc<Self>, ClusterError> {
-        let Startup { settings, engine, root, number, me, clock, budget, dialer, has_archive } = startup;
+        let Startup { settings, engine, root, number, me, clock, budget, dialer, has_archive, snapshot_rate } = startup;
         let journal = journal::open_journal(budget.limit, engine, root, has_archive);
         let integrity = integrity::Integrity::check(root, engine)?;
         let log_room = log_room(engine);
@@ -162,7 +175,7 @@ impl Cluster {
         pause::fetch_fence(&book, &lines, &settings.seeds).await?;
         integrity.check_membership(&book)?;
         let rates = Arc::new(SendRates::default());
-        let limit = Limit::new(SNAPSHOT_BYTES_PER_SECOND);
+        let limit = Limit::new(snapshot_rate.unwrap_or(SNAPSHOT_BYTES_PER_SECOND));
         let copies = Arc::new(Copies::within(budget.snapshots));
         let fitness = Fitness::default();
         let wire =

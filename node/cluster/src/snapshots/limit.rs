@@ -5,6 +5,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// Senders may be this far ahead of the node's limit. Timers overshoot shorter waits, which would keep them well below it.
+const BURST: Duration = Duration::from_millis(5);
+
 /// When what was sent so far is paid for, at a rate.
 #[derive(Debug, Default)]
 pub(crate) struct Account(Mutex<Option<Instant>>);
@@ -43,7 +46,7 @@ impl Limit {
 
     /// How long to wait before so many bytes are sent.
     pub(crate) fn wait(&self, bytes: usize) -> Duration {
-        self.account.wait(bytes, self.bytes_per_second)
+        self.account.wait(bytes, self.bytes_per_second).saturating_sub(BURST)
     }
 }
 
@@ -63,6 +66,12 @@ mod tests {
         assert_eq!(wait(&slow, 1 << 10), Duration::ZERO, "the first part is paid for afterwards");
         assert!(wait(&slow, 1 << 10) > LONG);
         assert!(wait(&other, 0) < Duration::from_secs(1), "they share the node's limit alone");
+    }
+
+    #[test]
+    fn parts_that_only_coincide_do_not_wait() {
+        let limit = Limit::new(256 << 20);
+        assert_eq!([PART; 4].map(|bytes| limit.wait(bytes)), [Duration::ZERO; 4]);
     }
 
     #[test]

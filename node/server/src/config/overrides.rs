@@ -6,6 +6,7 @@
 use serde_yaml::{Mapping, Value};
 use thermocline_node_config::{
     ANNOUNCED_HOST_VARIABLE, BATCH_GET_LIMIT_VARIABLE, READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE,
+    SNAPSHOT_RATE_VARIABLE,
 };
 use thermocline_notation::document::{self, Limit, MAX_DEPTH};
 
@@ -28,6 +29,7 @@ impl Override {
         let all = [
             ("readConfirmation", text(READ_CONFIRMATION_VARIABLE)),
             ("batchGetLimit", text(BATCH_GET_LIMIT_VARIABLE)),
+            ("snapshotBytesPerSecond", text(SNAPSHOT_RATE_VARIABLE)),
             ("redisCluster.enabled", switch(REDIS_CLUSTER_VARIABLE)),
             ("redisCluster.announcedHost", text(ANNOUNCED_HOST_VARIABLE)),
         ];

@@ -8,10 +8,11 @@ use thermocline_node_config::{
 };
 use thermocline_notation::document;
 
+use super::amounts::size;
 use super::error::{ConfigError, Problems};
 use super::protocols::{self, Protocols};
 use super::settings::{ProfileSettings, Settings};
-use super::{EdgeSettings, layers, tier};
+use super::{ByteSize, EdgeSettings, layers, tier};
 
 /// A checked configuration file.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,6 +36,8 @@ pub struct Configuration {
     pub redis: Option<RedisConfig>,
     /// How leaders confirm reads, if not by the cluster's default.
     pub read_confirmation: Option<ReadConfirmation>,
+    /// In bytes per second.
+    pub(crate) snapshot_rate: Option<u64>,
     pub(crate) protocols: Protocols,
 }
 
@@ -51,6 +54,7 @@ impl Configuration {
             archive: None,
             redis: None,
             read_confirmation: None,
+            snapshot_rate: None,
             protocols: Protocols::default(),
         }
     }
@@ -61,6 +65,8 @@ impl Configuration {
         let edge = file.edge.as_ref().map(|edge| layers::edge(&mut problems, edge));
         tuning.background_jobs =
             file.background_jobs.and_then(|count| background_jobs(&mut problems, BACKGROUND_JOBS_KEY, count));
+        let rate = |text| size(&mut problems, "snapshotBytesPerSecond", text, ByteSize::new(1 << 20));
+        let snapshot_rate = file.snapshot_bytes_per_second.as_deref().and_then(rate).map(ByteSize::bytes);
         let protocols = protocols::check(&mut problems, file);
         let settings = problems.into_result(settings)?;
         for (tier, stated) in settings.tiers.iter().zip(&file.config.tiers) {
@@ -81,6 +87,7 @@ impl Configuration {
             archive: file.archive.clone(),
             redis: file.redis.clone(),
             read_confirmation: file.read_confirmation,
+            snapshot_rate,
             protocols,
         })
     }
@@ -176,6 +183,14 @@ mod tests {
         let cold = Codecs::new(Codec::Zstd(6)).with_levels([Codec::Snappy, Codec::Zstd(6)]);
         assert_eq!(tuning.codecs, [("hot".to_owned(), hot), ("cold".to_owned(), cold)].into());
         assert_eq!(tuning.background_jobs, BackgroundJobs::new(4));
+    }
+
+    #[test]
+    fn the_snapshot_rate_is_a_size_of_at_least_a_mebibyte() {
+        assert_eq!(with(&["snapshotBytesPerSecond=1Gi"]).unwrap().snapshot_rate, Some(1 << 30));
+        for bad in ["snapshotBytesPerSecond=1Ki", "snapshotBytesPerSecond=fast"] {
+            assert!(with(&[bad]).unwrap_err().to_string().contains("snapshotBytesPerSecond: "));
+        }
     }
 
     #[test]
