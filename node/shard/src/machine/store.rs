@@ -9,7 +9,7 @@ use crate::program::RecordSource;
 use bytes::Bytes;
 use thermocline_engine::{
     ApplyBatch, ApplyEntry, CallerRecord, Durability, Effort, Engine, EngineError, Export, KeyRange, LogicalHash,
-    Mutation, RecordChange, RecordType, StagedExport, WriteOutcome, give_way,
+    Mutation, RecordChange, RecordType, StagedExport, WriteOutcome,
 };
 use thermocline_proto::v1::DetailedRecord;
 
@@ -286,9 +286,7 @@ impl ShardStore for Engine {
             Err(error) => return done(Err(error)),
         };
         let hash = move || {
-            if effort == Effort::Light {
-                give_way();
-            }
+            effort.give_way();
             let hashed = snapshot.logical_hash(effort);
             // Whoever hears of it may wipe the range.
             drop(snapshot);
