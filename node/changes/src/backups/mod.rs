@@ -114,6 +114,7 @@ impl Backups {
             restore: records.whole,
             prefix_restore: records.partial,
             unfinished: can_fence.then_some(records.unfinished),
+            node: self.cluster.book.me().0,
         })
     }
 }

@@ -25,7 +25,8 @@ impl Backups {
         let read = fence::check(&self.cluster, token).await?;
         let stored = read.whole.clone().filter(|stored| stored.backup_id == state.backup_id);
         let stored = stored.ok_or_else(|| ErrorKind::Precondition.error("the cluster is not restoring this backup"))?;
-        let state = RestoreState { pages: stored.pages.max(state.pages), done: stored.done || state.done, ..stored };
+        let (pages, done) = (stored.pages.max(state.pages), stored.done || state.done);
+        let state = RestoreState { pages, done, loaded: state.loaded, ..stored };
         store(&self.cluster, &read, Slot::Whole, &state).await.map(|()| state)
     }
 
@@ -80,7 +81,7 @@ fn starting_state(stored: Option<RestoreState>, wanted: RestoreState, has_record
             "the restore of backup {} is unfinished; resume it, or run `thermoctl restore` with --replace or --abandon",
             running.backup_name
         ))),
-        _ if !has_records => Ok(RestoreState { pages: 0, done: false, ..wanted }),
+        _ if !has_records => Ok(RestoreState { pages: 0, loaded: Vec::new(), done: false, ..wanted }),
         Some(running) => Ok(RestoreState { keys: wanted.keys, ..running }),
         None => Err(ErrorKind::Precondition.error("the cluster is not empty; restore into a new cluster, or run `thermoctl restore` with --replace, --prefix or --start")),
     }
