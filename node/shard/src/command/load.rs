@@ -10,6 +10,24 @@ use super::DecodeError;
 use crate::Epoch;
 use crate::record_type::stored_type;
 
+/// Field 10, with a length.
+const TAG: u8 = 10 << 3 | 2;
+
+/// A [`wire::LoadCommand`] without its records and heat.
+#[derive(Message)]
+struct HeaderCommand {
+    #[prost(message, optional, tag = "10")]
+    load: Option<Header>,
+}
+
+#[derive(Message)]
+struct Header {
+    #[prost(uint64, tag = "1")]
+    epoch: u64,
+    #[prost(uint64, tag = "3")]
+    version_floor: u64,
+}
+
 /// Inserts records into their tiers, unless their keys exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,8 +56,6 @@ impl Load {
     /// # Errors
     /// When they are a malformed load.
     pub fn decode(bytes: &Bytes) -> Result<Option<Self>, DecodeError> {
-        /// Field 10, with a length.
-        const TAG: u8 = 10 << 3 | 2;
         if bytes.first() != Some(&TAG) {
             return Ok(None);
         }
@@ -56,5 +72,31 @@ impl Load {
             version_floor: load.version_floor,
             heat: load.heat,
         }))
+    }
+
+    /// As [`decode`](Self::decode), with only what a witness applies. The leader has checked the keys against the epoch's range.
+    pub(crate) fn decode_header(bytes: &Bytes) -> Result<Option<Self>, DecodeError> {
+        if bytes.first() != Some(&TAG) {
+            return Ok(None);
+        }
+        Ok(HeaderCommand::decode(&bytes[..])?.load.map(|header| Self {
+            epoch: Epoch(header.epoch),
+            records: Vec::new(),
+            version_floor: header.version_floor,
+            heat: Bytes::new(),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_witness_reads_the_epoch_and_the_version_floor_of_a_load() {
+        let records = vec![v1::TieredRecord { key: "key".into(), ..Default::default() }];
+        let request = v1::LoadRecordsRequest { records, version_floor: 9, heat: "heat".into(), ..Default::default() };
+        let header = Load { epoch: Epoch(4), records: Vec::new(), version_floor: 9, heat: Bytes::new() };
+        assert_eq!(Load::decode_header(&Load::encode(Epoch(4), request)).unwrap(), Some(header));
     }
 }

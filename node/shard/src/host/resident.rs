@@ -5,7 +5,6 @@ use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use thermocline_proto::replica::v1::ClockReset;
 use thermocline_proto::v1::LoadRecordsRequest;
@@ -197,7 +196,7 @@ impl<S: ShardStore> Resident<S> {
         let mut heads: Vec<_> = request
             .records
             .iter()
-            .map(|record| Bytes::copy_from_slice(head_of(&record.key).unwrap_or(&record.key)))
+            .map(|record| record.key.slice_ref(head_of(&record.key).unwrap_or(&record.key)))
             .collect();
         heads.dedup();
         let term = self.replica.group().term;
@@ -220,7 +219,7 @@ impl<S: ShardStore> Resident<S> {
             return Err(refused());
         }
         // Apply ignores locks for a load. The latch keeps further prepares out.
-        if heads.iter().any(|key| self.ledger().is_locked(key)) {
+        if heads.into_iter().any(|key| self.ledger().is_locked(&key)) {
             latch.applied();
             return Ok(Applied::Writes(vec![Answer::Frozen]));
         }

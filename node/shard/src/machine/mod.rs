@@ -163,8 +163,9 @@ enum Decoded {
 }
 
 impl Decoded {
-    fn of(bytes: Bytes) -> Result<Self, DecodeError> {
-        match Load::decode(&bytes)? {
+    fn of(bytes: Bytes, role: Role) -> Result<Self, DecodeError> {
+        let load = if role == Role::Data { Load::decode(&bytes) } else { Load::decode_header(&bytes) };
+        match load? {
             Some(load) => Ok(Self::Load(load)),
             None if operation::is_command(&bytes) => operation::decode(bytes).map(Self::Effects),
             None if clock_reset::is_command(&bytes) => clock_reset::decode(bytes).map(Self::ClockReset),
@@ -308,7 +309,7 @@ impl<S: ShardStore> Machine<S> {
             let (replica, index) = (self.replica, step.index);
             // A witness has no data for operations to change.
             let command = step.command.filter(|command| self.role == Role::Data || !operation::is_command(command));
-            let decoded = command.map(Decoded::of).transpose();
+            let decoded = command.map(|bytes| Decoded::of(bytes, self.role)).transpose();
             let decoded = decoded.map_err(|source| MachineError::Entry { replica, index, source })?;
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
