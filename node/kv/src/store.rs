@@ -159,11 +159,16 @@ impl Store {
         Ok(records)
     }
 
+    /// The number of live keys in a range, without elements and internal records. It is not one snapshot, and adds no heat.
+    pub async fn count_keys(&self, start: &[u8], end: &[u8]) -> Result<u64> {
+        self.dispatcher.count_keys(user_range(start, end)?).await
+    }
+
     /// The first keys of ranges that cover all keys, each within one shard. The leaders confirm that, whereas the shard index lags.
     pub async fn shard_starts(&self) -> Result<Vec<Bytes>> {
         let (mut starts, mut ranges) = (Vec::new(), vec![user_range(b"", b"")?]);
         while let Some(range) = ranges.pop() {
-            let page = wire::ReadPage { span: Some(span_of(&range)), reverse: false, limit: 1, keys_only: true };
+            let page = wire::ReadPage { span: Some(span_of(&range)), limit: 1, keys_only: true, ..Default::default() };
             match self.dispatcher.call(&Call::Scan(page)).await {
                 Ok(Outcome::Page(_)) => starts.push(Bytes::copy_from_slice(range.start())),
                 Err(Failure::SpansShards(boundary)) => {

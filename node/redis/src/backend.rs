@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use thermocline_structures::{Entry, Grant};
+use thermocline_structures::keys::{Listed, listed};
+use thermocline_structures::{Entry, Grant, Kind};
 use tokio_util::sync::CancellationToken;
 
 use crate::compat::CONCURRENT_READS;
@@ -81,6 +82,24 @@ pub trait Storage: Send + Sync {
 
     /// Reads a range, elements included.
     fn scan<'a>(&'a self, scan: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>>;
+
+    /// The number of clients' keys in `[start, end)`. It adds no heat.
+    #[doc(hidden)]
+    fn count_keys(&self, mut start: Bytes, end: Bytes) -> Pending<'_, u64> {
+        const PAGE_RECORDS: usize = 1000;
+        Box::pin(async move {
+            let mut count = 0;
+            loop {
+                let scan = Scan { start: &start, end: &end, reverse: false, limit: PAGE_RECORDS + 1, keys_only: true };
+                let records = self.scan(scan).await?;
+                for (key, entry) in records.iter().take(PAGE_RECORDS) {
+                    count += u64::from(entry.kind != Kind::Element && listed(key) != Listed::Internal);
+                }
+                let Some((next, _)) = records.into_iter().nth(PAGE_RECORDS) else { return Ok(count) };
+                start = next;
+            }
+        })
+    }
 
     /// Runs a program atomically and returns its reply. A storage may return `None`, without effect, if the keys span shards. The front
     /// end then evaluates the program itself, and calls [`commit`](Self::commit).

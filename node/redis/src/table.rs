@@ -133,7 +133,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
     ("server", &[
         ("command", -1, Action::Local(Local::Command), "Only `COUNT`, `INFO`, `LIST` and `GETKEYS`, without ACL categories and key specifications."),
         ("config", -2, Action::Local(Local::Config), "Only `GET`, `SET` and `RESETSTAT`, for [a few parameters](redis.md#configuration)."),
-        ("dbsize", 1, Action::Listing(Listing::DbSize), "Scans all keys, so it is O(n) and not a snapshot."),
+        ("dbsize", 1, Action::Listing(Listing::DbSize), "The leaders scan their shards in parallel, so it is O(n) and not a snapshot."),
         ("flushall", -1, Action::Standalone(Standalone::FlushAll), "As `FLUSHDB`."),
         ("flushdb", -1, Action::Standalone(Standalone::FlushDb), "In database 0, it also deletes the keys of gRPC clients. Not atomic: it deletes range by range."),
         ("info", -1, Action::Local(Local::Info), "Describes one node, except for the [key counts](redis.md#monitoring), which can lag and are estimates for large databases. Hits and misses count only `GET` outside transactions. Command statistics leave out the calls of scripts."),

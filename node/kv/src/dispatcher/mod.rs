@@ -1,5 +1,6 @@
 //! Takes a call to the leader of its shard, on this node or a peer, and retries whatever had no effect.
 
+mod count;
 mod keys;
 mod marks;
 mod prefetch;
@@ -133,6 +134,7 @@ impl Dispatcher {
                 reverse,
                 limit: (limit - records.len()) as u64,
                 keys_only,
+                count: false,
             };
             match self.call(&Call::Scan(page)).await {
                 Ok(Outcome::Page(page)) => {

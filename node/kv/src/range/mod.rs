@@ -20,13 +20,17 @@ use std::sync::Arc;
 
 use thermocline_engine::{Engine, EngineError, KeyRange, chain};
 use thermocline_shard::host::{Consistency, ReadError, Resident};
+use tokio::time::{Duration, Instant};
 
 pub use self::client::{Chunk, ChunkEnd, Chunks, ClientScan, size_of_record};
 pub use self::stored::StoredPages;
 pub use self::survey::{SWEEP_WEIGHT, Survey};
 pub use self::typed::{COLLECTION_TYPES, TYPED_PAGE_BYTES, TypedPage, TypedPages};
-use crate::admission::AdmissionPool;
+use crate::admission::{AdmissionPool, until};
 use crate::{ErrorKind, Result};
+
+/// A client waits for a count, so a step runs without its turn at a busy device after this long.
+const COUNT_TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The engine's ranges behind the queues of its tiers. Cheap to clone.
 #[derive(Clone)]
@@ -39,6 +43,15 @@ impl RangeReader {
     /// A range read seeks in every tier, so it queues for this one.
     fn slowest_tier(&self) -> usize {
         self.engine.tier_count().saturating_sub(1)
+    }
+
+    /// Counts the first keys of a range exactly, as a step of a bulk read.
+    pub(crate) async fn count(self, keys: KeyRange, now_ms: u64, deadline: Option<Instant>) -> Result<counts::Counted> {
+        let (engine, start_by) = (self.engine.clone(), Some(Instant::now() + COUNT_TURN_TIMEOUT));
+        let step = move || counts::count_step(&engine, &keys, now_ms);
+        let counted = until(deadline, self.pool.run_bulk(self.slowest_tier(), start_by, step)).await;
+        Ok(counted
+            .ok_or_else(|| ErrorKind::DeadlineExceeded.error("the keys were not counted before the deadline"))???)
     }
 
     /// Runs one bounded step of a bulk read.

@@ -125,6 +125,16 @@ impl Replicas {
                     self.spilling_reader.run(plan, move |view| program::run(&query, &shard, now_ms, view)).await?;
                 Ok((ran.outcome, ran.hidden_until_ms))
             }
+            Call::Scan(scan) if scan.count => {
+                let counted = Box::pin(self.reader.ranges().count(range.clone(), now_ms, context.deadline)).await?;
+                // A part that has split off while the step waited may have left this node.
+                if !permit.resident.descriptor().is_some_and(|shard| shard.range.covers(range)) {
+                    return Err(self.router.changed(range.start()));
+                }
+                let rest = counted.rest.as_ref().map(span_of);
+                let page = wire::Page { keys: counted.keys, rest, ..wire::Page::default() };
+                Ok((Outcome::Page(page), counted.hidden_until_ms))
+            }
             Call::Scan(scan) => {
                 let (records, rest) =
                     Box::pin(self.reader.ranges().page(range, scan, now_ms, context.deadline)).await?;

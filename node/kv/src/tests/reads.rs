@@ -72,3 +72,28 @@ async fn a_read_of_many_calls_returns_each_record_in_its_place() {
     assert!(records.into_iter().map(|record| Some(record?.value)).eq(expected));
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_count_takes_each_live_key_once_across_steps_and_shards() {
+    let cluster = Cluster::start(&["m", "t"]).await;
+    let (store, large) = (cluster.store(), "x".repeat(512 << 10));
+    assert_eq!(store.count_keys(b"", b"").await.unwrap(), 0);
+    // More than one step reads.
+    for number in 0..18 {
+        call(&store, &["SET", &format!("large{number}"), &large]).await;
+    }
+    let members = Vec::from_iter((0..1500).map(|number| format!("member{number}")));
+    let add = Vec::from_iter(["SADD", "set"].into_iter().chain(members.iter().map(String::as_str)));
+    assert_eq!(call(&store, &add).await, ":1500");
+    for key in ["deleted", "m", "set\0", "set2", "z"] {
+        call(&store, &["SET", key, "1"]).await;
+    }
+    call(&store, &["DEL", "deleted"]).await;
+    call(&store, &["SET", "expired", "1", "PX", "1"]).await;
+    tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    assert_eq!(store.count_keys(b"", b"").await.unwrap(), 23);
+    assert_eq!(store.count_keys(b"m", b"z").await.unwrap(), 4);
+    let (beside_split, ()) = tokio::join!(Box::pin(store.count_keys(b"", b"")), Box::pin(cluster.split("large5")));
+    assert_eq!(beside_split.unwrap(), 23);
+    cluster.stop().await;
+}

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use thermocline_structures::keys::ranges;
 use thermocline_structures::{Kind, Reply, glob_prefix, type_name};
 
 use super::{Session, bulks, check_name, is_flush_mode, keyword, matching};
@@ -11,6 +12,7 @@ use crate::memory::{ALLOWANCE, ITEM_OVERHEAD};
 use crate::{Failure, Permission};
 
 const CONCURRENT_TYPE_READS: usize = 32;
+const CLOSING: Error = Error::fixed("TRYAGAIN the connection is closing");
 const INVALID_CURSOR: Error = Error::fixed("ERR invalid cursor");
 const UNKNOWN_CURSOR: Error = Error::fixed(
     "ERR invalid cursor: it has expired, or the node that issued it has restarted or is unreachable; start again from 0",
@@ -87,18 +89,24 @@ impl Session {
         Ok(names)
     }
 
-    pub(super) async fn count_keys(&self, database: u8) -> Result<usize> {
+    pub(super) async fn count_keys(&self, database: u8) -> Result<u64> {
         self.require(Permission::Read(b""))?;
-        let (mut walk, mut keys) = (Walk::new(database, b"", b""), 0);
-        while let Some(page) = self.next_page(&mut walk).await? {
-            keys += page.len();
+        let mut keys = 0;
+        for (start, end) in ranges(database, b"") {
+            let (closed, revoked) = (&self.client.closed, self.revoked());
+            keys += tokio::select! {
+                biased;
+                () = closed.cancelled() => Err(CLOSING),
+                () = revoked.unwrap_or(closed).cancelled() => Err(CLOSING),
+                counted = self.frontend.storage.count_keys(start, end) => counted.map_err(Error::from),
+            }?;
         }
         Ok(keys)
     }
 
     async fn next_page(&self, walk: &mut Walk) -> Result<Option<Vec<Key>>> {
         if self.is_over() {
-            return Err(Error::fixed("TRYAGAIN the connection is closing"));
+            return Err(CLOSING);
         }
         Ok(walk.page(&*self.frontend.storage, PAGE_RECORDS).await?)
     }

@@ -98,6 +98,10 @@ impl Storage for ClusterStorage {
         })
     }
 
+    fn count_keys(&self, start: Bytes, end: Bytes) -> Pending<'_, u64> {
+        Box::pin(async move { retry_overload(|| self.store.count_keys(&start, &end)).await.map_err(failed_read) })
+    }
+
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
         self.execute(Program { keys, code, ..Program::default() }, read_only, Isolation::Atomic)
     }

@@ -1,17 +1,18 @@
 //! Counts a range of the engine, by database. It adds no heat and fills no cache.
 
+mod exact;
 mod sampling;
 #[cfg(test)]
 mod sampling_test;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, KeyRange, RecordType, ScanOptions};
-use thermocline_proto::device_marker::is_marker;
 use thermocline_proto::replica::v1::RecordCount;
 use thermocline_shard::operation::is_expired;
-use thermocline_structures::keys::{self, Listed};
+use thermocline_structures::keys;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::exact::{Counted, count_step, is_client_key};
 use self::sampling::Source;
 
 /// The records that are live at a time.
@@ -69,10 +70,7 @@ impl Source for LiveRecords<'_> {
             }
             count.records += 1.0;
             count.bytes += (key.len() + record.value.len()) as f64;
-            if attributes.record_type != RecordType::Element
-                && keys::listed(&key) != Listed::Internal
-                && !is_marker(&key)
-            {
+            if attributes.record_type != RecordType::Element && is_client_key(&key) {
                 count.keys += 1.0;
                 count.expiring += f64::from(attributes.expires_at_ms != 0);
                 count.total_expiry_ms += attributes.expires_at_ms as f64;
