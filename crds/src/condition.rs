@@ -99,6 +99,32 @@ documented! {
     }
 }
 
+documented! {
+    /// The conditions that describe the room for more data.
+    #[non_exhaustive]
+    pub enum CapacityCondition {
+        /// The pool cannot grow any further. Only a pool with `spec.autoscaling` has it.
+        ScalingLimited,
+        /// No node reports that its filters and indexes have outgrown its memory.
+        FiltersFit,
+    }
+}
+
+documented! {
+    /// The reasons of a [`CapacityCondition`].
+    #[non_exhaustive]
+    pub enum CapacityReason {
+        /// The limit that the condition watches is not reached.
+        WithinLimits,
+        /// The pool has reached the limits of `spec.autoscaling`.
+        MaximumReached,
+        /// The slowest tier's volumes do not expand, and the pool may add no node.
+        CannotExpand,
+        /// Cold reads also read filters and indexes from the device. The message gives the memory that avoids this.
+        FiltersExceedMemory,
+    }
+}
+
 /// The verdict of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {

@@ -45,6 +45,13 @@ pub struct ByteSizeError {
 }
 
 impl ByteSize {
+    /// `None` for 0, and over `1Ei`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_bytes(bytes: u64) -> Option<Self> {
+        (1..=MAX_BYTES).contains(&bytes).then_some(Self(bytes))
+    }
+
     /// The number of bytes.
     #[must_use]
     pub const fn bytes(self) -> u64 {
@@ -56,8 +63,8 @@ impl FromStr for ByteSize {
     type Err = ByteSizeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bytes = text.parse().ok().and_then(Quantity::to_u64).filter(|bytes| (1..=MAX_BYTES).contains(bytes));
-        bytes.map(Self).ok_or_else(|| ByteSizeError { text: text.to_owned() })
+        let bytes = text.parse().ok().and_then(Quantity::to_u64);
+        bytes.and_then(Self::from_bytes).ok_or_else(|| ByteSizeError { text: text.to_owned() })
     }
 }
 

@@ -9,7 +9,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 
-use crate::condition::{BackupCondition, BackupReason, ConditionType, SecurityCondition, SecurityReason};
+use crate::condition::{
+    BackupCondition, BackupReason, CapacityCondition, CapacityReason, ConditionType, SecurityCondition, SecurityReason,
+};
 use crate::generate::definitions;
 use crate::reasons::Reason;
 
@@ -46,6 +48,9 @@ fn write(page: &mut String) -> fmt::Result {
     for condition in SecurityCondition::ALL {
         writeln!(page, "| `{}` | {} |", condition.as_str(), condition.meaning().trim())?;
     }
+    for condition in CapacityCondition::ALL {
+        writeln!(page, "| `{}` | {} |", condition.as_str(), condition.meaning().trim())?;
+    }
     for condition in BackupCondition::ALL {
         writeln!(page, "| `{}` | {} |", condition.as_str(), condition.meaning().trim())?;
     }
@@ -57,6 +62,9 @@ fn write(page: &mut String) -> fmt::Result {
         writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
     }
     for reason in SecurityReason::ALL {
+        writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
+    }
+    for reason in CapacityReason::ALL {
         writeln!(page, "| `{}` | {} |", reason.as_str(), reason.meaning().trim())?;
     }
     for reason in BackupReason::ALL {

@@ -5,6 +5,7 @@
 
 use crate::quantity::ByteSize;
 
+mod autoscaling;
 mod backup;
 mod backup_schedule;
 mod cluster_extensions;
@@ -22,6 +23,7 @@ mod storage_user;
 mod tier_forecast;
 mod tuning;
 
+pub use autoscaling::Autoscaling;
 pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus, RestoreWindow};
 pub use cluster_extensions::{

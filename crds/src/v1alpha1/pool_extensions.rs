@@ -10,7 +10,7 @@ use kube::{KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{FieldError, StoragePool, field, sized};
+use super::{Autoscaling, FieldError, StoragePool, field, sized};
 use crate::extended;
 use crate::quantity::ByteSize;
 use crate::schema::{at_least, byte_size, pool_name, time_span};
@@ -59,6 +59,10 @@ pub struct PoolExtensions {
     /// shards. Adding it causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<Archive>,
+    /// Lets an Active pool grow when its slowest tier is nearly full: first that tier, then the number of nodes. The spec does
+    /// not change. The condition ScalingLimited gives the current size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscaling: Option<Autoscaling>,
 }
 
 /// The layer of a pool.
@@ -122,6 +126,11 @@ impl PoolExtensions {
     /// Checks the rules that the schema does not have.
     pub(super) fn validate(&self, pool: &StoragePool) -> Result<(), FieldError> {
         self.cache_capacity()?;
+        self.autoscaling.as_ref().map(Autoscaling::tier_limit).transpose()?;
+        if self.autoscaling.is_some() && !self.layer.is_active() {
+            let message = "autoscaling applies only to an Active pool".to_owned();
+            return Err(FieldError { field: "spec.autoscaling".to_owned(), message });
+        }
         self.archive.as_ref().map(Archive::cold_age).transpose()?;
         let name = pool.name_any();
         let service = format!("{}-{name}", pool.spec.cluster);

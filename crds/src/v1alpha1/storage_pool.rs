@@ -213,7 +213,7 @@ pub struct StoragePoolStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count")]
     pub ready_replicas: Option<i64>,
-    /// Conditions of the pool: Ready, Available, Progressing and Degraded.
+    /// Conditions of the pool: Ready, Available, Progressing, Degraded, FiltersFit and ScalingLimited.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

@@ -1,0 +1,5 @@
+# expect: must be at least 8Mi
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: main}
+spec: {cluster: demo, tiers: [{name: hot}], autoscaling: {maxTierSize: 7Mi}}
